@@ -20,8 +20,7 @@ from integration.support.logged import Logged
 from integration.support.packages import ROOT, need
 from integration.support.watched import watched
 from tracegen.backends.spawning import free_ports
-from tracegen.search.soak.metrics import SoakMetrics
-from tracegen.search.soak.soaking import Soaked
+from tracegen.search.soak import SoakMetrics, SoakResult
 
 pytestmark = pytest.mark.deep
 
@@ -93,7 +92,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
             nodes.use_a_volume()
             nodes.use_tables()
             logged.client().put_object(Bucket="logged", Key="key", Body=b"body")
-            soak.count(Soaked(1, "soak-quiet", "accepted", "", 4.0))
+            soak.count(SoakResult(1, "soak-quiet", "accepted", "", 4.0))
             time.sleep(1)
             empty = {query for query in empty if not has_data(url, query)}
     assert empty == set()

@@ -25,7 +25,7 @@ from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
 from integration.support.presets import KEYS
 from tracegen.backends.sim.loop import SimLoop
-from tracegen.systems.amberio.sim.archive import Faults, SimBucket
+from tracegen.systems.amberio.sim.archive import BucketFaults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 
 Result = TypeVar("Result")
@@ -33,7 +33,7 @@ PART_BYTES = 64
 LIMITS = ArchiveLimits(part_bytes=PART_BYTES)
 PERSISTENT = ArchiveLimits(part_bytes=PART_BYTES, attempts_max=3, retry_budget=10_000, failures_max=100, attempt_s=5)
 IMPATIENT = replace(PERSISTENT, backoff_s=0.0, failures_max=1_000_000)
-TROUBLE = Faults(throttle=0.1, fail=0.1, lose=0.15, slow_s=0.2)
+TROUBLE = BucketFaults(throttle=0.1, fail=0.1, lose=0.15, slow_s=0.2)
 MEMORY = Path("/dev/shm")
 QUICK = MEMORY if os.access(MEMORY, os.W_OK) else None
 
@@ -96,7 +96,7 @@ def in_forgetful_directory() -> Iterator[Opened]:
 
 
 @contextmanager
-def simulated(faults: Faults | None = None, limits: ArchiveLimits = LIMITS, seed: int = 0) -> Iterator[Opened]:
+def simulated(faults: BucketFaults | None = None, limits: ArchiveLimits = LIMITS, seed: int = 0) -> Iterator[Opened]:
     loop = SimLoop()
     bucket = SimBucket(loop, random.Random(seed))
     archive = RemoteArchive(bucket.access("n1"), limits, SimClock(loop), SimRandom(random.Random(seed)))

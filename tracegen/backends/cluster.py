@@ -194,8 +194,8 @@ class RealCluster(PluginCluster):
         await self.kill(node)
         return await self._disks[node].cut()
 
-    async def spoil_part(self, node: str) -> bool:
-        return await self._disks[node].spoil_part()
+    async def make_part_unreadable(self, node: str) -> bool:
+        return await self._disks[node].make_part_unreadable()
 
     async def lose_disk(self, node: str) -> int:
         if self.state(node) != "gone":

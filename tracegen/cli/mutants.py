@@ -163,7 +163,7 @@ def _table(records: Mapping[str, MutantRecord], ranked: Mapping[str, MutantRecor
 def _conclude(
     records: Mapping[str, MutantRecord], baselines: Sequence[RunResult], console: Console, *, must_be_adequate: bool
 ) -> int:
-    """Print the totals and all that went wrong. Returns the exit code."""
+    """Print the totals and all failures. Returns the exit code."""
     failures, errors = list[str](), list[str]()
     for name, record in records.items():
         errors += (f"{name}: the harness crashed in {crash}" for crash in record.crashes)

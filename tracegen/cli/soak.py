@@ -26,9 +26,9 @@ from tracegen.cli.options import (
 )
 from tracegen.runner.backends import check_backend
 from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.search.replay import check_again, run_again, runs_below, system_of
 from tracegen.search.shrink.recorded import require_trusted
-from tracegen.search.soak.again import judge_again, run_again, runs_below, system_of
-from tracegen.search.soak.soaking import Soaked, soak
+from tracegen.search.soak import SoakMetrics, SoakResult, soak
 from tracegen.systems.loading import DEFAULT, load
 
 
@@ -53,7 +53,7 @@ def soak_command(
     \b
     Example: tracegen soak --minutes 30 --backend docker
     """
-    done: list[Soaked] = []
+    done: list[SoakResult] = []
     with Progress("soak") as progress:
         try:
             check_backend(backend or "process")
@@ -97,7 +97,7 @@ def replay_command(
         with Progress(f"{run_paths.root}, {number} of {len(found)}") as progress:
             loaded = system_of(run_paths, system, parse_options(options)) if system or options else None
             if check_only:
-                one = asyncio.run(judge_again(run_paths, loaded))
+                one = asyncio.run(check_again(run_paths, loaded))
             else:
                 require_trusted(run_paths, trusted or ())
                 one, _ = asyncio.run(run_again(run_paths, progress.notify, loaded))
@@ -107,9 +107,7 @@ def replay_command(
     raise typer.Exit(REFUSED if changed else ACCEPTED)
 
 
-async def _counted(soaking: AsyncIterator[Soaked], address: str) -> AsyncIterator[Soaked]:
-    from tracegen.search.soak.metrics import SoakMetrics  # late: no other command needs Prometheus's library
-
+async def _counted(soaking: AsyncIterator[SoakResult], address: str) -> AsyncIterator[SoakResult]:
     metrics = SoakMetrics()
     with metrics.served(address):
         async for one in soaking:
@@ -118,7 +116,7 @@ async def _counted(soaking: AsyncIterator[Soaked], address: str) -> AsyncIterato
 
 
 async def _follow(
-    soaking: AsyncIterator[Soaked], end_s: float, done: list[Soaked], as_json: bool, progress: Progress
+    soaking: AsyncIterator[SoakResult], end_s: float, done: list[SoakResult], as_json: bool, progress: Progress
 ) -> None:
     """Print each run, and add it to `done`, which has the results also if the user interrupts."""
     async for one in soaking:

@@ -36,7 +36,7 @@ class SimulatedDisk(Protocol):
     is_failing: bool
     refusals: int
 
-    def rot(self) -> str | None:
+    def flip_bit(self) -> str | None:
         """Flip a bit in a part. Returns its digest, or None if there is no part."""
 
     def is_corrupt(self, digest: str) -> bool:
@@ -52,7 +52,7 @@ class WithDisks(Cluster, Protocol[D_co]):
 class WithFailingDisks(WithDisks[SimulatedDisk], Protocol):
     """A simulated cluster."""
 
-    async def settle(self, node: str) -> None:
+    async def await_disk_failure(self, node: str) -> None:
         """Wait until a node that is stopping because its disk has failed has stopped.
 
         A node that goes on without that disk is stopped, as it uses the disk again only after a restart.
@@ -65,7 +65,7 @@ class WithVolatileDisks(Cluster, Protocol):
     async def cut_power(self, node: str) -> int:
         """Cut a machine's power, so that its disk loses unsynced data. Returns the number of writes lost."""
 
-    async def spoil_part(self, node: str) -> bool:
+    async def make_part_unreadable(self, node: str) -> bool:
         """Make the newest part on a node's disk unreadable, until it is written again. False if there is none."""
 
 
@@ -185,7 +185,7 @@ class DiskError(Nemesis[WithFailingDisks]):
 
     async def _restart(self, node: str) -> None:
         """Start a node that has stopped, unless its disk fails again by now: that fault will start it."""
-        await self.cluster.settle(node)
+        await self.cluster.await_disk_failure(node)
         if self.cluster.state(node) == "gone" and not self.cluster.disk(node).is_failing:
             await self.cluster.start_node(node)
 
@@ -248,7 +248,7 @@ class BitRot(_PartDamage[WithDisks[SimulatedDisk]]):
 
     async def damage(self, node: str) -> bool:
         disk = self.cluster.disk(node)
-        digest = disk.rot()
+        digest = disk.flip_bit()
         return digest is not None and disk.is_corrupt(digest)
 
 
@@ -261,7 +261,7 @@ class BadSectors(_PartDamage[WithVolatileDisks]):
     evidence = "parts that became unreadable"
 
     async def damage(self, node: str) -> bool:
-        return await self.cluster.spoil_part(node)
+        return await self.cluster.make_part_unreadable(node)
 
 
 NEMESES: Final = (DiskLost, DiskRestored, CorruptRows, PowerCut, DiskFull, DiskError, SlowDisk, BitRot, BadSectors)

@@ -33,7 +33,7 @@ DIFFS: Final = (".diff", ".patch")
 _HUNK: Final = re.compile(r"@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@")
 
 
-class Change(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class SourceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A text that occurs exactly once in the file, and its replacement."""
 
     file: str
@@ -41,21 +41,21 @@ class Change(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     replace: str
 
 
-class Place(NamedTuple):
+class SourceRange(NamedTuple):
     """The characters of a file that a mutant replaces."""
 
     file: str
     start: int
     end: int
 
-    def overlaps(self, other: "Place") -> bool:
+    def overlaps(self, other: "SourceRange") -> bool:
         return self.file == other.file and self.start < other.end and other.start < self.end
 
 
 class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A deliberate bug. It names a scenario if generated ones rarely or never catch it."""
 
-    change: tuple[Change, ...]
+    change: tuple[SourceChange, ...]
     breaks: str = "(its file does not say)"
     caught_in: tuple[str, ...] = ("cluster",)
     caught_by: tuple[Literal["trace", "history", "run", "harness"], ...] = ("trace", "history", "run")
@@ -69,10 +69,10 @@ class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     def files(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys(change.file for change in self.change))
 
-    def places(self) -> list[Place]:
+    def ranges(self) -> list[SourceRange]:
         """Where its changes are in the source."""
         starts = ((each, (SOURCES / each.file).read_text(encoding="utf-8").find(each.find)) for each in self.change)
-        return [Place(change.file, start, start + len(change.find)) for change, start in starts]
+        return [SourceRange(change.file, start, start + len(change.find)) for change, start in starts]
 
 
 @cache
@@ -103,7 +103,7 @@ def find(name: str) -> Mutant:
         raise HarnessError(f"{file} is no mutant that can be used: {error}") from error
 
 
-def write_mutant(changes: Sequence[Change], file: Path) -> None:
+def write_mutant(changes: Sequence[SourceChange], file: Path) -> None:
     """Write a file that `find` reads. A JSON string is also one in TOML."""
     lines = []
     for change in changes:
@@ -121,7 +121,7 @@ def files_at(place: Path) -> list[Path]:
     raise HarnessError(f"{place} holds no mutant; name files that end in .toml, {' or '.join(DIFFS)}")
 
 
-def changes_of(mutants: Sequence[str]) -> tuple[Change, ...]:
+def changes_of(mutants: Sequence[str]) -> tuple[SourceChange, ...]:
     """All changes of these mutants. Raises HarnessError unless each text occurs exactly once in its file."""
     changes = tuple(change for name in mutants for change in find(name).change)
     for file, own in groupby(sorted(changes, key=lambda change: change.file), key=lambda change: change.file):
@@ -132,7 +132,7 @@ def changes_of(mutants: Sequence[str]) -> tuple[Change, ...]:
     return changes
 
 
-def of_diff(text: str) -> Iterator[Change]:
+def of_diff(text: str) -> Iterator[SourceChange]:
     """Turns each hunk of a unified diff into a change, context lines included."""
     lines = iter(text.splitlines(keepends=True))
     file = ""
@@ -153,4 +153,4 @@ def of_diff(text: str) -> Iterator[Change]:
                 left[1] -= 1
             if min(left) < 0 or sign not in " -+\\\n":
                 raise ValueError(f"the hunk {hunk[0]} of {file} is not as long as it says")
-        yield Change(file, "".join(before), "".join(after))
+        yield SourceChange(file, "".join(before), "".join(after))

@@ -8,18 +8,18 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import TypeVar
 
-from tracegen.mutants.catalogue import Place
+from tracegen.mutants.catalogue import SourceRange
 
 Failure = TypeVar("Failure")
 Group = tuple[str, ...]
 
 
-def grouped(places: Mapping[str, Sequence[Place]], size_max: int) -> list[Group]:
-    """Put each mutant into the first group that has room, and no other that changes the same text."""
+def grouped(ranges: Mapping[str, Sequence[SourceRange]], size_max: int) -> list[Group]:
+    """Put each mutant into the first group that is not full, and no other that changes the same text."""
     groups: list[list[str]] = []
-    for mutant, own in places.items():
+    for mutant, own in ranges.items():
         for group in groups:
-            taken = (place for other in group for place in places[other])
+            taken = (place for other in group for place in ranges[other])
             if len(group) < size_max and not any(one.overlaps(other) for one, other in product(own, taken)):
                 group.append(mutant)
                 break

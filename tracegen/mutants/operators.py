@@ -18,8 +18,8 @@ import msgspec
 
 from checker.resources import package_directory
 from tracegen.core.errors import HarnessError
-from tracegen.mutants.catalogue import SOURCES, Change
-from tracegen.mutants.probes import ORDERINGS, Probe, When, span_of
+from tracegen.mutants.catalogue import SOURCES, SourceChange
+from tracegen.mutants.probes import ORDERINGS, MutationProbe, When, span_of
 
 PACKAGES: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/archive")
 WAIVED: Final = package_directory("tracegen.mutants") / "waived"
@@ -53,8 +53,8 @@ class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
     line: int
     code: str
     what: str
-    probe: Probe | None
-    change: Change
+    probe: MutationProbe | None
+    change: SourceChange
     within: str
 
     @property
@@ -107,17 +107,17 @@ class _Edit(NamedTuple):
     end: int
     text: str
     what: str
-    probe: Probe | None
+    probe: MutationProbe | None
     within: str
 
 
 def mutants_of(file: str, source: str) -> list[GeneratedMutant]:
     """All mutants of a source file, in line order."""
     made = [_made(file, source, edit) for edit in _Edits(source).edits]
-    return list(_told_apart(sorted(made, key=lambda one: (one.line, one.what))))
+    return list(_disambiguated(sorted(made, key=lambda one: (one.line, one.what))))
 
 
-def _told_apart(made: Sequence[GeneratedMutant]) -> Iterator[GeneratedMutant]:
+def _disambiguated(made: Sequence[GeneratedMutant]) -> Iterator[GeneratedMutant]:
     """Mutants that would have the same key get a number from the second on."""
     places = Counter(code for code, _ in {(one.code, one.within) for one in made})
     seen = Counter[object]()
@@ -156,9 +156,9 @@ class _Edits(ast.NodeVisitor):
         return self._source[start:end]
 
     def _replace(self, node: ast.expr | ast.stmt, text: str, what: str, when: When = "evaluated") -> None:
-        self._note(*self._span(node), text, what, Probe(span_of(node), when))
+        self._note(*self._span(node), text, what, MutationProbe(span_of(node), when))
 
-    def _note(self, start: int, end: int, text: str, what: str, probe: Probe) -> None:
+    def _note(self, start: int, end: int, text: str, what: str, probe: MutationProbe) -> None:
         self.edits.append(
             _Edit(start, end, text, what, None if self._runs_on_import else probe, ".".join(self._within))
         )
@@ -236,7 +236,9 @@ class _Edits(ast.NodeVisitor):
             if between.strip() and not set(between) & set("()#\n"):
                 other = NEIGHBOURS[type(operator)]
                 when: When = "equal" if type(operator) in ORDERINGS and len(node.ops) == 1 else "evaluated"
-                self._note(start, end, f" {other} ", f"{between.strip()} is {other}", Probe(span_of(node), when))
+                self._note(
+                    start, end, f" {other} ", f"{between.strip()} is {other}", MutationProbe(span_of(node), when)
+                )
             before = after
         self.generic_visit(node)
 
@@ -292,7 +294,7 @@ class _Edits(ast.NodeVisitor):
                 between = self._source[self._span(one)[1] : self._span(other)[0]]
                 swapped = self._text(other) + between + self._text(one)
                 what = f"after the next one: {_short(self._text(one))}"
-                self._note(start, end, swapped, what, Probe(span_of(one), "executed"))
+                self._note(start, end, swapped, what, MutationProbe(span_of(one), "executed"))
         for statement in body:
             self.visit(statement)
 
@@ -334,7 +336,7 @@ def _made(file: str, source: str, edit: _Edit) -> GeneratedMutant:
     while source.count(source[first:last]) > 1:
         first = source.rfind("\n", 0, max(first - 1, 0)) + 1
         last = min(len(source), source.find("\n", last) + 1 or len(source))
-    change = Change(file, source[first:last], source[first : edit.start] + edit.text + source[edit.end : last])
+    change = SourceChange(file, source[first:last], source[first : edit.start] + edit.text + source[edit.end : last])
     line = source.count("\n", 0, edit.start) + 1
     code = source.splitlines()[line - 1].strip()
     return GeneratedMutant(file, line, code, edit.what, edit.probe, change, edit.within)

@@ -1,4 +1,4 @@
-"""Probes count, in one run of the honest server, how often each mutant would have made a difference.
+"""Probes count, in one run of the unmutated server, how often each mutant would have made a difference.
 
 `a < b` and `a <= b` differ only if the two are equal, so a run in which they never are cannot catch that mutant and
 need not be made (Just, Ernst and Fraser, Efficient Mutation Analysis by Propagating and Partitioning Infected Execution
@@ -33,7 +33,7 @@ hits: Final[Counter[str]] = Counter()
 """How often each probe of this process has been hit, by its name."""
 
 
-class Probe(NamedTuple):
+class MutationProbe(NamedTuple):
     """A statement or expression, and when its mutant makes a difference."""
 
     span: Span
@@ -45,7 +45,7 @@ def span_of(node: ast.expr | ast.stmt) -> Span:
     return node.lineno, node.col_offset, node.end_lineno, node.end_col_offset
 
 
-def with_probes(source: str, probes: Mapping[str, Probe]) -> str:
+def with_probes(source: str, probes: Mapping[str, MutationProbe]) -> str:
     """A module that does the same as this one, and counts the hits of these probes under their names."""
     tree = ast.parse(source)
     _Inserter(probes).visit(tree)
@@ -57,15 +57,15 @@ def with_probes(source: str, probes: Mapping[str, Probe]) -> str:
 class _Inserter(ast.NodeTransformer):
     """Wraps nodes in calls of the functions below."""
 
-    def __init__(self, probes: Mapping[str, Probe]) -> None:
-        self._names: defaultdict[Probe, list[str]] = defaultdict(list)
+    def __init__(self, probes: Mapping[str, MutationProbe]) -> None:
+        self._names: defaultdict[MutationProbe, list[str]] = defaultdict(list)
         for name, probe in probes.items():
             self._names[probe].append(name)
 
     def visit(self, node: ast.AST) -> ast.AST | list[ast.stmt]:
         if isinstance(node, ast.stmt):
             self.generic_visit(node)
-            names = self._names[Probe(span_of(node), "executed")]
+            names = self._names[MutationProbe(span_of(node), "executed")]
             return [*(ast.Expr(_call(count, name, ast.Constant(None))) for name in names), node]
         return self._expression(node) if isinstance(node, ast.expr) else self.generic_visit(node)
 
@@ -76,9 +76,9 @@ class _Inserter(ast.NodeTransformer):
             self.generic_visit(node)
         probed = node
         if isinstance(node, ast.Compare):
-            for name in self._names[Probe(span_of(node), "equal")]:
+            for name in self._names[MutationProbe(span_of(node), "equal")]:
                 probed = _call(compare, name, ast.Constant(ORDERINGS[type(node.ops[0])]), node.left, *node.comparators)
-        for name in self._names[Probe(span_of(node), "evaluated")]:
+        for name in self._names[MutationProbe(span_of(node), "evaluated")]:
             probed = _call(count, name, probed)
         return probed
 
@@ -90,7 +90,7 @@ class _Inserter(ast.NodeTransformer):
         if any(isinstance(node, _MAY_HAVE_EFFECTS) for node in ast.walk(rest)):
             rest = neutral
         later = ast.parse(f"lambda: {ast.unparse(rest)}", mode="eval").body
-        names = self._names[Probe(span_of(whole.values[at]), "decides")]
+        names = self._names[MutationProbe(span_of(whole.values[at]), "decides")]
         probed = self._expression(whole.values[at])
         for name in names:
             probed = _call(differ, name, probed, neutral) if is_last else _call(decide, name, probed, neutral, later)

@@ -11,7 +11,7 @@ import msgspec
 
 from tracegen.backends.child import call_in_child
 from tracegen.backends.spawning import die_with_parent
-from tracegen.mutants.catalogue import Change, changes_of
+from tracegen.mutants.catalogue import SourceChange, changes_of
 from tracegen.mutants.start import PROGRAM, install
 
 _here: list[str] = []
@@ -23,7 +23,7 @@ def mutants_here() -> tuple[str, ...]:
     return tuple(_here)
 
 
-def begin(mutants: Sequence[str], changes: Sequence[Change] = ()) -> None:
+def begin(mutants: Sequence[str], changes: Sequence[SourceChange] = ()) -> None:
     """Apply these mutants in a new process, before it imports any code that they change.
 
     `changes` are theirs, if they have been read already.

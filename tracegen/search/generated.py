@@ -15,9 +15,9 @@ from typing import Final, Literal
 import msgspec
 
 from checker.progress import Notify
-from tracegen.mutants.catalogue import SOURCES, Change, Mutant, write_mutant
+from tracegen.mutants.catalogue import SOURCES, Mutant, SourceChange, write_mutant
 from tracegen.mutants.operators import GeneratedMutant, waived
-from tracegen.mutants.probes import Probe, with_probes
+from tracegen.mutants.probes import MutationProbe, with_probes
 from tracegen.search.mutants import MutantRecord, MutantSearch, is_hung
 from tracegen.systems.amberio.targets.case import Case, RunResult
 
@@ -106,11 +106,11 @@ def _status(mutant: GeneratedMutant, record: MutantRecord) -> tuple[MutantStatus
     return "survived" if record.cases else "not reached", ""
 
 
-def _with_probes(mutants: Sequence[GeneratedMutant]) -> list[Change]:
+def _with_probes(mutants: Sequence[GeneratedMutant]) -> list[SourceChange]:
     """Changes that replace whole files by their versions with probes."""
-    by_file: defaultdict[str, dict[str, Probe]] = defaultdict(dict)
+    by_file: defaultdict[str, dict[str, MutationProbe]] = defaultdict(dict)
     for one in mutants:
         if one.probe is not None:
             by_file[one.file][one.name] = one.probe
     sources = {file: (SOURCES / file).read_text(encoding="utf-8") for file in by_file}
-    return [Change(file, source, with_probes(source, by_file[file])) for file, source in sources.items()]
+    return [SourceChange(file, source, with_probes(source, by_file[file])) for file, source in sources.items()]

@@ -22,7 +22,7 @@ from tracegen.backends.child import call_in_child
 from tracegen.backends.spawning import die_with_parent
 from tracegen.core.errors import HarnessError
 from tracegen.mutants import probes
-from tracegen.mutants.catalogue import SOURCES, Change, changes_of
+from tracegen.mutants.catalogue import SOURCES, SourceChange, changes_of
 from tracegen.mutants.groups import Group
 from tracegen.mutants.process import begin
 from tracegen.mutants.start import compiled
@@ -97,7 +97,7 @@ def _in_fork(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunRes
 
 
 @lru_cache(maxsize=1)
-def _precompiled(mutants: Group) -> Sequence[Change]:
+def _precompiled(mutants: Group) -> Sequence[SourceChange]:
     """Their changes. Compiles once what each fork would: files with assertions, and those replaced as a whole."""
     changes = changes_of(mutants)
     for path, source in _sources().items():
@@ -113,7 +113,7 @@ def _sources() -> dict[str, str]:
     return {str(file): file.read_text(encoding="utf-8") for file in files}
 
 
-def _serve(mutants: Group, changes: Sequence[Change], pipe: Connection) -> None:
+def _serve(mutants: Group, changes: Sequence[SourceChange], pipe: Connection) -> None:
     begin(mutants, changes)
     with open(os.devnull, "w") as nowhere:
         os.dup2(nowhere.fileno(), sys.stderr.fileno())  # the error output of a mutant is of no interest

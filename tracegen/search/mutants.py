@@ -76,7 +76,7 @@ class MutantSearch:
         self.records: defaultdict[str, MutantRecord] = defaultdict(MutantRecord)
         self.baselines: dict[str, RunResult] = {}
         self._mutants = mutants
-        self._places = {name: mutant.places() for name, mutant in mutants.items()}
+        self._ranges = {name: mutant.ranges() for name, mutant in mutants.items()}
         self._runs = runs
         self._jobs = jobs
         self._notify = notify
@@ -117,7 +117,7 @@ class MutantSearch:
     def _attempt(self, case: Case, names: Iterable[str]) -> None:
         left = [name for name in names if not self.records[name].caught and case.name not in self.records[name].cases]
         random.Random(case.name).shuffle(left)  # one mutant may hide another, but not in every case
-        for group in grouped({name: self._places[name] for name in left}, GROUP_MAX):
+        for group in grouped({name: self._ranges[name] for name in left}, GROUP_MAX):
             for name, result in culprits(group, partial(self._failure, case)):
                 self._record(_JournalLine((name,), result, catches(self._mutants[name], case, result)))
 

@@ -115,13 +115,13 @@ class SearchTally:
 
     def lines(self) -> list[str]:
         """The totals, one line each, as far as the target has them."""
-        doubts = f"{len(self.disagreements)} disagree, {len(self.unchecked)} without a verdict"
+        exceptions = f"{len(self.disagreements)} disagree, {len(self.unchecked)} without a verdict"
         never = ", ".join(self.never_reached) or "none of its branches"
         totals = {
             "runs": f"{self.runs:,} in {self.seconds:.0f} s, {self.runs_a_minute:,.0f} a minute; "
             f"{self.adequate:,} adequate",
             "counted": ", ".join(f"{count:,} {name}" for name, count in self.counts.most_common()),
-            "TLC": f"{self.checked:,} runs checked, {doubts}" if self.checked or self.unchecked else "",
+            "TLC": f"{self.checked:,} runs checked, {exceptions}" if self.checked or self.unchecked else "",
             "reached": f"{len(self.reached):,} ways into actions of the spec; never {never}" if self.reached else "",
             "failures": f"{len(self.failing):,}",
         }

@@ -85,7 +85,7 @@ class PoweredDisk(MountedDisk):
         """Discard unsynced data. The processes that used the disk must be dead. Returns the number of lost changes."""
         return await self._ask("cut")
 
-    async def spoil_part(self) -> bool:
+    async def make_part_unreadable(self) -> bool:
         """Make the newest readable part of a body unreadable, until it is written again. False if there is none."""
         return bool(await self._ask(f"spoil {PARTS}"))
 

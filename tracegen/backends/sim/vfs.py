@@ -56,7 +56,7 @@ class SimDisk:
         self.delays_only_syncs = False
         self._syncs_took_s = 0.0
         self.slowed = 0
-        self.rotted: set[str] = set()
+        self.flipped: set[str] = set()
         self.removed: set[str] = set()
         self.on_remove: Callable[[str], None] = lambda file: None
         self._writes_left: int | None = None
@@ -142,22 +142,22 @@ class SimDisk:
         """The process that has files open is being killed: only this many of its writes still take effect."""
         self._writes_left = writes
 
-    def rot(self) -> str | None:
+    def flip_bit(self) -> str | None:
         """Flip a bit in the newest intact part. Returns its digest, or None if there is none."""
-        name = next((name for name in self._newest_parts() if name.rpartition("/")[2] not in self.rotted), None)
+        name = next((name for name in self._newest_parts() if name.rpartition("/")[2] not in self.flipped), None)
         if name is None:
             return None
         content = self._files[name].content
         content[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
         digest = name.rpartition("/")[2]
-        self.rotted.add(digest)
+        self.flipped.add(digest)
         return digest
 
-    def rot_page(self, file: Path, page: range) -> None:
+    def corrupt_page(self, file: Path, page: range) -> None:
         """Give a page of a database, by its place in the file, a wrong checksum until it is written again."""
         self._files[str(file)].corrupt = page
 
-    def spoil(self) -> bool:
+    def make_unreadable(self) -> bool:
         """Make the newest readable part unreadable, until it is written again. False if there is none."""
         name = next((name for name in self._newest_parts() if not self._files[name].is_unreadable), None)
         if name is not None:
@@ -189,7 +189,7 @@ class SimDisk:
 
     def has_part(self, digest: str) -> bool:
         """Is there a file of this name, or was there one until a bit of it was flipped?"""
-        return digest in self.rotted or any(name.endswith(f"/{digest}") for name in self._files)
+        return digest in self.flipped or any(name.endswith(f"/{digest}") for name in self._files)
 
     def next_delay_s(self) -> float:
         """The extra time that the next operation takes on a slow disk, apart from its syncs."""

@@ -20,10 +20,10 @@ pytestmark = pytest.mark.gate
 class Disk:
     """The disk operations of the tests, with and without FUSE."""
 
-    def __init__(self, root: Path, cut: Callable[[], int], spoil_part: Callable[[], bool]) -> None:
+    def __init__(self, root: Path, cut: Callable[[], int], make_part_unreadable: Callable[[], bool]) -> None:
         self.root = root
         self.cut = cut
-        self.spoil_part = spoil_part
+        self.make_part_unreadable = make_part_unreadable
 
     def write(self, name: str, content: bytes, *, sync: bool, offset: int = 0) -> None:
         handle = os.open(self.root / name, os.O_RDWR | os.O_CREAT)
@@ -49,7 +49,9 @@ def disk(tmp_path: Path) -> Iterator[Disk]:
             runner.run(powered.mount())
         except HarnessError as error:
             pytest.skip(str(error))
-        yield Disk(tmp_path / "mount", lambda: runner.run(powered.cut()), lambda: runner.run(powered.spoil_part()))
+        yield Disk(
+            tmp_path / "mount", lambda: runner.run(powered.cut()), lambda: runner.run(powered.make_part_unreadable())
+        )
         runner.run(powered.unmount())
     assert not os.path.ismount(tmp_path / "mount")
 
@@ -123,18 +125,18 @@ def test_what_was_removed_without_a_sync_comes_back(disk: Disk) -> None:
 
 
 def test_a_part_on_a_bad_sector_cannot_be_read_until_it_is_replaced(disk: Disk) -> None:
-    assert not disk.spoil_part(), "there is no part yet"
+    assert not disk.make_part_unreadable(), "there is no part yet"
     (disk.root / "parts").mkdir()
     older, newer = (f"parts/{digit * 64}" for digit in "01")
     for name in (older, newer, "parts/being-written.tmp"):
         disk.write(name, name.encode(), sync=True)
-    assert disk.spoil_part()
+    assert disk.make_part_unreadable()
     with pytest.raises(OSError, match="Input/output error"):
         disk.read(newer)
     assert disk.read(older) == older.encode()
     (disk.root / "parts/being-written.tmp").rename(disk.root / newer)
     assert disk.read(newer) == b"parts/being-written.tmp"
-    assert [disk.spoil_part() for _ in range(3)] == [True, True, False]
+    assert [disk.make_part_unreadable() for _ in range(3)] == [True, True, False]
 
 
 WRITER = """

@@ -44,7 +44,7 @@ def test_list_names_every_scenario() -> None:
     assert all(f"  {name} " in text for name in names())
 
 
-def test_describe_shows_when_the_faults_of_a_seed_strike() -> None:
+def test_describe_shows_when_the_faults_of_a_seed_occur() -> None:
     code, text = invoke("scenarios", "demo", "--seed", "3")
     assert code == 0
     assert "kill n1 for 0.5 s, in the middle of a write" in text

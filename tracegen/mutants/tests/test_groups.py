@@ -5,12 +5,12 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.mutants.catalogue import Place
+from tracegen.mutants.catalogue import SourceRange
 from tracegen.mutants.groups import Group, culprits, grouped
 
 MUTANTS = tuple(f"m{number}" for number in range(32))
 places = st.builds(
-    lambda file, start, size: Place(file, start, start + size),
+    lambda file, start, size: SourceRange(file, start, start + size),
     st.sampled_from("ab"),
     st.integers(0, 9),
     st.integers(1, 4),
@@ -18,7 +18,9 @@ places = st.builds(
 
 
 @given(st.dictionaries(st.sampled_from(MUTANTS), st.lists(places, min_size=1, max_size=2)), st.integers(1, 5))
-def test_each_mutant_is_in_one_group_with_none_that_changes_its_text(of: dict[str, list[Place]], size: int) -> None:
+def test_each_mutant_is_in_one_group_with_none_that_changes_its_text(
+    of: dict[str, list[SourceRange]], size: int
+) -> None:
     def characters(mutant: str) -> set[tuple[str, int]]:
         return {(place.file, at) for place in of[mutant] for at in range(place.start, place.end)}
 

@@ -86,11 +86,11 @@ class Attempts:
         self._seeds = [*failing, *(seed for seed in seeds if seed not in failing)][:enough]
 
     def verdict(
-        self, scenario: AmberioScenario, run_paths: RunPaths | None = None, *, unbroken: bool = False
+        self, scenario: AmberioScenario, run_paths: RunPaths | None = None, *, unmutated: bool = False
     ) -> Verdict:
         """The verdict on a run of this scenario, with its seed. The run is kept if `run_paths` is given.
 
-        `unbroken`: simulate it without the mutants.
+        `unmutated`: simulate it without the mutants.
         """
         used = run_paths or RunPaths(self.root / "run")
         shutil.rmtree(used.root, ignore_errors=True)
@@ -100,7 +100,7 @@ class Attempts:
         )
 
         try:
-            mutants = () if unbroken else self._mutants
+            mutants = () if unmutated else self._mutants
             simulate(scenario, scenario.seed, used, mutants=mutants, must_live=self._must_live)
             return check_run(used)[0]
         except HarnessError as error:
@@ -109,7 +109,7 @@ class Attempts:
     def failing(self, scenario: AmberioScenario) -> AmberioScenario | None:
         """The scenario, with a seed with which it still fails in the same way; None if there is none, or no time.
 
-        With a mutant, the honest server must pass: a shrunk cluster may be one that no server could keep correct.
+        With a mutant, the unmutated server must pass: a shrunk cluster may be one that no server could keep correct.
         """
         if not scenario.operations or not _can_be_written(scenario.operations):
             return None
@@ -119,13 +119,13 @@ class Attempts:
             if self.is_over:
                 return None
             tried = replace(scenario, seed=seed)
-            if self._fails(tried) and not self.fails_unbroken(tried):
+            if self._fails(tried) and not self.fails_unmutated(tried):
                 return tried
         return None
 
-    def fails_unbroken(self, scenario: AmberioScenario) -> bool:
+    def fails_unmutated(self, scenario: AmberioScenario) -> bool:
         """Does the scenario fail without the mutants, too?"""
-        return bool(self._mutants and self.verdict(scenario, unbroken=True).anomalies)
+        return bool(self._mutants and self.verdict(scenario, unmutated=True).anomalies)
 
     def _fails(self, scenario: AmberioScenario) -> bool:
         return not self._same.isdisjoint(signatures(self.verdict(scenario)))

@@ -34,7 +34,7 @@ class _Mutants(msgspec.Struct):
 
 
 def require_trusted(run_paths: RunPaths, files: Sequence[str]) -> None:
-    """Raise HarnessError unless each mutant of the run is built in, or one of these: the run may be a stranger's."""
+    """Raise HarnessError unless each mutant of the run is built in, or one of these: the run may be untrusted."""
     for name in _read(run_paths, _Mutants).mutants:
         if name not in files and name not in catalogue.names():
             raise HarnessError(
@@ -55,9 +55,9 @@ def recorded(run_paths: RunPaths) -> AmberioScenario:
     report = read_report(run_paths)
     scenario = scenarios.load(run_paths.scenario)
     operations = read_operations(run_paths.history)
-    struck = {each.name: each for each in read_faults(run_paths)}
+    injected = {each.name: each for each in read_faults(run_paths)}
     faults = tuple(
-        _fault(planned, struck.get(planned.name), report.load_from_us) for planned in plan(scenario, report.seed)
+        _fault(planned, injected.get(planned.name), report.load_from_us) for planned in plan(scenario, report.seed)
     )
     listed = list_operations(operations, scenario, report.load_from_us)
     return replace(

@@ -51,7 +51,7 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
         notify(f"{len(whole.operations)} operations, done again")
         attempts.aim_at(original, report.seed)
         start = attempts.failing(whole)
-        if start is None and attempts.fails_unbroken(whole):
+        if start is None and attempts.fails_unmutated(whole):
             raise HarnessError(
                 f"{run_paths.root}: it fails without {', '.join(report.mutants)}, too; shrink a run without mutants"
             )
@@ -144,7 +144,7 @@ def first_findings(verdict: Verdict) -> list[str]:
 def _operation(operation: ObjectOperation, prefix: str) -> str:
     again = f", then {', then '.join(operation.tried[1:])}" if len(operation.tried) > 1 else ""
     node = (operation.tried[0] if operation.tried else operation.node) + again
-    return f"{operation.client}/{operation.op} asks {node} to {_wanted(operation, prefix)}: {_answer(operation)}"
+    return f"{operation.client}/{operation.op} asks {node} to {_wanted(operation, prefix)}: {_response(operation)}"
 
 
 def _wanted(operation: ObjectOperation, prefix: str) -> str:
@@ -169,7 +169,7 @@ def _version(version: int | None) -> str:
     return "" if version is None else f" (version {version or 'null'})"
 
 
-def _answer(operation: ObjectOperation) -> str:
+def _response(operation: ObjectOperation) -> str:
     if operation.outcome == "unknown":
         return "it never learns what came of it"
     if operation.outcome == "failed":

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from tracegen.cli import mutants as command
 from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue, probes
-from tracegen.mutants.catalogue import SOURCES, Change, Mutant
+from tracegen.mutants.catalogue import SOURCES, Mutant, SourceChange
 from tracegen.mutants.groups import Group
 from tracegen.mutants.operators import generate, mutants_of, waived
 from tracegen.mutants.start import changed
@@ -93,15 +93,15 @@ def test_probes_change_nothing_and_are_hit_whenever_their_mutant_makes_a_differe
     (boundary,) = (one for one in made if (one.line, one.what) == (4, "< is <="))
     for a, b, c in product((None, 0, 1), (0, 1, 2), (False, True)):
         probes.hits.clear()
-        honest = result_of(PROBED, (a, b, c))
-        assert result_of(probed, (a, b, c)) == honest
+        unmutated = result_of(PROBED, (a, b, c))
+        assert result_of(probed, (a, b, c)) == unmutated
         assert probes.hits[boundary.name] == (a == b)
         for one in (one for one in made if not probes.hits[one.name]):
-            assert result_of(changed(PROBED, [msgspec.to_builtins(one.change)]), (a, b, c)) == honest, one.what
+            assert result_of(changed(PROBED, [msgspec.to_builtins(one.change)]), (a, b, c)) == unmutated, one.what
 
 
 def finding(runs: Path, find: str, replacement: str, cpu_s_max: float = 60) -> str:
-    catalogue.write_mutant([Change(CHANGE, find, replacement)], file := runs / f"{hash(replacement)}.toml")
+    catalogue.write_mutant([SourceChange(CHANGE, find, replacement)], file := runs / f"{hash(replacement)}.toml")
     return run_isolated(Case(1, scenario="own-disk-hangs"), runs, (str(file),), cpu_s_max).headline
 
 
@@ -138,7 +138,7 @@ def searched(runs: Path) -> list[GeneratedResult]:
     return search_generated(MADE, MADE, CASES, runs, 1, print)[0]
 
 
-def test_a_mutant_is_caught_only_alone_and_by_a_run_that_the_honest_server_passes(
+def test_a_mutant_is_caught_only_alone_and_by_a_run_that_the_unmutated_server_passes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     results = searched(tmp_path)
@@ -152,7 +152,7 @@ def test_a_mutant_is_caught_only_alone_and_by_a_run_that_the_honest_server_passe
     assert command._generated((), None, 1, 1, tmp_path, as_json=True) == 1
 
 
-def test_given_mutants_are_caught_only_alone_and_not_by_a_run_that_the_honest_server_fails(tmp_path: Path) -> None:
+def test_given_mutants_are_caught_only_alone_and_not_by_a_run_that_the_unmutated_server_fails(tmp_path: Path) -> None:
     search = MutantSearch({one.name: Mutant((one.change,)) for one in MADE}, tmp_path)
     search.together({case: [one.name for one in MADE] for case in CASES})
     caught = {name: record.caught.case for name, record in search.records.items() if record.caught}

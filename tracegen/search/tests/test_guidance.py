@@ -21,7 +21,7 @@ from tracegen.search import coverage
 from tracegen.search.guidance import FRESH_FIRST, Guide, guided_results
 from tracegen.search.seeds import SeedSearch
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.generator.base import OF_LINKS, draw, may_both_be
+from tracegen.systems.amberio.generator.base import OF_LINKS, are_independent, draw
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.simulator import simulate
@@ -86,13 +86,13 @@ def test_a_run_with_an_archive_forgets_what_is_deleted_there_for_good(tmp_path: 
 
 
 def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> None:
-    def story(name: str, kind: str) -> str:
+    def script(name: str, kind: str) -> str:
         file = tmp_path / f"{name}.toml"
         operations = f'[{{ client = "a", node = "n1", kind = "{kind}", key = "k" }}]'
         file.write_text(f'name = "{name}"\nsays = "One writes."\nduration_s = 1.0\noperations = {operations}\n')
         return str(file)
 
-    files = story("writes", "put"), story("may-write", "put_if_absent")
+    files = script("writes", "put"), script("may-write", "put_if_absent")
     result = CliRunner().invoke(app, ["scenarios", "--coverage", *files, "--json"])
     assert result.exit_code == 0, result.output
     report = json.loads(result.stdout)
@@ -123,7 +123,7 @@ def assert_can_be_outlived(scenario: AmberioScenario) -> None:
     parsed = scenarios.parse(tomllib.loads(to_toml(scenario)), scenario.path)
     assert parsed == scenario
     for at, one in enumerate(scenario.faults):
-        assert all(may_both_be(one, other) for other in scenario.faults[at + 1 :])
+        assert all(are_independent(one, other) for other in scenario.faults[at + 1 :])
         assert scenario.cluster.nodes > 1 or one.nemesis not in OF_LINKS
         assert one.nemesis != "bit_rot" or scenario.cluster.factor >= 3
     assert scenario.cluster.min_write_replicas > scenario.cluster.factor // 2

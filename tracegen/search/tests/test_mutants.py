@@ -18,16 +18,16 @@ Result = Literal["accepted", "refused", "unchecked"]
 
 
 class Trials:
-    """Takes the place of runs: `broken` gives the result for a mutant and seed, `unbroken` for the honest server."""
+    """Takes the place of runs: `broken` gives the result for a mutant and seed, `unmutated` for a baseline."""
 
-    def __init__(self, broken: Any, unbroken: Any = lambda scenario, seed: "accepted") -> None:
+    def __init__(self, broken: Any, unmutated: Any = lambda scenario, seed: "accepted") -> None:
         self.made: list[tuple[str | None, str, int]] = []
         self._broken = broken
-        self._unbroken = unbroken
+        self._unmutated = unmutated
 
     def __call__(self, case: Case, runs: Path, group: Group, cpu_s_max: float) -> RunResult:
         self.made.append((group[0] if group else None, str(case.scenario), case.seed))
-        status: Result = self._broken(*group, case.seed) if group else self._unbroken(case.scenario, case.seed)
+        status: Result = self._broken(*group, case.seed) if group else self._unmutated(case.scenario, case.seed)
         result = RunResult.of(["why"] * (status != "accepted"), by=HARNESS if status == "unchecked" else "trace")
         return replace(result, case=case.name, seed=case.seed)
 
@@ -44,10 +44,10 @@ def test_all_caught_and_no_false_positive_is_a_success(monkeypatch: pytest.Monke
     code, text = measured(monkeypatch, trials, "--seeds", "1..30")
     assert code == 0
     assert f"{len(on_real_nodes())} of {len(on_real_nodes())} mutants caught" in text
-    honest = [(scenario, seed) for mutant, scenario, seed in trials.made if mutant is None]
-    assert f"unmutated server: {len(honest)} of {len(honest)} runs pass" in text
-    assert {seed for _, seed in honest} == set(range(1, 31))
-    assert {scenario for scenario, _ in honest} == {f"mutant-{mutant}" for mutant in on_real_nodes()}
+    unmutated = [(scenario, seed) for mutant, scenario, seed in trials.made if mutant is None]
+    assert f"unmutated server: {len(unmutated)} of {len(unmutated)} runs pass" in text
+    assert {seed for _, seed in unmutated} == set(range(1, 31))
+    assert {scenario for scenario, _ in unmutated} == {f"mutant-{mutant}" for mutant in on_real_nodes()}
 
 
 def test_a_mutant_that_needs_another_seed_gets_one(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -30,7 +30,7 @@ def invoke(*arguments: str) -> tuple[int, str, str]:
     return result.exit_code, result.stdout, result.stderr
 
 
-def test_honest_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path, is_small: bool) -> None:
+def test_unmutated_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path, is_small: bool) -> None:
     last = 2 if is_small else 6
     code, text, _ = invoke("--seeds", f"1..{last}", "--jobs", "1", "--tlc-every", "0", "--runs", str(tmp_path / "sim"))
     assert code == 0, text
@@ -54,7 +54,7 @@ CRASHES = RunResult.of(["ZeroDivisionError"], by=HARNESS)
 
 
 @pytest.mark.parametrize(
-    ("outcomes", "honest", "with_mutant"),
+    ("outcomes", "unmutated", "with_mutant"),
     [
         ((), 0, 1),
         ((FAILS,), 1, 0),
@@ -63,11 +63,11 @@ CRASHES = RunResult.of(["ZeroDivisionError"], by=HARNESS)
     ],
 )
 def test_the_exit_code_shows_whether_a_seed_failed_or_could_not_be_run(
-    outcomes: tuple[RunResult, ...], honest: int, with_mutant: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    outcomes: tuple[RunResult, ...], unmutated: int, with_mutant: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(SeedSearch, "results", lambda *_: [RunResult.of([]), *outcomes])
     arguments = ("--seeds", "1..3", "--runs", str(tmp_path))
-    assert invoke(*arguments)[0] == honest
+    assert invoke(*arguments)[0] == unmutated
     assert invoke(*arguments, "--mutant", "quorum-of-one")[0] == with_mutant
 
 
@@ -89,7 +89,7 @@ def test_a_run_on_which_the_checker_comes_to_no_verdict_is_not_accepted(
 ) -> None:
     outcome = replace(RunResult.of(["broken"] * is_found, by="trace"), kept=str(tmp_path / "1"))
 
-    async def endless(places: object) -> Verdict:
+    async def endless(run_paths: object) -> Verdict:
         raise HarnessError("the checker has no verdict after 900 s")
 
     monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
@@ -137,7 +137,7 @@ def test_tlc_and_the_checks_in_the_loop_must_agree(
 ) -> None:
     outcome = replace(RunResult.of(found, by="trace"), kept=str(tmp_path / "1"))
 
-    async def verify(places: object) -> Verdict:
+    async def verify(run_paths: object) -> Verdict:
         return verdict_with(status)
 
     monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])

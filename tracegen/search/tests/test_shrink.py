@@ -94,9 +94,9 @@ def test_a_mutant_shrinks_to_a_file_that_fails_again_in_the_same_way(
         verdict, _ = check_run(again)
         assert verdict.anomalies[0] == shrunk.verdict.anomalies[0]
         assert ways.intersection(signatures(verdict))
-    unbroken = RunPaths(tmp_path / "unbroken")
-    simulate(small, small.seed, unbroken)
-    assert check_run(unbroken)[0].anomalies == []
+    unmutated = RunPaths(tmp_path / "unmutated")
+    simulate(small, small.seed, unmutated)
+    assert check_run(unmutated)[0].anomalies == []
 
 
 def asked(run_paths: RunPaths) -> list[tuple[object, ...]]:

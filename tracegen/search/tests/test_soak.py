@@ -1,4 +1,4 @@
-"""Soak tests: the drawn scenarios, the failing runs that are kept, and how they are judged later."""
+"""Soak tests: the drawn scenarios, the failing runs that are kept, and how they are checked later."""
 
 import asyncio
 import itertools
@@ -19,8 +19,7 @@ from checker.tests.support import verdict_with
 from tracegen.cli.main import app
 from tracegen.runner.backends import BACKENDS, can_do
 from tracegen.runner.scenario_file import to_toml
-from tracegen.search.soak.draw import MUTANTS, draw, may_meet
-from tracegen.search.soak.soaking import Soaked, _one
+from tracegen.search.soak import MUTANTS, SoakResult, _one, are_compatible, draw
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.system import Amberio
 
@@ -54,25 +53,25 @@ def test_seeds_draw_most_of_the_catalogue_crossed_and_not_and_each_the_same_agai
     assert len(SEEDS) / 4 < len(crossed) < len(SEEDS) * 3 / 4
     for one in crossed:
         *others, more = one.faults
-        assert all(may_meet(more, other) for other in others)
+        assert all(are_compatible(more, other) for other in others)
 
 
 def test_faults_of_one_sort_that_overlap_are_not_joined() -> None:
     sorts = [fault for one in CATALOGUE for fault in one.faults]
     for one, other in itertools.combinations(sorts, 2):
-        if may_meet(one, other) and one.nemesis == other.nemesis:
+        if are_compatible(one, other) and one.nemesis == other.nemesis:
             assert one.ends_s < other.at_s or other.ends_s < one.at_s
 
 
 @pytest.fixture(scope="module")
-def failed(tmp_path_factory: pytest.TempPathFactory) -> Soaked:
+def failed(tmp_path_factory: pytest.TempPathFactory) -> SoakResult:
     """A run of a mutant, as a soak test makes it."""
     scenario = scenarios.find("mutant-quorum-of-one")
     runs = tmp_path_factory.mktemp("soak")
     return asyncio.run(_one(Amberio.with_mutants(["quorum-of-one"]), "sim", scenario, runs, lambda _: None))
 
 
-def test_a_failing_run_is_kept_whole(failed: Soaked) -> None:
+def test_a_failing_run_is_kept_whole(failed: SoakResult) -> None:
     assert (failed.result, failed.scenario, failed.seed) == ("failed", "mutant-quorum-of-one", 1)
     kept = Path(failed.run)
     assert {"run.json", "scenario.toml", "history.ndjson", "verdict.json"} <= {file.name for file in kept.iterdir()}
@@ -105,7 +104,7 @@ def test_a_run_that_is_accepted_is_counted_and_not_kept(tmp_path: Path) -> None:
     assert (done.result, done.run, list(tmp_path.iterdir())) == ("accepted", "", [])
 
 
-def test_a_kept_run_is_refused_again_and_a_changed_verdict_is_reported(failed: Soaked) -> None:
+def test_a_kept_run_is_refused_again_and_a_changed_verdict_is_reported(failed: SoakResult) -> None:
     assert invoke("replay", "--check-only", str(Path(failed.run).parent))[0] == 0, "it is refused as it was"
     verdict = Path(failed.run) / "verdict.json"
     verdict.write_bytes(msgspec.json.encode(verdict_with("accepted")))
@@ -115,7 +114,7 @@ def test_a_kept_run_is_refused_again_and_a_changed_verdict_is_reported(failed: S
     assert "1 runs, 1 with another verdict" in text
 
 
-def test_a_replay_of_a_simulated_run_comes_to_the_same_verdict(failed: Soaked) -> None:
+def test_a_replay_of_a_simulated_run_comes_to_the_same_verdict(failed: SoakResult) -> None:
     code, text = invoke("replay", failed.run)
     assert code == 0, text
     assert "was refused, is refused" in text and "0 with another verdict" in text

@@ -18,7 +18,7 @@ from impl.tests.waiting import run_in_idle_time
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.search.soak import soaking
+from tracegen.search import soak
 from tracegen.systems.amberio.system import Amberio
 
 pytestmark = pytest.mark.gate
@@ -56,18 +56,18 @@ class Runs:
         return verdict_with(status, "n1 died")
 
 
-def soaked(monkeypatch: pytest.MonkeyPatch, room: Path, *results: str) -> tuple[int, list[dict[str, Any]]]:
+def soaked(monkeypatch: pytest.MonkeyPatch, runs: Path, *results: str) -> tuple[int, list[dict[str, Any]]]:
     """The exit code, and the lines of a soak test whose runs end like this."""
     replace(monkeypatch, Runs(*results))
-    done = CliRunner().invoke(app, ["soak", "--minutes", MINUTES, "--runs", str(room), "--json"])
+    done = CliRunner().invoke(app, ["soak", "--minutes", MINUTES, "--runs", str(runs), "--json"])
     assert done.exception is None or isinstance(done.exception, SystemExit), done.exception
     return done.exit_code, [json.loads(line) for line in done.stdout.splitlines()]
 
 
 def replace(monkeypatch: pytest.MonkeyPatch, runs: Runs) -> None:
-    monkeypatch.setattr(soaking, "time", runs)
-    monkeypatch.setattr(soaking, "record", runs.execute)
-    monkeypatch.setattr(soaking, "check", runs.check)
+    monkeypatch.setattr(soak, "time", runs)
+    monkeypatch.setattr(soak, "record", runs.execute)
+    monkeypatch.setattr(soak, "check", runs.check)
 
 
 @pytest.mark.parametrize(
@@ -110,7 +110,7 @@ def test_nothing_is_left_of_a_run_that_is_interrupted(tmp_path: Path, monkeypatc
     replace(monkeypatch, runs)
 
     async def follow() -> None:
-        async for _ in soaking.soak(Amberio.with_mutants, "process", 1, 60.0, tmp_path, lambda _: None):
+        async for _ in soak.soak(Amberio.with_mutants, "process", 1, 60.0, tmp_path, lambda _: None):
             pass
 
     with pytest.raises(TimeoutError):

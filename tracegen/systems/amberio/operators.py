@@ -1,6 +1,6 @@
 """Operators who change the membership of a cluster beside its load and its faults.
 
-They follow the scenario's `changes`, each request at a node chosen by chance:
+They follow the scenario's `changes`, each request at a node chosen at random:
 
     add n4 n5, remove n1    one change; also `replace n1 n4`, `dead n2`, `weight n1 3`, `factor 5`
     factor 3 3              with a write quorum
@@ -9,13 +9,13 @@ They follow the scenario's `changes`, each request at a node chosen by chance:
     auto 0.5                nodes that are down for so many seconds are declared dead
     limit 20000             bytes a second for each receiver
     pause, resume           each a step of its own
-    settle                  wait until all slots have moved
+    finalize                wait until all slots have moved
     removed n2              wait until it is
     sleep 1.5
     churn 20                so many new epochs in a row, which change only the limit
     random                  two operators at once, with any changes, until the load ends
 
-In the end all nodes are added, so that the usual checks apply. The cluster must then settle.
+In the end all nodes are added, so that the usual checks apply. The cluster must then finalize its epoch.
 """
 
 import asyncio
@@ -86,7 +86,7 @@ class Operators(Workload, ABC):
             case ["churn", epochs]:
                 for epoch in range(int(epochs)):
                     await self.run_step(f"limit {10**8 + epoch}")
-            case ["settle"]:
+            case ["finalize"]:
                 while await self.unfinalized() and not self._is_over:  # noqa: ASYNC110 # many things end this
                     await asyncio.sleep(AGAIN_S)
             case ["sleep", seconds]:
@@ -115,7 +115,7 @@ class Operators(Workload, ABC):
 
     async def stop(self) -> list[str]:
         """Stop it, once all faults are healed, and add all nodes. Returns one line for each finding."""
-        if any(step.startswith(("settle", "removed", "plan")) for step in self._steps_left):
+        if any(step.startswith(("finalize", "removed", "plan")) for step in self._steps_left):
             self.late = [f"the load ended during `{self._steps_left[0]}`: {'; '.join(await self.unfinalized())}"]
         self._is_over, shape = True, self.shape
         everybody = [self._added(node) for node in shape.node_ids]
@@ -131,7 +131,7 @@ class Operators(Workload, ABC):
                     await asyncio.sleep(5 * AGAIN_S)
         except TimeoutError:
             lines = await self.unfinished() or ["the membership cannot be changed"]
-            return [f"after {self.timeout_s:g} s of rest, {'; '.join(lines[:6])}"]
+            return [f"after {self.timeout_s:g} s without load or faults, {'; '.join(lines[:6])}"]
         return self.problems
 
     async def _follow(self) -> None:
@@ -205,19 +205,19 @@ class RemoteOperators(Operators):
         return response is not None
 
     async def present(self) -> Collection[str]:
-        await self._look()
+        await self._refresh()
         members = (each["member"] for each in self._latest["members"])
         return set(self.shape.node_ids).difference(each["node"] for each in members if each["state"] == "removed")
 
     async def unfinalized(self) -> list[str]:
-        await self._look()
+        await self._refresh()
         if self._latest["is_finalized"]:
             return []
         progress = {each["member"]["node"]: each["progress"] for each in self._latest["members"] if each["progress"]}
         reasons = (f"{node}: {of[key]}" for node, of in progress.items() for key in ("trouble", "waits_for") if of[key])
         return [f"epoch {self._latest['epoch']} is not finalized", *reasons]
 
-    async def _look(self) -> None:
+    async def _refresh(self) -> None:
         """A node that is out, or cut off, may answer from an earlier epoch."""
         status = await self._request(self.rng.choice(self._cluster.nodes), "GET", MEMBERSHIP)
         if status is not None and status["epoch"] >= self._latest["epoch"]:

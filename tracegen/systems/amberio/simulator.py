@@ -75,7 +75,7 @@ def simulate(
     notify: Callable[[str], None] = lambda _: None,
     must_live: bool = True,
 ) -> RunReport:
-    """Carry out the run and write its directory. Raises HarnessError if that fails.
+    """Execute the run and write its directory. Raises HarnessError if that fails.
 
     Uncaught exceptions in a node's code are among the report's problems. `must_live`: once all faults are healed, check
     that pending requests are answered and new writes succeed in time. Runs with mutants use a separate process that

@@ -9,7 +9,7 @@ import pytest
 
 from checker.history import read_history
 from tracegen.runner.scenario_file import to_toml
-from tracegen.search.soak import draw
+from tracegen.search import soak
 from tracegen.systems.loading import TOY, load, load_scenario
 from tracegen.systems.tests.test_systems import tracegen
 
@@ -56,7 +56,7 @@ def test_a_file_is_validated_against_its_system() -> None:
 
 
 def test_a_soak_test_draws_rotations_and_overlapping_faults_and_each_can_be_read_back() -> None:
-    drawn, file = [draw.draw_for(load("toy"), seed) for seed in range(30)], Path("drawn.toml")
+    drawn, file = [soak.draw_for(load("toy"), seed) for seed in range(30)], Path("drawn.toml")
     for scenario in drawn:
         file.write_text(to_toml(scenario))
         assert load_scenario(str(file))[1] == replace(scenario, path=file)

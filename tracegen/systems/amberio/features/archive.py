@@ -25,7 +25,7 @@ ITERATIONS: Final = 3
 LEFT_OVER: Final = (1, 5)
 """The generations of objects that an earlier cluster of the same name has left in the archive."""
 EVICTED_S: Final = 4.0
-"""Time enough to ship a head, settle it, and evict its parts."""
+"""Time enough to ship a head, finalize it, and evict its parts."""
 SHIPPED_S: Final = 1.5
 _NEXT_CENTURY: Final = xml(Retention=xml(Mode="GOVERNANCE", RetainUntilDate="2100-01-01T00:00:00Z"))
 
@@ -73,7 +73,7 @@ class ArchiveWorkload(FeatureWorkload):
         return [
             *(f"{each} is transitioned, and not evicted" for each in self._cold),
             *(f"{each} is not evicted after its restore" for each in self._restored_briefly if self._holders(each)),
-            *(f"{node} still has {path} set aside" for node in self._cluster.nodes for path in self._refusals(node)),
+            *(f"{node} still has {path} quarantined" for node in self._cluster.nodes for path in self._refusals(node)),
             *(f"the archive has not taken {each}" for each in self._overwritten if held.get(_key(each)) != _body(each)),
         ]
 
@@ -87,19 +87,19 @@ class ArchiveWorkload(FeatureWorkload):
         self._restored_briefly.append(target)
 
     async def _have_refused(self, target: str) -> None:
-        """What the archive refuses, while it takes the rest, is set aside on all replicas until it takes that, too."""
+        """What the archive refuses, while it takes the rest, is quarantined on all replicas until it takes that."""
         assert self._cluster.archive is not None
         self._cluster.archive.refused_keys.add(_key(target))
         if await self._put(target):
             await asyncio.sleep(SHIPPED_S)
             self.findings += (
-                f"{node} has not set {target} aside" for node in self._cluster.nodes if not self._refusals(node)
+                f"{node} has not quarantined {target}" for node in self._cluster.nodes if not self._refusals(node)
             )
             self._overwritten.append(target)
         self._cluster.archive.refused_keys.clear()
 
     async def _label(self, target: str) -> None:
-        """Whoever reads the archive directly finds an object's type, headers and metadata there.
+        """A client that reads the archive directly finds an object's type, headers and metadata there.
 
         What S3 would not take as it is gets there encoded.
         """

@@ -30,7 +30,7 @@ WAIT_S: Final = 120
 """Longer than any back-off, and than a client waits for the archive."""
 OUTAGE_S: Final = 20
 RETRIED_S: Final = 10.0
-"""A head that is set aside is tried again within this time."""
+"""A head that is quarantined is tried again within this time."""
 
 State = dict[str, Any]
 
@@ -102,7 +102,7 @@ class ArchiveOperatorWorkload(FeatureWorkload):
         expect("the index", items, [(path, path == asked) for path in paths])
 
     async def _outage(self) -> None:
-        """Nodes report what waits and since when, and the trouble until it is over. Nothing is set aside."""
+        """Nodes report what waits and since when, and the trouble until it is over. Nothing is quarantined."""
         self._archive.faults.outage = "refuses"
         await self.configure(f"/{BACK}/waits", "12345")
         await asyncio.sleep(OUTAGE_S)
@@ -123,13 +123,13 @@ class ArchiveOperatorWorkload(FeatureWorkload):
         )
 
     async def _failing_keys(self) -> None:
-        """What keeps failing while the archive takes the rest is set aside, and tried again unless it is dropped."""
+        """What keeps failing while the archive takes the rest is quarantined, and tried again unless it is dropped."""
         dropped, retried, left = paths = [f"{BACK}/{name}" for name in ("dropped", "retried", "waited-for")]
         self._archive.failing_keys |= {KEY_PREFIX + path for path in paths}
         for path in paths:
             await self.configure(f"/{path}", "failing")
         await self._states_once(
-            "failing keys are set aside", lambda state: _refused(state) == dict.fromkeys(paths, False)
+            "failing keys are quarantined", lambda state: _refused(state) == dict.fromkeys(paths, False)
         )
         await self._post(f"drop/{BACK}/waits", 404)
         expect("a drop", await self._post(f"drop/{dropped}", 200), {"path": dropped, "generation": 1})
@@ -189,7 +189,7 @@ class ArchiveOperatorWorkload(FeatureWorkload):
 
 
 def _refused(state: State) -> dict[str, bool]:
-    """The paths that are set aside, and whether each is dropped."""
+    """The paths that are quarantined, and whether each is dropped."""
     return {each["path"]: each["is_dropped"] for each in state["refused"]}
 
 

@@ -48,7 +48,7 @@ class CatalogWorkload(FeatureWorkload):
             await self._append(self.rng.sample(NAMESPACES, self.rng.randint(1, 2)))
 
     async def outstanding(self) -> list[str]:
-        """No crashed transaction blocks a table; and the history is judged."""
+        """No crashed transaction blocks a table; and the history is checked."""
         is_done = await self._append(list(NAMESPACES)) and all([await self._load(name) for name in NAMESPACES])
         anomalies = AppendLists(Isolation.STRICT_SERIALIZABLE).check(sorted(self._history, key=lambda each: each.id))
         self.findings += [f"commits to the catalog show {each.name}: {each.explanation}" for each in anomalies]

@@ -128,7 +128,9 @@ class SimDeliveryClient:
 
     async def _deliver(self, arrive: Callable[[], Awaitable[T]]) -> T:
         """What is under way belongs to no node, so it outlives its sender."""
-        if self._rng.random() < LOST_SHARE or self._workload.findings:  # a loop of replicas would never come to rest
+        if (
+            self._rng.random() < LOST_SHARE or self._workload.findings
+        ):  # a loop of replicas would never become quiescent
             raise TargetUnavailable("lost")
         late_s = self._rng.uniform(0, LATE_S_MAX) if self._rng.random() < LATE_SHARE else 0.0
 

@@ -1,6 +1,6 @@
 """Logged buckets beside ordinary ones: S3 clients write them, and read their present and their past.
 
-Each iteration is the only writer of its keys, so it knows what they held at every sequence number that it was told. It
+Each iteration is the only writer of its keys, so it knows what they held at every sequence number that it has seen. It
 ends at the first write whose outcome is unknown.
 """
 
@@ -23,7 +23,7 @@ from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
-from tracegen.systems.amberio.sim.shared_log import Link, SharedLog
+from tracegen.systems.amberio.sim.shared_log import SharedLog, SimLogClient
 from tracegen.systems.amberio.workload.exchange import header
 from tracegen.systems.amberio.workload.native import BLOBS
 from tracegen.systems.amberio.workload.prefill import STATE
@@ -62,11 +62,11 @@ Bodies = Mapping[str, bytes | None]
 
 
 class _Past(NamedTuple):
-    """What the keys of an iteration held at a sequence number, which it was told at this time."""
+    """What the keys of an iteration held at a sequence number, which it has seen at this time."""
 
     seq: int
     bodies: Bodies
-    told_ms: int
+    seen_ms: int
 
 
 class LoggedBucketsWorkload(FeatureWorkload):
@@ -88,11 +88,11 @@ class LoggedBucketsWorkload(FeatureWorkload):
         files = self._hot[node] = self.rng.choice((left, left.after_power_cut(self.rng), MemoryFiles()))
         clock, random = self._cluster.sim_node(node).clock, SimRandom(self.rng)
         archive = RemoteArchive(self._bucket.access(node), ArchiveLimits(), clock, random)
-        return LogEnvironment(Link(self._log, node), archive, "", files, clock, random, sizes=SIZES)
+        return LogEnvironment(SimLogClient(self._log, node), archive, "", files, clock, random, sizes=SIZES)
 
     async def prepare(self) -> None:
         """See `FeatureWorkload`."""
-        self._answered = 0
+        self._acknowledged = 0
         self._final: dict[str, bytes | None] = {}
         self._unknown: set[str] = set()
         for bucket in (PLAIN, *ORDINARY):
@@ -116,8 +116,8 @@ class LoggedBucketsWorkload(FeatureWorkload):
             history.append(past)
             self._final |= past.bodies
             await self._read_natively(path, past.bodies[path])
-            await self._look(folder, past, is_present=True)
-            await self._look(folder, self.rng.choice(history), is_present=False)
+            await self._read_at(folder, past, is_present=True)
+            await self._read_at(folder, self.rng.choice(history), is_present=False)
         await self._try_what_must_fail(folder, history[-1])
 
     async def outstanding(self) -> list[str]:
@@ -130,7 +130,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
         marks = await self._log.marks()
         if not await self._check_lists():
             return ["the native API does not list the logged buckets"]
-        if not self._answered:
+        if not self._acknowledged:
             return ["no write to a logged bucket was acknowledged"]
         return [] if marks.trimmed == marks.last else [f"the log stays at {marks}"]
 
@@ -144,7 +144,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
 
     async def _write(self, path: str, bodies: Bodies) -> _Past | None:
         """Write or delete an object; None if the outcome is unknown."""
-        owed, kind = self._answered, self.rng.choices(("small", "large", "upload", "delete"), (6, 1, 1, 3))[0]
+        least_seq, kind = self._acknowledged, self.rng.choices(("small", "large", "upload", "delete"), (6, 1, 1, 3))[0]
         body: bytes | None = None
         if kind == "delete":
             response = await self.ask("DELETE", f"/{path}")
@@ -158,10 +158,12 @@ class LoggedBucketsWorkload(FeatureWorkload):
             return None
         seq = int(header(response, b"x-amberio-seq") or -1)
         is_new = body is not None or bodies.get(path) is not None
-        if response.status not in (200, 204) or seq < owed + is_new:
-            self.findings.append(f"a write of {path} ({kind}) after {owed} is answered at {seq} with {_told(response)}")
+        if response.status not in (200, 204) or seq < least_seq + is_new:
+            self.findings.append(
+                f"a write of {path} ({kind}) after {least_seq} is answered at {seq} with {_shown(response)}"
+            )
             return None
-        self._answered = max(seq, self._answered)
+        self._acknowledged = max(seq, self._acknowledged)
         return _Past(seq, {**bodies, path: body}, self.now_ms())
 
     async def _upload(self, path: str, body: bytes) -> Response:
@@ -193,7 +195,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
 
     # -- reading
 
-    async def _look(self, folder: str, past: _Past, *, is_present: bool) -> None:
+    async def _read_at(self, folder: str, past: _Past, *, is_present: bool) -> None:
         """Read an object, and list the folder. Only a follower needs to be told how recent the present is."""
         when = {"x-amberio-min-seq" if is_present else "x-amberio-at-seq": str(past.seq)}
         path = folder + self.rng.choice(KEYS)
@@ -201,10 +203,10 @@ class LoggedBucketsWorkload(FeatureWorkload):
         start = self.rng.randrange(len(body or b" "))
         response = await self.ask("GET", f"/{path}", "", {**when, "range": f"bytes={start}-"})
         listed = await self._list(folder, when)
-        if not is_present and self.now_ms() - past.told_ms > 1000 * RETENTION_S / 2:
+        if not is_present and self.now_ms() - past.seen_ms > 1000 * RETENTION_S / 2:
             return  # it may have expired
         if response.status < 500 and not _is(response, body and body[start:]):
-            self.findings.append(f"{path} is read with {when} as {_told(response)}, and was {body!r:.40}")
+            self.findings.append(f"{path} is read with {when} as {_shown(response)}, and was {body!r:.40}")
         if listed not in (None, wanted := sorted(path for path, body in past.bodies.items() if body is not None)):
             self.findings.append(f"{folder} is listed with {when} as {listed}, and had {wanted}")
 
@@ -213,7 +215,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
         response = await self.ask("GET", f"{BLOBS}/{path}")
         is_right = response.status in (404, 410) if body is None else (response.status, response.body) == (200, body)
         if response.status < 500 and not is_right:
-            self.findings.append(f"{path} is read by the native API as {_told(response)}, and is {body!r:.40}")
+            self.findings.append(f"{path} is read by the native API as {_shown(response)}, and is {body!r:.40}")
 
     async def _list(self, folder: str, when: Mapping[str, str]) -> list[str] | None:
         """The paths in a folder, by pages; None without an answer."""
@@ -255,9 +257,9 @@ class LoggedBucketsWorkload(FeatureWorkload):
         return paths
 
 
-def _is(answer: Response, content: bytes | None) -> bool:
-    return answer.status == 404 if content is None else (answer.status, answer.body) == (206, content)
+def _is(response: Response, content: bytes | None) -> bool:
+    return response.status == 404 if content is None else (response.status, response.body) == (206, content)
 
 
-def _told(answer: Response) -> str:
-    return f"{answer.status} {answer.body[:200]!r}"
+def _shown(response: Response) -> str:
+    return f"{response.status} {response.body[:200]!r}"

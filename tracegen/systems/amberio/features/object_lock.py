@@ -134,8 +134,8 @@ class ObjectLockWorkload(FeatureWorkload):
         return await self.ask("GET", target)
 
 
-def _version(answer: Response) -> str | None:
-    return header(answer, b"x-amz-version-id") if answer.status == 200 else None
+def _version(response: Response) -> str | None:
+    return header(response, b"x-amz-version-id") if response.status == 200 else None
 
 
 def _iso(at_ms: int) -> str:

@@ -52,10 +52,12 @@ class RepairsWorkload(FeatureWorkload):
         """Digests differ where the heads do, and count them."""
         found = [await self._at(node, self._running(node).replica.slotlets(slot, 1)) for node in nodes]
         for digit in "0123456789abcdef":
-            told = [[(each.digest, each.objects) for each in of_node if each.prefix == digit] for of_node in found]
+            reported = [[(each.digest, each.objects) for each in of_node if each.prefix == digit] for of_node in found]
             held = [self._generations(node, slot, digit) for node in nodes]
-            if (told[0] == told[1]) != (held[0] == held[1]) or sum(count for _, count in told[0]) != len(held[0]):
-                self.findings.append(f"{nodes} hold {held} in group {digit} of slot {slot}, and report {told}")
+            if (reported[0] == reported[1]) != (held[0] == held[1]) or sum(count for _, count in reported[0]) != len(
+                held[0]
+            ):
+                self.findings.append(f"{nodes} hold {held} in group {digit} of slot {slot}, and report {reported}")
             heads = await self._at(nodes[0], self._running(nodes[0]).replica.heads(slot, [digit]))
             if {path: head.generation for path, head in heads} != held[0]:
                 self.findings.append(f"{nodes[0]} holds {held[0]} in group {digit} of slot {slot}, and shows {heads}")
@@ -84,8 +86,8 @@ class RepairsWorkload(FeatureWorkload):
 
         rows = self._registers(node).items()
         held = [path for path, each in rows if path.startswith(BUCKET) and each.head and not each.head.deleted]
-        if (told := await self._at(node, live())) != held:
-            self.findings.append(f"{node} holds {held}, and walks through {told}")
+        if (reported := await self._at(node, live())) != held:
+            self.findings.append(f"{node} holds {held}, and walks through {reported}")
 
     def _behind(self, slot: int, node: str, source: str) -> list[str]:
         own = {path: each.accepted for path, each in self._registers(node, slot).items()}

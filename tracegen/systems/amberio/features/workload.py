@@ -1,4 +1,4 @@
-"""What all workloads share: a few clients that repeat one iteration, each request at a node chosen by chance."""
+"""What all workloads share: a few clients that repeat one iteration, each request at a node chosen at random."""
 
 import asyncio
 import random
@@ -41,7 +41,7 @@ class FeatureWorkload(Workload, ABC):
 
     @abstractmethod
     async def iteration(self, number: int) -> None:
-        """Send some requests, and judge the answers."""
+        """Send some requests, and check the answers."""
 
     @abstractmethod
     async def outstanding(self) -> list[str]:
@@ -60,7 +60,9 @@ class FeatureWorkload(Workload, ABC):
             if self.findings or not await self.outstanding():
                 return self.findings[:FINDINGS_MAX]
             await asyncio.sleep(1)
-        return [f"after {TIMEOUT_S} s of rest, {line}" for line in await self.outstanding()][:FINDINGS_MAX]
+        return [f"after {TIMEOUT_S} s without load or faults, {line}" for line in await self.outstanding()][
+            :FINDINGS_MAX
+        ]
 
     async def ask(
         self, method: str, target: str, body: str | bytes = "", headers: Mapping[str, str] | None = None

@@ -2,7 +2,7 @@
 
 Swarm testing (Groce et al., 2012): a run with few kinds of operations and faults goes deeper than one with all of them,
 so each seed first draws what to leave out. A correct server must survive every drawn scenario: all faults heal before
-the load ends, and bits rot only where there is another copy.
+the load ends, and bits flip only where there is another copy.
 
 Each option has its own random generator, so the rest of a seed's scenario is the same with and without it.
 """
@@ -50,7 +50,7 @@ GRACE_S: Final = (0.0, 0.1, 0.5)
 LOST_SHARE: Final = 0.5
 """The share of runs with a node's death in which the node also loses its disk."""
 CORRUPT_SHARE: Final = 0.5
-"""The share of the remaining ones in which some of its rows rot."""
+"""The share of the remaining ones in which some of its rows become corrupt."""
 BAD_SECTORS_SHARE: Final = 0.4
 """How often parts become unreadable instead of corrupt."""
 NO_POWER_SHARE: Final = 0.7
@@ -75,7 +75,7 @@ OF_NODES: Final = (
     "clock_skew",
 )
 OF_BODIES: Final = ("kill", "power_cut", "bit_rot", "disk_full", "drop", "flap")
-"""Faults that can lose bodies, even if they do not strike at a certain moment."""
+"""Faults that can lose bodies, even if they do not occur at a certain moment."""
 OF_LINKS: Final = ("partition", "one_way", "flap", "delay", "drop", "mangle", "half_open")
 
 
@@ -209,7 +209,7 @@ def _faults(rng: random.Random, shape: ClusterShape, kinds: list[str], duration_
     for _ in range(_weighted(rng, FAULTS)):
         for _ in range(TRIES):
             fault = draw_fault(rng, shape, rng.choice(kinds), duration_s)
-            if all(may_both_be(fault, other) for other in found):
+            if all(are_independent(fault, other) for other in found):
                 found.append(fault)
                 break
     return tuple(sorted(found, key=lambda fault: fault.at_s))
@@ -228,7 +228,7 @@ def _with_a_lost_disk(rng: random.Random, shape: ClusterShape, faults: tuple[Fau
 def _or_a_rolled_back_disk(
     rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...], duration_s: float
 ) -> tuple[FaultSpec, ...]:
-    """The same faults; or, in a few of the longer runs, only a disk that is restored from an old copy."""
+    """The same faults; or, in a few of the longer runs, only a disk that is restored from a backup."""
     if shape.factor < 2 or duration_s < max(ROLLBACK_S) + 1 or rng.random() >= ROLLBACK_SHARE:
         return faults
     node = rng.choice(shape.node_ids)
@@ -236,7 +236,7 @@ def _or_a_rolled_back_disk(
 
 
 def _with_corrupt_rows(rng: random.Random, shape: ClusterShape, faults: tuple[FaultSpec, ...]) -> tuple[FaultSpec, ...]:
-    """The same faults, but rows of one node that dies may rot, unless other faults lose copies, too."""
+    """The same faults, but rows of one node that dies may become corrupt, unless other faults lose copies, too."""
     ends = [fault for fault in faults if fault.nemesis in ("kill", "restart") and "+" not in fault.target]
     loses_copies = any(fault.nemesis in ("bit_rot", "disk_lost", "disk_restored") for fault in faults)
     if not ends or loses_copies or shape.factor < 2 or rng.random() >= CORRUPT_SHARE:
@@ -252,19 +252,19 @@ def _and_then_no_power(rng: random.Random, faults: tuple[FaultSpec, ...], durati
         return faults
     at_s = round(failed.at_s + failed.for_s + QUIET_S + rng.uniform(0.0, 0.5), 2)
     cut = FaultSpec("power_cut", at_s, QUIET_S, target=failed.target)
-    if at_s + 2 * QUIET_S > duration_s or not all(may_both_be(cut, other) for other in faults):
+    if at_s + 2 * QUIET_S > duration_s or not all(are_independent(cut, other) for other in faults):
         return faults
     return (*faults, cut)
 
 
-def may_both_be(one: FaultSpec, other: FaultSpec) -> bool:
+def are_independent(one: FaultSpec, other: FaultSpec) -> bool:
     """Can both faults be told apart and repaired independently? Two of one node, or of links, must not overlap."""
     if {one.nemesis, other.nemesis} <= LOSES_COPIES:
         return False
     if one.nemesis != other.nemesis and {one.nemesis, other.nemesis} & set(ARCHIVE_NEMESES):
         return True
     if "disk_restored" in (one.nemesis, other.nemesis):
-        return False  # whether the old copy is detected depends on which nodes are up
+        return False  # whether the rollback is detected depends on which nodes are up
     if (one.nemesis in OF_LINKS) != (other.nemesis in OF_LINKS):
         return True
     if one.nemesis in (*OF_NODES, "bad_sectors", "disk_lost", "corrupt_rows") and not set(one.target.split("+")) & set(
@@ -392,11 +392,11 @@ SMALL_LIMITS_SHARE: Final = 0.4
 ONLY_SYNCS_SHARE: Final = 0.3
 """The share of seeds whose slow disks are slow only in syncs."""
 CORRUPT_EVENTS_SHARE: Final = 0.4
-"""The share of seeds in which events rot instead of registers."""
+"""The share of seeds in which events become corrupt instead of registers."""
 LONG_SHARE: Final = 0.9
 """The share of seeds with an archive that run long enough for evictions, and for late writes to be detected."""
 LONG_S: Final = 6.0
-"""How much longer these runs are: nodes check what they archived again after the longest life of a request."""
+"""How much longer these runs are: nodes check what they archived again after the longest lifetime of a request."""
 LONG_LIFETIME_S: Final = 1.0
 LONG_GRACE_S: Final = 0.5
 FEWER: Final = 1.4
@@ -433,7 +433,7 @@ def with_rare_shape(seed: int, shape: ClusterShape, load: LoadShape) -> ClusterS
 
 
 def with_rare_faults(seed: int, shape: ClusterShape, faults: Sequence[FaultSpec]) -> tuple[FaultSpec, ...]:
-    """The same faults, but perhaps only syncs are slow, or the events of a dead node have rotted, not its registers.
+    """The same faults, but perhaps only syncs are slow, or the events of a dead node are corrupt, not its registers.
 
     A node with corrupt events has lost its disk, so enough others must have all that it had.
     """

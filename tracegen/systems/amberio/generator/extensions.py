@@ -190,7 +190,7 @@ def glitches(seed: int) -> AmberioScenario:
         scenario = extend(seed, scenario)
     period_s, delay_ms = rng.choice(PERIODS_S), rng.choice(LONGEST_MS)
     glitching = FaultSpec("glitches", 0.0, scenario.duration_s, target="all", period_s=period_s, delay_ms=delay_ms)
-    # whether an old copy of a disk is noticed depends on what has got through
+    # whether a rolled-back disk is noticed depends on what has got through
     others = (fault for fault in scenario.faults if fault.nemesis != "disk_restored")
     return replace(scenario, faults=(*others, glitching))
 

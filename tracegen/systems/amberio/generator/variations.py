@@ -12,7 +12,7 @@ from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import ARCHIVE_NEMESES
-from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, draw_archive_fault, draw_fault, may_both_be
+from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, are_independent, draw_archive_fault, draw_fault
 from tracegen.systems.amberio.operations import KINDS_OF
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape
 
@@ -92,7 +92,7 @@ def load_of_the_other(rng: random.Random, scenario: AmberioScenario, other: Ambe
 
 
 def other_pace(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
-    """Change the clients' patience: time-outs, retries, and how often they switch nodes."""
+    """Change the clients' persistence: time-outs, retries, and how often they switch nodes."""
     return _loaded(
         scenario,
         deadline_s=round(rng.uniform(0.1, 2.0), 2),
@@ -131,7 +131,7 @@ def _able(scenario: AmberioScenario) -> list[str]:
 def _with_fault(rng: random.Random, scenario: AmberioScenario, nemesis: str) -> AmberioScenario:
     for _ in range(TRIES):
         fault = _draw(rng, scenario, nemesis)
-        if all(may_both_be(fault, known) for known in scenario.faults):
+        if all(are_independent(fault, known) for known in scenario.faults):
             return replace(scenario, faults=tuple(sorted((*scenario.faults, fault), key=lambda each: each.at_s)))
     return scenario
 

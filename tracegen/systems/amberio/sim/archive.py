@@ -20,9 +20,9 @@ from impl.model import PART_BYTES
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import ArchiveChange, ArchiveEntry, ArchiveRoute, ExistingObject, Outage, ProbeResult
-from tracegen.systems.amberio.sim.boto import Fields, Request, SimClient
+from tracegen.systems.amberio.sim.boto import BucketRequest, Fields, SimBotoClient
 from tracegen.systems.amberio.sim.environment import SimClock
-from tracegen.systems.amberio.sim.fake_bucket import Failure, FakeBucket, generation_of, sha256_of
+from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket, generation_of, sha256_of
 
 LATENCY_S: Final = (0.005, 0.05)
 BYTES_PER_S: Final = 20e6
@@ -34,7 +34,7 @@ FOR_EVER_S: Final = float("inf")
 
 
 @dataclass
-class Faults:
+class BucketFaults:
     """The current faults of the archive for all nodes. Each node's route has its own faults in addition.
 
     Probabilities are per request. `only` restricts them to these S3 operations; empty means all.
@@ -42,8 +42,8 @@ class Faults:
     - `outage`: no request arrives, and answers to earlier requests are lost.
     - `slow_s`: each request is delayed by a random time, up to this.
     - `throttle`: refused with 503 SlowDown, which asks to retry after `retry_after_s` if that is not None.
-    - `fail`: an internal error, 500; half of these requests are carried out all the same.
-    - `lose`: carried out, but the answer is lost; half of these connections break, the others stay silent.
+    - `fail`: an internal error, 500; half of these requests are executed all the same.
+    - `lose`: executed, but the answer is lost; half of these connections break, the others stay silent.
     - `refuse`: the access keys are no longer valid.
     """
 
@@ -74,7 +74,7 @@ class SimBucket:
         request_lifetime_s: float = FOR_EVER_S,
         part_bytes: int = PART_BYTES,
     ) -> None:
-        self.faults = Faults()
+        self.faults = BucketFaults()
         self.on_change: Callable[[], None] = lambda: None
         self.late = 0
         self.cut_off: set[str] = set()
@@ -93,7 +93,7 @@ class SimBucket:
 
     def access(self, name: str) -> ArchiveBucket:
         """The bucket as this node reaches it. While the name is in `cut_off`, the node sees a silent outage."""
-        client = SimClient(self._fake_bucket, partial(self._send, name))
+        client = SimBotoClient(self._fake_bucket, partial(self._send, name))
         return S3Bucket(client, "simulated", client, FOR_EVER_S, SimClock(self._loop))
 
     # -- for the harness
@@ -115,7 +115,7 @@ class SimBucket:
         """Multipart uploads that have begun and are neither completed nor aborted."""
         return len(self._fake_bucket.uploads)
 
-    def rot(self, key: str) -> None:
+    def flip_bit(self, key: str) -> None:
         """Flip a bit of an object, which must not be empty."""
         about, content = self._fake_bucket.objects[key]
         corrupt = bytearray(content)
@@ -129,15 +129,15 @@ class SimBucket:
         waiting = [asked for asked in self._left_in_silence if asked.name == node]
         self._left_in_silence = [asked for asked in self._left_in_silence if asked.name != node]
         for asked in waiting:
-            asked.settle(Failure())
+            asked.resolve(BucketFailure())
 
     async def probe_route(self, node: str, timeout_s: float) -> ProbeResult:
         began_s = self._loop.time()
         result: Literal["answered", "broken", "stalled"]
         try:
             async with asyncio.timeout(timeout_s):
-                reply = await self._send(node, Request("list_objects", dict))
-            result = "broken" if reply == Failure() else "answered"
+                reply = await self._send(node, BucketRequest("list_objects", dict))
+            result = "broken" if reply == BucketFailure() else "answered"
         except TimeoutError:
             result = "stalled"
         return ProbeResult(result, (self._loop.time() - began_s) * 1000)
@@ -157,14 +157,14 @@ class SimBucket:
 
     # -- a request in flight
 
-    def _send(self, name: str, request: Request) -> "asyncio.Future[Fields | Failure]":
+    def _send(self, name: str, request: BucketRequest) -> "asyncio.Future[Fields | BucketFailure]":
         asked = _Asked(name, request, self._loop.create_future(), self._loop.time())
         slow_s = self._draw.random() * self.faults.slow_s
         if slow_s:
             self.done["slow"] += 1
         slow_s += self._slow_s_of_way(name) + asked.held_s("late_call")
         self._later(slow_s, request.size_bytes, lambda: self._arrive(asked))
-        return asked.answered
+        return asked.future
 
     def _arrive(self, asked: "_Asked") -> None:
         fate = self._draw_fate(asked.operation)
@@ -173,11 +173,11 @@ class SimBucket:
         way = self._ways.get(asked.name)
         if way is not None and (asked.key in self.refused_keys or way.faults.refuses(asked.key)):
             way.done["refuse"] += 1
-            fate = _Fate(False, Failure(403, "AccessDenied"))
+            fate = _Fate(False, BucketFailure(403, "AccessDenied"))
         elif asked.key in self.failing_keys:
-            fate = _Fate(False, Failure(500, "InternalError"))
+            fate = _Fate(False, BucketFailure(500, "InternalError"))
         elif asked.glitch and asked.glitch.kind in ("failed_call", "lost_response"):
-            fate = _Fate(asked.glitch.kind == "lost_response", Failure())
+            fate = _Fate(asked.glitch.kind == "lost_response", BucketFailure())
         else:
             fate = self._draw_fate_of_way(asked) or fate
         if fate.late_s:
@@ -188,7 +188,7 @@ class SimBucket:
     def _hold_back(self, asked: "_Asked", fate: "_Fate") -> None:
         self.late += 1
         if not fate.is_silent:
-            asked.settle(Failure())
+            asked.resolve(BucketFailure())
         self._later(fate.late_s, 0, lambda: self._arrive_late(asked))
 
     def _arrive_late(self, asked: "_Asked") -> None:
@@ -198,7 +198,7 @@ class SimBucket:
 
     def _execute(self, asked: "_Asked", fate: "_Fate") -> None:
         if self._loop.time() - asked.at_s > self._lifetime_s:
-            fate = _Fate(False, Failure(403, "RequestTimeTooSkewed"))
+            fate = _Fate(False, BucketFailure(403, "RequestTimeTooSkewed"))
         self.requests[asked.operation] += 1
         self.in_flight += 1
         self.in_flight_most = max(self.in_flight, self.in_flight_most)
@@ -208,7 +208,7 @@ class SimBucket:
             self._fake_bucket.sent_at_s = asked.at_s
             try:
                 response = asked.step()
-            except Failure as refusal:
+            except BucketFailure as refusal:
                 error = error or refusal
             if asked.operation in WRITES:
                 self.on_change()
@@ -217,12 +217,12 @@ class SimBucket:
             asked.held_s("late_response"), size_bytes, lambda: self._leave(asked, error or response, fate.is_silent)
         )
 
-    def _leave(self, asked: "_Asked", reply: Fields | Failure, is_silent: bool) -> None:
+    def _leave(self, asked: "_Asked", reply: Fields | BucketFailure, is_silent: bool) -> None:
         self.in_flight -= 1
         if is_silent:
             self._leave_in_silence(asked)
         elif not self._is_kept_away(asked):
-            asked.settle(reply)
+            asked.resolve(reply)
 
     def _leave_in_silence(self, asked: "_Asked") -> None:
         if asked.name in self._ways:
@@ -239,7 +239,7 @@ class SimBucket:
             return False
         self.done["outage"] += 1
         if outage == "refuses":
-            self._later(0.0, 0, lambda: asked.settle(Failure()))
+            self._later(0.0, 0, lambda: asked.resolve(BucketFailure()))
         else:
             self._leave_in_silence(asked)
         return True
@@ -261,10 +261,10 @@ class SimBucket:
         if not (faults.throttle or faults.lose or faults.cut or late):
             return None
         rng, is_half = self._draw.random(), self._draw.random() < 0.5
-        broke = Failure()
+        broke = BucketFailure()
         late_s = self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s
         shares: Sequence[tuple[float, str, _Fate]] = (
-            (faults.throttle, "throttle", _Fate(False, Failure(503, "SlowDown"))),
+            (faults.throttle, "throttle", _Fate(False, BucketFailure(503, "SlowDown"))),
             (faults.cut, "cut", _Fate(is_half, broke)),
             (faults.lose, "lose", _Fate(True, broke, is_silent=is_half)),
             (late, "late", _Fate(True, broke, is_silent=is_half, late_s=late_s)),
@@ -281,20 +281,20 @@ class SimBucket:
         faults = self.faults
         if faults.refuse:
             self.done["refuse"] += 1
-            return _Fate(False, Failure(403, "InvalidAccessKeyId"))
+            return _Fate(False, BucketFailure(403, "InvalidAccessKeyId"))
         if faults.only and operation not in faults.only:
             return _Fate(True, None)
         throttled = faults.throttle
         failed = throttled + faults.fail
         if rng < throttled:
             self.done["throttle"] += 1
-            return _Fate(False, Failure(503, "SlowDown", faults.retry_after_s))
+            return _Fate(False, BucketFailure(503, "SlowDown", faults.retry_after_s))
         if rng < failed:
             self.done["fail"] += 1
-            return _Fate(is_half, Failure(500, "InternalError"))
+            return _Fate(is_half, BucketFailure(500, "InternalError"))
         if rng < failed + faults.lose:
             self.done["lose"] += 1
-            return _Fate(True, Failure(), is_silent=is_half)
+            return _Fate(True, BucketFailure(), is_silent=is_half)
         return _Fate(True, None)
 
     def _later(self, more_s: float, size_bytes: int, step: Callable[[], None]) -> None:
@@ -307,12 +307,12 @@ class SimBucket:
 class _Fate:
     """What happens to a request that has arrived. `error` is returned instead of the answer, unless `is_silent`.
 
-    With `late_s`, the request is carried out after that time. Its sender gets the error at once, or no answer until
+    With `late_s`, the request is executed after that time. Its sender gets the error at once, or no answer until
     then.
     """
 
     is_done: bool
-    error: Failure | None
+    error: BucketFailure | None
     is_silent: bool = False
     late_s: float = 0.0
 
@@ -320,10 +320,12 @@ class _Fate:
 class _Asked:
     """A request, and the future of its sender, which may be gone."""
 
-    def __init__(self, name: str, request: Request, answered: "asyncio.Future[Fields | Failure]", at_s: float) -> None:
+    def __init__(
+        self, name: str, request: BucketRequest, future: "asyncio.Future[Fields | BucketFailure]", at_s: float
+    ) -> None:
         self.name = name
         self.operation, self.step, self.key, _ = request
-        self.answered = answered
+        self.future = future
         self.at_s = at_s
         self.glitch = glitch_of_call(at_s)
 
@@ -331,7 +333,7 @@ class _Asked:
         """For how long a glitch of this kind holds it back."""
         return self.glitch.until_s - self.at_s if self.glitch and self.glitch.kind == kind else 0.0
 
-    def settle(self, reply: Fields | Failure) -> None:
+    def resolve(self, reply: Fields | BucketFailure) -> None:
         # a failure is passed as a value: if nobody awaits the future, an exception would be logged as never retrieved
-        if not self.answered.done():
-            self.answered.set_result(reply)
+        if not self.future.done():
+            self.future.set_result(reply)

@@ -19,7 +19,7 @@ from botocore.exceptions import ClientError, ConnectionClosedError, ReadTimeoutE
 from botocore.response import StreamingBody
 
 from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel
-from tracegen.systems.amberio.sim.fake_bucket import Failure, FakeBucket
+from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket
 
 ENDPOINT: Final = "https://simulated"
 READ_S: Final = 120.0
@@ -35,8 +35,8 @@ Fields = Mapping[str, Any]
 """The arguments of a request, or its answer, by boto3's names."""
 
 
-class Request(NamedTuple):
-    """`step` carries it out, or raises Failure. `size_bytes` is the size of its body."""
+class BucketRequest(NamedTuple):
+    """`step` executes it, or raises BucketFailure. `size_bytes` is the size of its body."""
 
     operation: str
     step: Callable[[], Fields]
@@ -44,17 +44,17 @@ class Request(NamedTuple):
     size_bytes: int = 0
 
 
-Send = Callable[[Request], "asyncio.Future[Fields | Failure]"]
+Send = Callable[[BucketRequest], "asyncio.Future[Fields | BucketFailure]"]
 
 
 class _Blocked(BaseException):
     """A thread would now wait for the answer to this request."""
 
-    def __init__(self, request: Request) -> None:
+    def __init__(self, request: BucketRequest) -> None:
         self.request = request
 
 
-class SimClient(Executor):
+class SimBotoClient(Executor):
     """Both the client and the threads of one `S3Bucket`.
 
     Nothing can block here, so the work of a thread is run twice: up to its one request, and again with the answer.
@@ -80,7 +80,7 @@ class SimClient(Executor):
     def _call(self, method: str, **given: object) -> Fields:
         if self._reply is None:
             raise _Blocked(_request(self._fake_bucket, method, given))
-        if isinstance(self._reply, Failure):
+        if isinstance(self._reply, BucketFailure):
             raise _error(self._reply, method)
         if isinstance(self._reply, Exception):
             raise self._reply
@@ -93,21 +93,21 @@ class SimClient(Executor):
         try:
             done.set_result(work())
         except _Blocked as blocked:
-            resume, answered = partial(self._run, work, done), self._send(blocked.request)
-            timer = answered.get_loop().call_later(READ_S, resume, ReadTimeoutError(endpoint_url=ENDPOINT))
-            answered.add_done_callback(lambda _: timer.cancel())
-            answered.add_done_callback(lambda _: resume(answered.result()))
+            resume, future = partial(self._run, work, done), self._send(blocked.request)
+            timer = future.get_loop().call_later(READ_S, resume, ReadTimeoutError(endpoint_url=ENDPOINT))
+            future.add_done_callback(lambda _: timer.cancel())
+            future.add_done_callback(lambda _: resume(future.result()))
         except Exception as error:  # the outermost edge of a thread
             done.set_exception(error)
 
 
-def _request(fake_bucket: FakeBucket, method: str, given: Fields) -> Request:
+def _request(fake_bucket: FakeBucket, method: str, given: Fields) -> BucketRequest:
     operation = method.replace("_multipart", "").removesuffix("_v2")
     key = "" if operation == "abort_upload" else given.get("Key", "")
-    return Request(operation, partial(_answer, fake_bucket, operation, given), key, len(given.get("Body", b"")))
+    return BucketRequest(operation, partial(_response, fake_bucket, operation, given), key, len(given.get("Body", b"")))
 
 
-def _answer(fake_bucket: FakeBucket, operation: str, given: Fields) -> Fields:
+def _response(fake_bucket: FakeBucket, operation: str, given: Fields) -> Fields:
     key, upload = given.get("Key", ""), given.get("UploadId", "")
     condition = ArchiveCondition(given.get("IfMatch", "").strip('"') or None, given.get("IfNoneMatch") == "*")
     response: Fields = {}
@@ -135,7 +135,7 @@ def _answer(fake_bucket: FakeBucket, operation: str, given: Fields) -> Fields:
         case "abort_upload":
             fake_bucket.abort_upload(upload)
         case _:
-            raise Failure(501, "NotImplemented")
+            raise BucketFailure(501, "NotImplemented")
     return response
 
 
@@ -143,7 +143,7 @@ def _body(given: Fields) -> bytes:
     """Stricter than S3, which takes a body without a checksum, too."""
     body: bytes = given["Body"]
     if base64.b64decode(given.get("ChecksumSHA256", "")) != hashlib.sha256(body).digest():
-        raise Failure(400, "BadDigest")
+        raise BucketFailure(400, "BadDigest")
     return body
 
 
@@ -191,7 +191,7 @@ def _moment(at_ms: int) -> datetime:
     return datetime.fromtimestamp(at_ms / 1000, UTC)
 
 
-def _error(failure: Failure, method: str) -> Exception:
+def _error(failure: BucketFailure, method: str) -> Exception:
     """What botocore raises. The answer to a HEAD has no body, so its status stands in for the code."""
     error: Exception = ConnectionClosedError(endpoint_url=ENDPOINT)
     if failure.status is not None:

@@ -37,7 +37,7 @@ from tracegen.systems.amberio.sim.audits.failure_detector import DetectorAudit
 from tracegen.systems.amberio.sim.audits.queries import audit_queries
 from tracegen.systems.amberio.sim.audits.quiescence import Quiescence
 from tracegen.systems.amberio.sim.audits.stripes import untraced
-from tracegen.systems.amberio.sim.corruption import old_for_certain, rot, rot_database, rot_log
+from tracegen.systems.amberio.sim.corruption import corrupt_database, corrupt_log, corrupt_table, detectable_rollbacks
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.glitching import Glitching
@@ -73,7 +73,7 @@ SHORT_GRACE_S: Final = 1.0
 
 
 class SimWire:
-    """The link from one node to another, which the harness controls: see `face.Wire` and `simulated.Frames`."""
+    """The link from one node to another, which the harness controls: see `Wire` and `Frames`."""
 
     def __init__(self, network: SimNetwork, source: str, target: str) -> None:
         self._network = network
@@ -120,7 +120,7 @@ class SimWire:
 
 
 class SimCluster:
-    """One cluster for one run: see `face.Cluster` and `nemesis/powers.py`.
+    """One cluster for one run: see `Cluster` and `tracegen/faults`.
 
     With `trace`, each incarnation writes its trace into `run_paths.traces`.
     """
@@ -149,7 +149,7 @@ class SimCluster:
         self._names = shape.node_ids
         self._audits_detector = shape.feature == "failure_detector"
         self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
-        self._settled_epoch = 0
+        self._finalized_epoch = 0
         self._problems: list[str] = []
         self._paths: dict[str, None] = {}
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
@@ -294,9 +294,9 @@ class SimCluster:
     def _watch_removals(self) -> None:
         insides = [inside for node in self._nodes.values() if (inside := node.inside())]
         for membership in (inside.running.node.membership() for inside in insides):
-            if membership.is_finalized and membership.epoch > self._settled_epoch:
-                self._settled_epoch = membership.epoch
-                self._problems += stripes.when_settled(self._disks, insides, membership)
+            if membership.is_finalized and membership.epoch > self._finalized_epoch:
+                self._finalized_epoch = membership.epoch
+                self._problems += stripes.when_finalized(self._disks, insides, membership)
 
     def _may_lack_parts(self, node: str, path: str, generation: int) -> bool:
         """A node that recovers a register may take over a head that was replaced, and collected, meanwhile."""
@@ -384,7 +384,7 @@ class SimCluster:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
         ends_ms = [end_ms for other, end_ms in self._ends_ms if other != node]
-        old = old_for_certain(self._run_paths.traces, node, self._copied_ms[node], self.now_ms(), ends_ms)
+        old = detectable_rollbacks(self._run_paths.traces, node, self._copied_ms[node], self.now_ms(), ends_ms)
         disks = self.numbered_disks(node)
         return sum(disks[number].put_back() for number in sorted(old))
 
@@ -392,18 +392,18 @@ class SimCluster:
         assert self._nodes[node].owner is None, f"{node} has its disk in use"
         self._lost_registers.add(node)
         if table == "log":
-            return sum(rot_log(disk, seed) for disk in self.numbered_disks(node).values())
-        return sum(rot(opening(), self._disks[node], seed, table) for opening in self._databases[node])
+            return sum(corrupt_log(disk, seed) for disk in self.numbered_disks(node).values())
+        return sum(corrupt_table(opening(), self._disks[node], seed, table) for opening in self._databases[node])
 
-    def rot_paths(self, node: str, *paths: str) -> None:
-        """Let these rows rot on a node with one SQLite database, also while it runs."""
+    def corrupt_paths(self, node: str, *paths: str) -> None:
+        """Let these rows become corrupt on a node with one SQLite database, also while it runs."""
         self._lost_registers.add(node)
         inside = self._nodes[node].inside()
         with nullcontext(inside.uncached_engine()) if inside else closing(self._databases[node][0]()) as engine:
-            rot_database(cast(Sqlite, engine).connection, node, paths)
+            corrupt_database(cast(Sqlite, engine).connection, node, paths)
 
-    async def spoil_part(self, node: str) -> bool:
-        return self._disks[node].spoil()
+    async def make_part_unreadable(self, node: str) -> bool:
+        return self._disks[node].make_unreadable()
 
     async def cut_power(self, node: str) -> int:
         self._ends_ms.append((node, self.now_ms()))
@@ -421,8 +421,8 @@ class SimCluster:
     async def stamped_skew_ms(self, node: str) -> float | None:
         return self._nodes[node].clock.last_skew_ms
 
-    async def settle(self, node: str) -> None:
-        await self._nodes[node].settle()
+    async def await_disk_failure(self, node: str) -> None:
+        await self._nodes[node].await_disk_failure()
 
     async def terminate(self, node: str) -> int:
         self._ends_ms.append((node, self.now_ms()))

@@ -19,26 +19,26 @@ FRAME_HEADER_BYTES: Final = 24
 """See https://sqlite.org/fileformat2.html#walformat"""
 
 
-def rot(engine: Engine, disks: SimDisk | SimDisks, seed: str, table: str) -> int:
-    """Let rows of the table `registers` rot, or the first page of another; returns how many. It closes the engine."""
+def corrupt_table(engine: Engine, disks: SimDisk | SimDisks, seed: str, table: str) -> int:
+    """Corrupt rows of the table `registers`, or the first page of another; returns how many. It closes the engine."""
     disk = disks.at(engine.place.parent)
     if not isinstance(engine, Sqlite):
         engine.close()
-        return _rot_files(disk, f"{engine.place}/records/registers/", seed) if table == "registers" else 0
+        return _corrupt_files(disk, f"{engine.place}/records/registers/", seed) if table == "registers" else 0
     page = page_of(engine.connection, table.removesuffix("_root"))
-    count = rot_database(engine.connection, seed) if table == "registers" else 1
+    count = corrupt_database(engine.connection, seed) if table == "registers" else 1
     engine.checkpoint()
     engine.close()
     if table != "registers":
-        disk.rot_page(engine.place, page)
+        disk.corrupt_page(engine.place, page)
     return count
 
 
-def rot_log(disk: SimDisk, seed: str) -> int:
+def corrupt_log(disk: SimDisk, seed: str) -> int:
     """Flip a bit in the log that a killed node left: in its header, or in its first frame. Returns 0 if there is none.
 
-    Rot in the last two commits looks like a power cut (docs/internals/bit-rot.md), so a frame rots only if it is before
-    those.
+    Corruption in the last two commits looks like a power cut (docs/internals/bit-rot.md), so a frame is corrupted only
+    if it is before those.
     """
     draw = random.Random(seed)
     logs = [disk.open(name).content for name, content in disk.files(".db-wal") if len(content) >= LOG_HEADER_BYTES]
@@ -52,7 +52,7 @@ def rot_log(disk: SimDisk, seed: str) -> int:
     return len(logs)
 
 
-def _rot_files(disk: SimDisk, within: str, seed: str) -> int:
+def _corrupt_files(disk: SimDisk, within: str, seed: str) -> int:
     draw = random.Random(seed)
     names = sorted(name for name, _ in disk.files(within))
     chosen = draw.sample(names, min(ROWS_MAX, len(names)))
@@ -68,7 +68,7 @@ def page_of(connection: apsw.Connection, table: str) -> range:
     return range((number - 1) * size_bytes, number * size_bytes)
 
 
-def rot_database(connection: apsw.Connection, seed: str, only: Sequence[str] = ()) -> int:
+def corrupt_database(connection: apsw.Connection, seed: str, only: Sequence[str] = ()) -> int:
     """Flip a bit in the head or body of up to ROWS_MAX rows, and in most of their summaries. Returns how many rows.
 
     `only` names the rows. Simulated disks have no page checksums: the rows' own checksums detect it.
@@ -109,7 +109,9 @@ class _Durable(msgspec.Struct, gc=False):
     disk: int = 1
 
 
-def old_for_certain(traces: Path, node: str, copied_ms: int, ended_ms: int, other_ends_ms: Collection[int]) -> set[int]:
+def detectable_rollbacks(
+    traces: Path, node: str, copied_ms: int, ended_ms: int, other_ends_ms: Collection[int]
+) -> set[int]:
     """The numbers of the disks that were written to after the copy, when all other nodes could learn and keep that.
 
     `other_ends_ms` are the times at which any of those was killed or stopped.

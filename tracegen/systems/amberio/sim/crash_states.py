@@ -17,10 +17,10 @@ from typing import Final
 
 from tracegen.systems.amberio.sim.recorder import (
     ROOT,
+    Acknowledgement,
     Change,
     Create,
-    Mark,
-    Operation,
+    DiskOperation,
     Remove,
     Rename,
     Sync,
@@ -29,21 +29,21 @@ from tracegen.systems.amberio.sim.recorder import (
 )
 
 SECTOR_BYTES: Final = 512
-PLACES_MAX: Final = 8
+POSITIONS_MAX: Final = 8
 """If there are many changes, only this many, evenly spaced, are used for the prefixes and the single changes."""
 
 
 @dataclass
-class Image:
+class DiskImage:
     """The content of a disk: directory -> name -> number, and number -> bytes. Bytes are never changed in place."""
 
     names: dict[int, dict[str, int]] = field(default_factory=lambda: {ROOT: {}})
     files: dict[int, bytes] = field(default_factory=dict)
 
-    def copy(self) -> "Image":
-        return Image({number: dict(names) for number, names in self.names.items()}, dict(self.files))
+    def copy(self) -> "DiskImage":
+        return DiskImage({number: dict(names) for number, names in self.names.items()}, dict(self.files))
 
-    def apply(self, changes: Iterable[Change]) -> "Image":
+    def apply(self, changes: Iterable[Change]) -> "DiskImage":
         """Apply these changes in order. If the creation of a file or directory is lost, it is treated as new."""
         for change in changes:
             match change:
@@ -94,11 +94,11 @@ class Crash:
 
     after: int
     left: str
-    answers: int
-    image: Image
+    responses: int
+    image: DiskImage
 
 
-def crashes(operations: Sequence[Operation]) -> Iterator[Crash]:
+def crashes(operations: Sequence[DiskOperation]) -> Iterator[Crash]:
     """The states that a crash may leave after the first mark; some may be repeated.
 
     After a failed sync of a file, its data is either on the disk or lost for good, although it can be read until the
@@ -109,18 +109,18 @@ def crashes(operations: Sequence[Operation]) -> Iterator[Crash]:
         yield from _crashes(operations, is_failure_loss=True)
 
 
-def _crashes(operations: Sequence[Operation], *, is_failure_loss: bool) -> Iterator[Crash]:
-    durable = Image()
+def _crashes(operations: Sequence[DiskOperation], *, is_failure_loss: bool) -> Iterator[Crash]:
+    durable = DiskImage()
     pending: list[Change] = []
     responses = -1
-    for after, operation in enumerate((*operations, Mark(-1))):
-        if not isinstance(operation, Sync | Mark):
+    for after, operation in enumerate((*operations, Acknowledgement(-1))):
+        if not isinstance(operation, Sync | Acknowledgement):
             pending.append(operation)
             continue
         if responses >= 0:
             for left, changes in _subsets(pending):
                 yield Crash(after, left, responses, durable.copy().apply(changes))
-        if isinstance(operation, Mark):
+        if isinstance(operation, Acknowledgement):
             if responses < 0:  # this existed before the workload began
                 durable.apply(pending)
                 pending.clear()
@@ -145,7 +145,7 @@ def _subsets(pending: Sequence[Change]) -> Iterator[tuple[str, Sequence[Change]]
     if not pending:
         return
     yield "everything", pending
-    step = -(-len(pending) // PLACES_MAX)
+    step = -(-len(pending) // POSITIONS_MAX)
     for place in range(0, len(pending), step):
         change = pending[place]
         yield f"{place} changes of {len(pending)}", pending[:place]
@@ -176,7 +176,7 @@ def _torn(write: Change) -> Iterator[Write]:
         yield Write(write.number, write.offset + middle, write.content[middle:])
 
 
-def describe(operation: Operation) -> str:
+def describe(operation: DiskOperation) -> str:
     """A description of an operation."""
     match operation:
         case Create(number, _, name):
@@ -191,5 +191,5 @@ def describe(operation: Operation) -> str:
             return f"the truncation of #{number} to {size_bytes} bytes"
         case Sync(number):
             return f"the sync of #{number}"
-        case Mark(count):
+        case Acknowledgement(count):
             return f"answer {count}"

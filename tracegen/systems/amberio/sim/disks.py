@@ -1,8 +1,8 @@
 """The disks of a simulated node that has several: one `SimDisk` per data directory, selected by path.
 
 For the node it implements the Disk interface of `impl/environment.py`. A fault of the whole machine affects all disks.
-Faults of "the disk" (room, errors, slowness) affect one of them, the same one throughout a run, and the node must go on
-with the others.
+Faults of "the disk" (space, errors, slowness) affect one of them, the same one throughout a run, and the node must go
+on with the others.
 """
 
 import random
@@ -70,13 +70,13 @@ class SimDisks:
     def has_part(self, digest: str) -> bool:
         return any(disk.has_part(digest) for disk in self._all)
 
-    def rot(self) -> str | None:
+    def flip_bit(self) -> str | None:
         """Flip a bit in the newest part of one disk. Returns its digest, or None if there is no part."""
-        return next(filter(None, (disk.rot() for disk in self._all)), None)
+        return next(filter(None, (disk.flip_bit() for disk in self._all)), None)
 
-    def spoil(self) -> bool:
+    def make_unreadable(self) -> bool:
         """Make the newest readable part of one disk unreadable, until it is written again. False if there is none."""
-        return any(disk.spoil() for disk in self._all)
+        return any(disk.make_unreadable() for disk in self._all)
 
     @property
     def unreadable(self) -> set[str]:
@@ -88,9 +88,9 @@ class SimDisks:
         return any(disk.is_corrupt(digest) for disk in self._all)
 
     @property
-    def rotted(self) -> set[str]:
+    def flipped(self) -> set[str]:
         """The parts in which the harness flipped a bit."""
-        return set[str]().union(*(disk.rotted for disk in self._all))
+        return set[str]().union(*(disk.flipped for disk in self._all))
 
     @property
     def removed(self) -> set[str]:

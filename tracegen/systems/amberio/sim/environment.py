@@ -37,7 +37,7 @@ class SimClock:
 
 
 class SimRandom:
-    """Chance that follows from the seed."""
+    """Randomness that follows from the seed."""
 
     def __init__(self, draw: random.Random) -> None:
         self._draw = draw

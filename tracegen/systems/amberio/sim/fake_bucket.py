@@ -13,7 +13,7 @@ from tracegen.systems.amberio.sim.environment import EPOCH_MS
 
 
 @dataclass
-class Failure(Exception):
+class BucketFailure(Exception):
     """An error as S3 answers it. Without a status, the connection was refused or broke."""
 
     status: int | None = None
@@ -29,7 +29,7 @@ class _Upload:
 
 
 class FakeBucket:
-    """The content of the bucket. Each method is an S3 request, carried out at one instant, and may raise Failure."""
+    """The content of the bucket. Each method is an S3 request, executed at one instant, and may raise BucketFailure."""
 
     def __init__(self, now_s: Callable[[], float], part_bytes: int = PART_BYTES) -> None:
         self._part_bytes = part_bytes
@@ -51,7 +51,7 @@ class FakeBucket:
         if if_match is not None:
             self._check(key, ArchiveCondition(if_match))
         if start >= len(content):
-            raise Failure(416, "InvalidRange")
+            raise BucketFailure(416, "InvalidRange")
         return about, content[start:stop]
 
     def head_object(self, key: str) -> ArchivedObject:
@@ -88,7 +88,7 @@ class FakeBucket:
         for number, named in parts:
             etag, body = begun.parts.get(number, ("", b""))
             if etag != named:
-                raise Failure(400, "InvalidPart")
+                raise BucketFailure(400, "InvalidPart")
             bodies.append(body)
         etags = hashlib.md5("".join(etag for _, etag in parts).encode(), usedforsecurity=False).hexdigest()
         etag = self._store(begun.key, b"".join(bodies), f"{etags}-{len(parts)}", begun.label, condition)
@@ -116,7 +116,7 @@ class FakeBucket:
     def _check_write(self, key: str, condition: ArchiveCondition, label: ObjectLabel | None) -> None:
         try:
             self._check(key, condition)
-        except Failure:
+        except BucketFailure:
             self._log_change(key, None, condition, label, is_refused=True)
             raise
 
@@ -147,18 +147,18 @@ class FakeBucket:
 
     def _of(self, key: str) -> tuple[ArchivedObject, bytes]:
         if key not in self.objects:
-            raise Failure(404, "NoSuchKey")
+            raise BucketFailure(404, "NoSuchKey")
         return self.objects[key]
 
     def _upload(self, upload: str) -> _Upload:
         if upload not in self.uploads:
-            raise Failure(404, "NoSuchUpload")
+            raise BucketFailure(404, "NoSuchUpload")
         return self.uploads[upload]
 
     def _check(self, key: str, condition: ArchiveCondition) -> None:
         is_another = condition.if_match is not None and self._of(key)[0].etag != condition.if_match
         if is_another or (condition.if_absent and key in self.objects):
-            raise Failure(412, "PreconditionFailed")
+            raise BucketFailure(412, "PreconditionFailed")
 
 
 def sha256_of(content: bytes) -> str:

@@ -25,7 +25,7 @@ FRAMES: Final = 4
 KINDS: Final[tuple[Kind, ...]] = (*2 * ("late_call", "late_response", "failed_call"), "lost_response")
 SHORTEST: Final = 0.02
 """Durations are log-uniform, from this share of the longest."""
-CHANCE_MAX: Final = 0.5
+PROBABILITY_MAX: Final = 0.5
 """Or a task would never get past the first of several rare wait points."""
 
 
@@ -47,11 +47,11 @@ class WaitPoints:
         )
         before_s = self._reached_s.get(point, self._began_s)
         self._reached_s[point] = now_s = self._loop.time()
-        return self._draw.random() < min(CHANCE_MAX, (now_s - before_s) / self._period_s)
+        return self._draw.random() < min(PROBABILITY_MAX, (now_s - before_s) / self._period_s)
 
 
 class Glitching:
-    """See `nemesis/powers.py`."""
+    """See `tracegen/faults`."""
 
     def __init__(self, loop: SimLoop, nodes: Mapping[str, SimNode]) -> None:
         self._loop = loop
@@ -77,10 +77,10 @@ class Glitching:
             await reached.wait()
 
     @contextmanager
-    def _at(self, points: WaitPoints, nodes: Collection[str], strike: Callable[[str], None]) -> Iterator[None]:
+    def _at(self, points: WaitPoints, nodes: Collection[str], inject: Callable[[str], None]) -> Iterator[None]:
         def on_wait(node: str) -> None:
             if node in nodes and points.is_drawn():
-                strike(node)
+                inject(node)
 
         self._loop.on_wait.append(on_wait)
         try:

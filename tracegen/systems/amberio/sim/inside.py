@@ -1,6 +1,6 @@
 """The inside of a running simulated node: what its disks hold, what it believes that they hold, and what it works on.
 
-This is the only module that reads the server's private state. It judges nothing: see
+This is the only module that reads the server's private state. It checks nothing: see
 `tracegen/systems/amberio/sim/audits/quiescence.py`.
 """
 
@@ -27,22 +27,22 @@ COMMIT_PAGES_MAX: Final = 100
 """By how much SQLite's log may exceed its limit: a checkpoint that has failed is tried again after the next commit."""
 
 
-class Row(NamedTuple):
-    """A register as the disk has it; `register` is None if the row has rotted."""
+class StoredRow(NamedTuple):
+    """A register as the disk has it; `register` is None if the row is corrupt."""
 
     path: str
     slot: int
     register: Register | None
 
 
-class Use(NamedTuple):
+class PartUse(NamedTuple):
     """A head names a part. `is_archived`: only as its current body, of which the archive keeps a copy for good."""
 
     path: str
     is_archived: bool
 
 
-class Copy(NamedTuple):
+class CachedValue(NamedTuple):
     """Something that a node keeps both in memory and on a disk."""
 
     what: str
@@ -113,13 +113,13 @@ class Inside:
         return None if entry is None or self.store.disks.of_path(path).is_failed else entry[0]
 
     @cached_property
-    def rows(self) -> list[Row]:
+    def rows(self) -> list[StoredRow]:
         """All rows on its disks."""
         return [row for disk in self._all for row in _rows(disk)]
 
-    def uses(self, slot: int | None = None) -> dict[Part, list[Use]]:
+    def uses(self, slot: int | None = None) -> dict[Part, list[PartUse]]:
         """The parts that the heads of objects name, in one slot or in all."""
-        uses: dict[Part, list[Use]] = {}
+        uses: dict[Part, list[PartUse]] = {}
         rows = self.rows if slot is None else [row for disk in self._all for row in _rows(disk, slot)]
         for path, at, register in rows:
             if register is None or register.head is None or path.startswith(UPLOAD_PARTS_START):
@@ -127,31 +127,33 @@ class Inside:
             head = register.head
             is_archived = not head.version and register.is_finalized and register.archived >= head.generation
             for ref in replicated(head.parts):
-                uses.setdefault((at, ref.digest), []).append(Use(path, is_archived))
+                uses.setdefault((at, ref.digest), []).append(PartUse(path, is_archived))
             for ref in (ref for version in head.older for ref in replicated(version.parts)):
-                uses.setdefault((at, ref.digest), []).append(Use(path, False))
+                uses.setdefault((at, ref.digest), []).append(PartUse(path, False))
         return uses
 
-    def copies(self) -> Iterator[Copy]:
-        """All that it keeps twice. The two are equal unless a commit is under way, or a row has rotted."""
+    def copies(self) -> Iterator[CachedValue]:
+        """All that it keeps twice. The two are equal unless a commit is under way, or a row is corrupt."""
         backlog = self.store.registers.backlog
         waiting = zip(*(disk.engine.waiting() for disk in self._all), strict=True)
-        yield Copy("backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), tuple(map(sum, waiting)))
+        yield CachedValue(
+            "backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), tuple(map(sum, waiting))
+        )
         for disk in self._all:
             digests = {slot: digest for slot, digest in self._registers.digests._digests[disk].items() if digest}
-            yield Copy(f"slot digests of disk {disk.number}", digests, slot_digests(disk.engine.accepted()))
+            yield CachedValue(f"slot digests of disk {disk.number}", digests, slot_digests(disk.engine.accepted()))
             state = disk.engine.state()
             slots = {slot for slot, its in enumerate(self.store.disks.by_slot) if its is disk}
-            yield Copy(f"floors of disk {disk.number}", dict(self._registers.floors(slots)), state.floors)
-            yield Copy(
+            yield CachedValue(f"floors of disk {disk.number}", dict(self._registers.floors(slots)), state.floors)
+            yield CachedValue(
                 f"start that disk {disk.number} counts", self.running.node.incarnation, state.number(INCARNATION)
             )
-            yield Copy(
+            yield CachedValue(
                 f"slots that disk {disk.number} is behind in", slots & self.store.disks.behind, set(state.behind)
             )
         for path, _, register in self.rows:
             if (cached := self.cached(path)) is not None:
-                yield Copy(f"register of {path}", cached, register)
+                yield CachedValue(f"register of {path}", cached, register)
 
     def misplaced(self) -> Iterator[str]:
         """What it keeps where it does not look for it, or without counting it."""
@@ -166,12 +168,12 @@ class Inside:
     def beyond_bounds(self) -> Iterator[str]:
         """What is wrong with its accounts of memory for bodies. They are right at any time."""
         uploads = self.running.node._uploads
-        for room in (uploads._write_budget, uploads._read_budget):
-            sizes = [loan.size_bytes for loan in room._loans]
-            if room.held_bytes != sum(sizes) or room.held_bytes > max((room._bytes_max, *sizes)):
-                yield f"lends more or less memory for {room._what} than it counts, or than it has"
-            if room._waiting and not room._is_recalling:
-                yield f"lets requests wait for memory for {room._what}, and asks nobody to give it back"
+        for budget in (uploads._write_budget, uploads._read_budget):
+            sizes = [loan.size_bytes for loan in budget._loans]
+            if budget.held_bytes != sum(sizes) or budget.held_bytes > max((budget._bytes_max, *sizes)):
+                yield f"lends more or less memory for {budget._what} than it counts, or than it has"
+            if budget._waiting and not budget._is_recalling:
+                yield f"lets requests wait for memory for {budget._what}, and asks nobody to give it back"
         spreading = uploads._spreading
         if sum(lane.size_bytes > 0 for lane in spreading._lanes.values()) > len(spreading._sending) or any(
             lane.size_bytes < bool(lane._waiting) for lane in spreading._lanes.values()
@@ -205,11 +207,11 @@ class Inside:
         return held
 
 
-def _rows(disk: DataDisk, slot: int | None = None) -> list[Row]:
+def _rows(disk: DataDisk, slot: int | None = None) -> list[StoredRow]:
     if disk.is_failed:
         return []
     try:
-        return [Row(path, at, _read(disk, path)) for path, at in _paths(disk) if slot in (None, at)]
+        return [StoredRow(path, at, _read(disk, path)) for path, at in _paths(disk) if slot in (None, at)]
     except (apsw.Error, InternalError):
         return []
 

@@ -6,13 +6,13 @@ import os
 import random
 from collections.abc import Mapping
 
-from tracegen.systems.amberio.sim.crash_states import SECTOR_BYTES, Image
+from tracegen.systems.amberio.sim.crash_states import SECTOR_BYTES, DiskImage
 from tracegen.systems.amberio.sim.recorder import (
     ROOT,
+    Acknowledgement,
     Change,
     Create,
-    Mark,
-    Operation,
+    DiskOperation,
     Remove,
     Sync,
     Truncate,
@@ -23,24 +23,27 @@ from tracegen.systems.amberio.sim.recorder import (
 class MemoryFiles:
     """Implements `impl.storage.log.files.Files`, beginning with these durable contents.
 
-    Each operation is followed by a mark with `answers`, so that `states.crashes` tries a crash after every one. While
+    Each operation is followed by a mark with `responses`, so that `states.crashes` tries a crash after every one. While
     the disk `is_full`, a write fails after some of its bytes.
     """
 
     def __init__(self, contents: Mapping[str, bytes] = {}) -> None:
-        self.answers = 0
+        self.responses = 0
         self.is_full = False
-        self.operations: list[Operation] = []
+        self.operations: list[DiskOperation] = []
         self._numbers: dict[str, int] = {}
         self._new_numbers = itertools.count(ROOT + 1)
         self._contents: dict[str, bytearray] = {}
         for name, content in contents.items():
             self.write(name, 0, content)
-        self.operations = [*(each for each in self.operations if not isinstance(each, Mark)), Mark(0)]
+        self.operations = [
+            *(each for each in self.operations if not isinstance(each, Acknowledgement)),
+            Acknowledgement(0),
+        ]
         self._finalized = len(self.operations)
 
     @classmethod
-    def of(cls, image: Image) -> "MemoryFiles":
+    def of(cls, image: DiskImage) -> "MemoryFiles":
         return cls({name: content or b"" for name, content in image.contents()})
 
     def names(self) -> list[str]:
@@ -86,14 +89,16 @@ class MemoryFiles:
     def close(self) -> None:
         return None
 
-    def answer(self, count: int) -> None:
+    def acknowledge(self, count: int) -> None:
         """The workload was promised this many steps."""
-        self.answers = count
-        self.operations.append(Mark(count))
+        self.responses = count
+        self.operations.append(Acknowledgement(count))
 
     def after_power_cut(self, rng: random.Random) -> "MemoryFiles":
         """What is synced, and a random choice of the other changes, of which writes may be torn."""
-        changes = [(at, each) for at, each in enumerate(self.operations) if not isinstance(each, Sync | Mark)]
+        changes = [
+            (at, each) for at, each in enumerate(self.operations) if not isinstance(each, Sync | Acknowledgement)
+        ]
         synced = {each.number: at for at, each in enumerate(self.operations) if isinstance(each, Sync)}
         left: list[Change] = []
         for at, change in changes:
@@ -102,9 +107,9 @@ class MemoryFiles:
                 left.append(change)
             elif isinstance(change, Write) and rng.random() < 0.5:
                 left.append(Write(change.number, change.offset, change.content[: len(change.content) // 2]))
-        return MemoryFiles.of(Image().apply(left))
+        return MemoryFiles.of(DiskImage().apply(left))
 
-    def rot(self, rng: random.Random) -> bool:
+    def flip_bit(self, rng: random.Random) -> bool:
         """Flip one bit; False if there is none."""
         contents = [self._contents[name] for name in self.names() if self._contents[name]]
         if contents:
@@ -117,5 +122,5 @@ class MemoryFiles:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), name)
         return self._contents[name]
 
-    def _record(self, operation: Operation) -> None:
-        self.operations += (operation, Mark(self.answers))
+    def _record(self, operation: DiskOperation) -> None:
+        self.operations += (operation, Acknowledgement(self.responses))

@@ -228,7 +228,7 @@ class SimNode:
             self._end(now)
         return 0
 
-    async def settle(self) -> None:
+    async def await_disk_failure(self) -> None:
         """If a disk has failed, wait until the node has stopped, or stop it if it goes on with its other disks."""
         if (now := self._now) is not None and now.owner.last_result_s > self._loop.time():
             now.errors_until_s = now.owner.last_result_s + MOMENT_S  # it may not know yet

@@ -8,7 +8,7 @@ slots as promised (`tracegen/systems/amberio/sim/audits/membership.py`). There a
     only n1 n4              n4 must have the first slots of n1, and no other slot have moved
     weigh slots             each node's share of the slots must follow its weight
     refuse nonsense         requests that name no node, or no address, must be refused
-    plan add n4             a dry run must change nothing; the change is then made, and must settle as planned
+    plan add n4             a dry run must change nothing; the change is then made, and must end as planned
 
 And these, for runs in which no part is collected, evicted or lost:
 
@@ -17,7 +17,7 @@ And these, for runs in which no part is collected, evicted or lost:
     find shards             each shard that was noted with them must be where it was, unless its node has left
     audit ledger            what the durability ledger counts must be on the disks
     audit totals            its totals must be those of its entries; nothing may be written meanwhile
-    mend                    a pass of the ledger that mends must leave no object short
+    repair                  a pass of the ledger that repairs must leave no object short
     find copies             all replicas must have a good copy of each object
 """
 
@@ -41,9 +41,9 @@ from tracegen.systems.amberio.operators import AGAIN_S, Operators, Request, Topi
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.audits.membership import (
     audit_ledger,
+    audit_repair,
     audit_totals,
     false_promises,
-    mend,
     misplaced,
     missing_copies,
     moved_needlessly,
@@ -82,8 +82,8 @@ class SimOperators(Operators):
                 self.problems += await self._at_a_member(lambda moves: wrong_refusals(moves.changes))
             case ["plan", *change]:
                 await self._follow_plan(" ".join(change))
-            case ["mend"]:
-                self.problems += await self._at_a_member(mend)
+            case ["repair"]:
+                self.problems += await self._at_a_member(audit_repair)
             case ["note", "parts"]:
                 self._noted, self._noted_shards = self._replicated_parts(), self._shards()
             case ["find", "shards"]:
@@ -119,7 +119,7 @@ class SimOperators(Operators):
         starting = asyncio.create_task(node.start())
         while not (await asyncio.wait([starting], timeout=OUT_AFTER_S))[0]:
             if any(each.inside() for each in self._nodes) and node.name not in self._latest().serving:
-                starting.add_done_callback(_unless_struck_again)
+                starting.add_done_callback(_unless_killed_again)
                 return
         starting.result()
 
@@ -162,7 +162,7 @@ class SimOperators(Operators):
         if self._latest() != before:
             self.problems.append(f"a dry run of `{change}` has changed the membership")
         await self.run_step(change)
-        await self.run_step("settle")
+        await self.run_step("finalize")
         self.problems += false_promises(plan, before, self._latest(), size_bytes)
 
     async def _audit_ledger(self) -> list[str]:
@@ -216,7 +216,7 @@ def _lacking(membership: Membership, asked: MembershipChange) -> Iterator[str]:
             yield f"the weight {change.weight:g} of {change.node}"
 
 
-def _unless_struck_again(starting: asyncio.Task[None]) -> None:
+def _unless_killed_again(starting: asyncio.Task[None]) -> None:
     """Raise the error of a start, which the loop reports."""
     with suppress(HitByAnotherFault, asyncio.CancelledError):
         starting.result()

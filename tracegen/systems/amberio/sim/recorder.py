@@ -67,22 +67,22 @@ class Sync(msgspec.Struct, frozen=True, tag=True):
     has_failed: bool = False
 
 
-class Mark(msgspec.Struct, frozen=True, tag=True):
+class Acknowledgement(msgspec.Struct, frozen=True, tag=True):
     """The workload has received this many answers by now. It does not affect the disk."""
 
     count: int
 
 
 Change = Create | Rename | Remove | Write | Truncate
-Operation = Change | Sync | Mark
+DiskOperation = Change | Sync | Acknowledgement
 
 
-class Recorder:
+class DiskRecorder:
     """Applies operations to the files below `root`, which must be empty at first, and records them."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
-        self.operations: list[Operation] = []
+        self.operations: list[DiskOperation] = []
         self._numbers = {root.stat().st_ino: ROOT}
         self._next = ROOT + 1
         self._syncs_left: int | None = None
@@ -150,7 +150,7 @@ class Recorder:
         self._syncs_left = after
 
     def mark(self, count: int) -> None:
-        self.operations.append(Mark(count))
+        self.operations.append(Acknowledgement(count))
 
     def _at(self, path: Path) -> int:
         return self._numbers[path.stat().st_ino]

@@ -41,7 +41,7 @@ KEYS: Final = Credentials(
     Credential(Identity(key["access_key_id"], key["access_key_id"]), key["secret"]) for key in (KEY, GUEST_KEY)
 )
 REPAIR_BYTES_PER_S: Final = 256 * 1024
-"""Slow enough that faults strike during repairs."""
+"""Slow enough that faults occur during repairs."""
 SCRUB_BYTES_PER_S: Final = 16 * 1024**2
 SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
 """Fast enough for several passes in a run, and slow enough that these cost little."""
@@ -164,12 +164,12 @@ def _parsing(key: str, tree: object) -> Iterator[Source]:
 
 
 def _healing(shape: ClusterShape) -> HealingSettings:
-    grace_s, looks_every_s = shape.tombstones
+    grace_s, scan_every_s = shape.tombstones
     healing = HealingSettings(
         shape.heal_every_s > 0,
         shape.heal_every_s or 1.0,
         tombstone_grace_s=grace_s,
-        tombstones_every_s=looks_every_s,
+        tombstones_every_s=scan_every_s,
     )
     if not shape.parts_grace_s:
         return healing

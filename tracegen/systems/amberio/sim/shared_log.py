@@ -51,7 +51,7 @@ class SharedLog:
     def cut_power(self) -> int:
         """Restart the log from what is left of its files, and return the number of its last entry.
 
-        Calls that are under way find no room in the old files, as its thread does one thing at a time.
+        Calls that are under way find no space in the old files, as its thread does one thing at a time.
         """
         old, self._files = self._files, self._files.after_power_cut(self._rng)
         self.log, old.is_full = FileLog(self._files, SimClock(self._loop), SEGMENT_BYTES), True
@@ -78,7 +78,7 @@ class SharedLog:
         return response
 
 
-class Link:
+class SimLogClient:
     """The log as one node reaches it; see `impl.logtier.log.interface.Log`."""
 
     def __init__(self, shared: SharedLog, node: str) -> None:

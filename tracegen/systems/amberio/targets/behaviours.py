@@ -167,7 +167,7 @@ class _Walk:
             await store.close()
 
     async def take(self, action: str, arguments: tuple[object, ...]) -> None:
-        """Carry out one step. Raises BrokenPromise if the code does not do what the spec does."""
+        """Execute one step. Raises BrokenPromise if the code does not do what the spec does."""
         match action, arguments:
             case "Init" | "Prepare" | "ReadBegins", _:
                 return

@@ -35,7 +35,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.targets.crash.archive import faults_after_damage
+from tracegen.systems.amberio.targets.crash.archive import anomalies_after_damage
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
@@ -56,7 +56,7 @@ async def _try(directory: Path, seed: int) -> RunResult:
         if (anomaly := await _anomaly_after(copy, contents, damage, rng, is_only_copy)) is not None:
             return RunResult.of([f"{damage}{', in the only copy' if is_only_copy else ''}: {anomaly}"], counts)
         shutil.rmtree(copy)
-    return RunResult.of([anomaly async for anomaly in faults_after_damage(directory / "archive", rng)], counts)
+    return RunResult.of([anomaly async for anomaly in anomalies_after_damage(directory / "archive", rng)], counts)
 
 
 # -- a store with more than SQLite's cache holds
@@ -69,7 +69,7 @@ CACHE_BYTES: Final = 64 << 10
 
 
 @dataclass(frozen=True)
-class Contents:
+class StoreContents:
     """What a store has acknowledged: its registers by path, and the last ballot round that it gave out."""
 
     registers: dict[str, Register]
@@ -98,7 +98,7 @@ async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterat
         await store.close()
 
 
-async def fill(directory: Path, rng: Random) -> Contents:
+async def fill(directory: Path, rng: Random) -> StoreContents:
     """Write objects, tombstones and promises; then overwrite some with less, which leaves free pages."""
     paths = [f"{rng.choice((TIERED, 'local/'))}{rng.randbytes(12).hex()}" for _ in range(REGISTERS)]
     registers: dict[str, Register] = {}
@@ -106,7 +106,7 @@ async def fill(directory: Path, rng: Random) -> Contents:
         for round, some, sizes in ((1, paths, SIZES), (2, paths[::10], SIZES[:1])):
             steps = [store.registers.apply(path, slot_of(path), _step(path, round, sizes, rng)) for path in some]
             registers |= {path: done.register for path, done in zip(some, await asyncio.gather(*steps), strict=True)}
-        return Contents(registers, await store.records.reserve_rounds(10) + 9)
+        return StoreContents(registers, await store.records.reserve_rounds(10) + 9)
 
 
 def writing(path: str, round: int, body: bytes | None) -> Decide:
@@ -130,8 +130,8 @@ ROWS: Final = "registers"
 
 
 @dataclass(frozen=True)
-class Page:
-    """`number` counts from 1. If it rots, `lost_max` registers may be lost; None means that the whole disk may be."""
+class DatabasePage:
+    """`number` counts from 1. If it is corrupted, `lost_max` registers may be lost; None: the whole disk."""
 
     number: int
     kind: str
@@ -139,10 +139,10 @@ class Page:
 
 
 @dataclass(frozen=True)
-class Damage:
+class PageDamage:
     """A page that gets `content` instead of its own."""
 
-    page: Page
+    page: DatabasePage
     how: How
     content: bytes
 
@@ -158,20 +158,20 @@ class Damage:
         return _content(file, self.page) == self.content
 
 
-def damages(file: Path, rng: Random) -> Iterator[Damage]:
+def damages(file: Path, rng: Random) -> Iterator[PageDamage]:
     """One for each kind of page in this database, and one of each sort for the pages that hold rows."""
-    by_kind: dict[str, list[Page]] = {}
+    by_kind: dict[str, list[DatabasePage]] = {}
     for page in _pages(file):
         by_kind.setdefault(page.kind, []).append(page)
     for pages in by_kind.values():
         for how in get_args(How) if pages[0].lost_max else [rng.choice(get_args(How))]:
             page = rng.choice(pages)
-            damage = Damage(page, how, _damaged(_content(file, page), how, rng))
+            damage = PageDamage(page, how, _damaged(_content(file, page), how, rng))
             if not damage.is_left_in(file):  # a free page may hold zeros already
                 yield damage
 
 
-def _pages(file: Path) -> Iterator[Page]:
+def _pages(file: Path) -> Iterator[DatabasePage]:
     with closing(apsw.Connection(str(file))) as connection:
         indexes = connection.execute("SELECT name FROM pragma_index_list(?)", (ROWS,)).fetchall()
         used: list[Any] = connection.execute("SELECT pageno, name, pagetype, ncell FROM dbstat").fetchall()
@@ -180,12 +180,12 @@ def _pages(file: Path) -> Iterator[Page]:
         lost_max: float | None = 0 if (name,) in indexes else None
         if name == ROWS:
             lost_max = {"leaf": cells, "overflow": 1, "internal": math.inf}[level]
-        yield Page(number, f"{level} of {name}", lost_max)
+        yield DatabasePage(number, f"{level} of {name}", lost_max)
     for number in sorted(set(range(1, count + 1)) - {number for number, *_ in used}):
-        yield Page(number, "free", 0)
+        yield DatabasePage(number, "free", 0)
 
 
-def _content(file: Path, page: Page) -> bytes:
+def _content(file: Path, page: DatabasePage) -> bytes:
     with file.open("rb") as opened:
         opened.seek((page.number - 1) * PAGE_BYTES)
         return opened.read(PAGE_BYTES)
@@ -207,7 +207,7 @@ TIMEOUT_S: Final = 60.0
 
 
 async def _anomaly_after(
-    directory: Path, contents: Contents, damage: Damage, rng: Random, is_only_copy: bool
+    directory: Path, contents: StoreContents, damage: PageDamage, rng: Random, is_only_copy: bool
 ) -> str | None:
     """What the store in this directory gets wrong after the damage, which is inflicted here; None if nothing."""
     damage.inflict(directory / DATABASE)
@@ -226,7 +226,7 @@ async def _anomaly_after(
 class _Trial:
     """Two incarnations of a store: the first finds the damage, and the second must agree with it."""
 
-    def __init__(self, directory: Path, contents: Contents, damage: Damage, is_only_copy: bool) -> None:
+    def __init__(self, directory: Path, contents: StoreContents, damage: PageDamage, is_only_copy: bool) -> None:
         self._directory = directory
         self._registers = dict(contents.registers)
         self._rounds = contents.rounds

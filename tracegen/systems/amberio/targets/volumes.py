@@ -130,7 +130,7 @@ class _Run:
         faults = [
             each for each in plan(self._scenario, self._scenario.seed) if each.spec.nemesis not in ARCHIVE_NEMESES
         ]
-        await asyncio.gather(asyncio.sleep(self._scenario.duration_s), *map(self._strike, faults))
+        await asyncio.gather(asyncio.sleep(self._scenario.duration_s), *map(self._inject, faults))
         self._is_over = True
         self.problems += cluster.unexpected_deaths()
         for name in cluster.nodes:
@@ -141,7 +141,7 @@ class _Run:
         await asyncio.gather(*map(cluster.start_node, cluster.nodes))
         await self._insist(self._read_back)
 
-    async def _strike(self, fault: PlannedFault) -> None:
+    async def _inject(self, fault: PlannedFault) -> None:
         await asyncio.sleep(fault.start_s)
         until_s = self._cluster.loop.time() + fault.spec.for_s
         nemesis = NEMESES[fault.spec.nemesis](
@@ -152,9 +152,9 @@ class _Run:
         self.effective[fault.spec.nemesis] += effect.took_effect
         self.problems += [problem] if problem else []
 
-    async def _repeat(self, work: Work, rest_s: float) -> None:
+    async def _repeat(self, work: Work, interval_s: float) -> None:
         while not self._is_over:
-            await asyncio.sleep(self._rng.uniform(0, rest_s))
+            await asyncio.sleep(self._rng.uniform(0, interval_s))
             await self._at_any_node(work)
 
     async def _insist(self, work: Work) -> None:

@@ -53,7 +53,7 @@ def audit(
     if not any(stored.values()):
         return []
     problems = [
-        f"{node} has a part {digest[:12]} with other bytes, though no bit of it has rotted"
+        f"{node} has a part {digest[:12]} with other bytes, though no bit of it was flipped"
         for node, digests in stored.items()
         for digest, is_right in digests.items()
         if not is_right
@@ -85,7 +85,7 @@ def corrupt_rows(databases: Databases) -> list[str]:
             with closing(open_engine()) as engine:
                 found = check_page(engine, "", PATHS_MAX).corrupt
             problems += [
-                f"the row of {row.path} on {node} has rotted, and was never recovered"
+                f"the row of {row.path} on {node} is corrupt, and was never recovered"
                 for row in found
                 if not row.path.startswith(SYSTEM_START)
             ]
@@ -162,13 +162,13 @@ def _replaced(disks: Mapping[str, SimDisk | SimDisks], nodes: Iterable[str], hol
 
 
 def _digests(disk: SimDisk | SimDisks) -> dict[str, bool]:
-    """The parts on a disk, including those set aside as corrupt, and whether each has the right bytes."""
+    """The parts on a disk, including those quarantined as corrupt, and whether each has the right bytes."""
     found: dict[str, bool] = {}
     for name, content in disk.files():
         file = PurePath(name)
         if file.parent.name in ("parts", "shards", "corrupt"):
             digest = file.name
-            is_right = digest in disk.rotted or is_intact(digest, content)
+            is_right = digest in disk.flipped or is_intact(digest, content)
             found[digest] = found.get(digest, False) or is_right
     return found
 

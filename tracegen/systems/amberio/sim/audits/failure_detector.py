@@ -1,4 +1,4 @@
-"""An audit of the failure detector, in a cluster of at least three nodes that has come to rest.
+"""An audit of the failure detector, in a cluster of at least three nodes that has become quiescent.
 
 No promise to clients depends on which nodes are believed to be alive, so no other check notices a wrong belief. The
 audit checks completeness (a silent node is suspected, then declared down) and accuracy (no other node is): Chandra and
@@ -13,7 +13,7 @@ from typing import Final
 from impl.cluster.liveness import Liveness
 from tracegen.core.cluster import Cluster, Wire
 
-LOOK_S: Final = 0.01
+POLL_S: Final = 0.01
 NEWS_S: Final = 0.1
 """A node's announcement reaches the others within this time."""
 RECOVERY_S: Final = 3.0
@@ -63,12 +63,12 @@ class DetectorAudit:
         await asyncio.sleep(RECOVERY_S)
 
     async def _watch(self, what: str, phases: Sequence[Phase]) -> None:
-        allowed_at = [allowed for for_s, allowed in phases for _ in range(round(for_s / LOOK_S))]
+        allowed_at = [allowed for for_s, allowed in phases for _ in range(round(for_s / POLL_S))]
         for step, allowed in enumerate(allowed_at):
             for observer in self._others:
                 for node in self._cluster.nodes:
                     status = self._views[observer].status(node).status
                     if status not in (allowed if node == self._node else ("healthy",)):
-                        when = f"audit of {self._node}, {step * LOOK_S:.2f} s after {what}"
+                        when = f"audit of {self._node}, {step * POLL_S:.2f} s after {what}"
                         self._problems.setdefault(what, f"{when}: {observer} reports {node} as {status}")
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_S)

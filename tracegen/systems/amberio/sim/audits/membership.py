@@ -117,7 +117,7 @@ def slot_bytes(nodes: Sequence[SimNode], membership: Membership) -> float:
 
 
 def false_promises(plan: ChangePlan, before: Membership, after: Membership, least_slot_bytes: float) -> Iterator[str]:
-    """`after` is the membership once the planned change has settled."""
+    """`after` is the membership once the planned change has finalized."""
     pairs = [(set(old.nodes), set(new.nodes)) for old, new in zip(before.groups, after.groups, strict=True)]
     gains = Counter(node for old, new in pairs for node in new - old)
     losses = Counter(node for old, new in pairs for node in old - new)
@@ -133,7 +133,7 @@ def false_promises(plan: ChangePlan, before: Membership, after: Membership, leas
 # both times are checked. It may miss a copy, such as that of a node that does not respond. It must not count one that
 # is old or damaged, leave out an object, or promise that more may be lost than its copies allow. Eviction must be off.
 
-PASS_LOOKS_MAX: Final = 20
+POLLS_MAX: Final = 20
 
 
 class _Copy(NamedTuple):
@@ -149,7 +149,7 @@ _Copies = Mapping[str, _Copy]
 
 
 async def audit_ledger(at: SimNode, nodes: Sequence[SimNode], shape: ClusterShape) -> list[str] | None:
-    """Have the ledger of one node count. Returns one line for each false claim; None if the pass cannot be judged."""
+    """Have the ledger of one node count. Returns one line for each false claim; None if the pass cannot be checked."""
     if (inside := at.inside()) is None:
         return None
     moves, before = inside.running.moves, _on_disks(nodes)
@@ -198,17 +198,17 @@ async def audit_totals(at: SimNode, nodes: Sequence[SimNode]) -> list[str]:
     return [] if is_right else [f"the ledger has {totals}, {singles} for {entries}"]
 
 
-async def mend(moves: Moves) -> list[str]:
-    """Ask for a pass that mends while one that only counts is running. There must be something to mend."""
+async def audit_repair(moves: Moves) -> list[str]:
+    """Ask for a pass that repairs while one that only counts is running. There must be something to repair."""
     before = await _ended(moves.count_copies(repairs=False))
     moves.count_copies(repairs=False)
     totals = await _ended(moves.count_copies(repairs=True))
     is_right = before.short and totals.ended_ms and (totals.objects, totals.short) == (before.objects, 0)
-    return [] if is_right else [f"the ledger had {before}, and after mending {totals}"]
+    return [] if is_right else [f"the ledger had {before}, and after repairing {totals}"]
 
 
 async def _ended(totals: Durability) -> Durability:
-    for _ in range(PASS_LOOKS_MAX):
+    for _ in range(POLLS_MAX):
         if not (totals.ended_ms or totals.trouble):
             await asyncio.sleep(IN_FLIGHT_S)
     return totals

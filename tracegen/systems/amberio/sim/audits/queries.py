@@ -1,4 +1,4 @@
-"""Asks the store of a node at rest every kind of query, in short pages, and holds the answers against its rows.
+"""Asks the store of a node that is idle every kind of query, in short pages, and holds the answers against its rows.
 
 A run sends most queries with only a few of their arguments, and a wrong answer from one replica is mostly outvoted.
 This looks at the states that the run has left: versions, markers, tombstones, floors, and records of the archive.
@@ -18,7 +18,7 @@ from impl.storage.digests import path_hash
 from impl.storage.listing import unpacked
 from impl.storage.store import Store
 from impl.summary import summary_of
-from tracegen.systems.amberio.sim.inside import Row
+from tracegen.systems.amberio.sim.inside import StoredRow
 from tracegen.systems.amberio.sim.node import SimNode
 
 PAGES: Final = 4
@@ -29,12 +29,12 @@ Item = TypeVar("Item")
 ByPath = list[tuple[str, Item]]
 Page = Callable[[Any], Awaitable[tuple[Sequence[Item], Any]]]
 """Gets the items after a position, and the next position; that is None at the end."""
-Answered = tuple[str, object, object]
+Comparison = tuple[str, object, object]
 """A query, its answer, and what the rows say."""
 
 
-class Scan(NamedTuple):
-    """What a scan asks for; see `face.Lists`."""
+class ScanKind(NamedTuple):
+    """What a scan asks for; see `Lists`."""
 
     older: bool = False
     tombstones: bool = False
@@ -43,32 +43,32 @@ class Scan(NamedTuple):
 
 
 SCANS: Final = (
-    *(Scan(older, tombstones) for older, tombstones in product((False, True), repeat=2)),
-    *(Scan(heads=False), Scan(heads=False, is_abridged=True), Scan(is_abridged=True)),
+    *(ScanKind(older, tombstones) for older, tombstones in product((False, True), repeat=2)),
+    *(ScanKind(heads=False), ScanKind(heads=False, is_abridged=True), ScanKind(is_abridged=True)),
 )
 
 
 async def audit_queries(node: SimNode, rng: random.Random) -> list[str]:
-    """One line for each wrong answer. Nothing is judged on a node whose rows are damaged, or change meanwhile."""
+    """One line for each wrong answer. Nothing is checked on a node whose rows are damaged, or change meanwhile."""
     before = node.inside()
     if before is None or not before.is_whole or any(row.register is None for row in before.rows):
         return []
     queries = QueryAudit(before.store, sorted(before.rows), rng)
 
-    async def ask_all() -> list[Answered]:
+    async def ask_all() -> list[Comparison]:
         fresh = await queries.fresh_deletions()
-        answered = [each async for each in queries.all(fresh)]
-        return answered if fresh == await queries.fresh_deletions() else []
+        compared = [each async for each in queries.all(fresh)]
+        return compared if fresh == await queries.fresh_deletions() else []
 
     try:
-        answered = await node.run(ask_all()) or []
+        compared = await node.run(ask_all()) or []
     except AmberioError:
         return []  # the exception of a bug is logged, and so reported
     if (after := node.inside()) is None or after.rows != before.rows:
         return []
     return [
         f"the store of {node.name} answers {query} with {found!s:.300}, and its rows say {wanted!s:.300}"
-        for query, found, wanted in answered
+        for query, found, wanted in compared
         if found != wanted
     ]
 
@@ -76,7 +76,7 @@ async def audit_queries(node: SimNode, rng: random.Random) -> list[str]:
 class QueryAudit:
     """Asks a store that has these rows, in the order of their paths. `fresh` is the result of `fresh_deletions`."""
 
-    def __init__(self, store: Store, rows: Sequence[Row], rng: random.Random) -> None:
+    def __init__(self, store: Store, rows: Sequence[StoredRow], rng: random.Random) -> None:
         self._store = store
         self._rng = rng
         self._rows = {row.path: row.register for row in rows if row.register is not None}
@@ -88,21 +88,21 @@ class QueryAudit:
         """The deletions that the store does not know to be on a write quorum."""
         return dict(await self._short_pages(self._store.queries.fresh_deletions))
 
-    async def all(self, fresh: Mapping[str, Ballot]) -> AsyncIterator[Answered]:
+    async def all(self, fresh: Mapping[str, Ballot]) -> AsyncIterator[Comparison]:
         """Every kind of query."""
         yield "which deletions are fresh", fresh, {path: self._deleted.get(path) for path in fresh}
         for part in (self.scans(fresh), self.lookups(), self._lacking(), self.of_disks_in_service()):
-            async for answered in part:
-                yield answered
+            async for compared in part:
+                yield compared
 
-    async def of_disks_in_service(self) -> AsyncIterator[Answered]:
+    async def of_disks_in_service(self) -> AsyncIterator[Comparison]:
         """The queries that leave out a failed disk."""
         for part in (self._walks(), self._archive_queues()):
-            async for answered in part:
-                yield answered
+            async for compared in part:
+                yield compared
 
-    async def scans(self, fresh: Mapping[str, Ballot], ignored: Collection[str] = ()) -> AsyncIterator[Answered]:
-        """Each kind of scan, in a random order. Nothing is judged of the `ignored` paths."""
+    async def scans(self, fresh: Mapping[str, Ballot], ignored: Collection[str] = ()) -> AsyncIterator[Comparison]:
+        """Each kind of scan, in a random order. Nothing is checked of the `ignored` paths."""
         path = self._rng.choice([*self._rows, ABSENT])
         prefix = path[: self._rng.choice((0, 0, path.find("/") + 1, len(path) - 1, len(path)))]
         rows = {path: each for path, each in self._rows.items() if path.startswith(prefix) and path not in ignored}
@@ -121,7 +121,7 @@ class QueryAudit:
                 deletions = [row for page in pages for row in page.deletions if row[0] not in ignored]
                 yield query, deletions, [(path, fresh[path]) for path in rows if path in fresh and path not in shown]
 
-    async def _scan(self, prefix: str, scan: Scan) -> list[Rows]:
+    async def _scan(self, prefix: str, scan: ScanKind) -> list[Rows]:
         async def page(after: str | None) -> tuple[list[Rows], str | None]:
             if scan.is_abridged:
                 rows = unpacked(
@@ -135,7 +135,7 @@ class QueryAudit:
 
         return await self._pages(page, None)
 
-    async def lookups(self) -> AsyncIterator[Answered]:
+    async def lookups(self) -> AsyncIterator[Comparison]:
         """The other queries whose answers say that a path which they lack has no row."""
         store, rows, paths = self._store, self._rows, self._some_paths()
         page = await store.queries.at(paths)
@@ -145,7 +145,11 @@ class QueryAudit:
             for path, each in rows.items()
             if path in (dict(found) if page.has_more and found else paths)
         ]
-        yield f"what is at {paths}", _heads(found, Scan(older=True)), _heads(wanted, Scan(older=True), is_stored=True)
+        yield (
+            f"what is at {paths}",
+            _heads(found, ScanKind(older=True)),
+            _heads(wanted, ScanKind(older=True), is_stored=True),
+        )
         slots = self._some_slots()
         known = await self._pages(lambda after: store.queries.known_page(slots, after, self._limit), None)
         yield f"the paths of slots {slots}", known, [path for path in rows if self._slots[path] in slots]
@@ -164,7 +168,7 @@ class QueryAudit:
     def _some_slots(self) -> set[int]:
         return {slot for slot in sorted(set(self._slots.values())) if self._rng.random() < 0.7}
 
-    async def _lacking(self) -> AsyncIterator[Answered]:
+    async def _lacking(self) -> AsyncIterator[Comparison]:
         store, rows, paths = self._store, self._rows, self._some_paths()
         for more in (0, 1):
             ballots = [(path, rows.get(path, Register()).accepted) for path in paths]
@@ -172,7 +176,7 @@ class QueryAudit:
             lacking = sorted(path for path, ballot in asked if self._deleted.get(path) != ballot)
             yield f"which of the deletions {asked} it lacks", sorted(await store.queries.lacking(asked)), lacking
 
-    async def _walks(self) -> AsyncIterator[Answered]:
+    async def _walks(self) -> AsyncIterator[Comparison]:
         store, rows, limit = self._store, self._rows, self._limit
         slots = self._some_slots()
         in_slots = [path for path in rows if self._slots[path] in slots]
@@ -200,7 +204,7 @@ class QueryAudit:
         pinning = [path for path, each in rows.items() if each.head and any(one.parts for one in each.head.versions)]
         yield "which heads name parts", await self._pages(with_parts, ""), pinning
 
-    async def _archive_queues(self) -> AsyncIterator[Answered]:
+    async def _archive_queues(self) -> AsyncIterator[Comparison]:
         store, rows = self._store, self._rows.items()
 
         async def unshipped(after: tuple[int, str]) -> tuple[list[Unshipped], tuple[int, str] | None]:
@@ -217,7 +221,7 @@ class QueryAudit:
         unfinalized = [(path, each.archived) for path, each in rows if each.archived and not each.is_finalized]
         yield "what is not finalized", await self._short_pages(store.queries.unfinalized), unfinalized
         refused = [(path, each.quarantined) for path, each in rows if each.quarantined]
-        yield "what is set aside", await self._short_pages(store.queries.quarantined), refused
+        yield "what is quarantined", await self._short_pages(store.queries.quarantined), refused
 
     async def _short_pages(self, ask: Callable[[str, int], Awaitable[ByPath[Item]]]) -> ByPath[Item]:
         """For queries that end with a page that is not full."""
@@ -248,7 +252,7 @@ def _is_listed(register: Register, with_older: bool) -> bool:
     return not register.is_tombstone if with_older else not _is_deleted(register)
 
 
-def _heads(rows: Sequence[tuple[str, Register]], scan: Scan, *, is_stored: bool = False) -> list[object]:
+def _heads(rows: Sequence[tuple[str, Register]], scan: ScanKind, *, is_stored: bool = False) -> list[object]:
     """What a scan says of the registers that have accepted something; if they are as stored, what it must say."""
 
     def shown(path: str, head: Head | None) -> object:

@@ -1,7 +1,7 @@
-"""What a simulated cluster must achieve by itself once faults and clients are gone: it comes to rest.
+"""What a simulated cluster must achieve by itself once faults and clients are gone: it becomes quiescent.
 
-Each check lists what is not done yet. A line is a problem only if it is there at every look for TIMEOUT_S, so work in
-progress is never accused, and a run ends as soon as its nodes are done.
+Each check lists what is not done yet. A line is a problem only if it is there at every poll for TIMEOUT_S, so work in
+progress is never reported, and a run ends as soon as its nodes are done.
 """
 
 import asyncio
@@ -42,8 +42,8 @@ class Quiescence:
         self._archive = archive
         self._scrubs = shape.heal_every_s > 0 and 0 < shape.parts_grace_s <= SOON_S and shape.engine != "memory"
         self._heals = shape.heal_every_s > 0
-        self._settles = archive.is_there and archive.request_lifetime_s <= SOON_S
-        self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._settles == archive.is_there
+        self._finalizes = archive.is_there and archive.request_lifetime_s <= SOON_S
+        self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._finalizes == archive.is_there
 
     async def repaired(self) -> list[str]:
         """The damage that nodes fail to repair. Call it before the final reads and writes, which repair, too."""
@@ -52,7 +52,7 @@ class Quiescence:
         )
 
     async def reached(self) -> list[str]:
-        """Everything that keeps the cluster from being at rest."""
+        """Everything that keeps the cluster from being quiescent."""
         return await self._lasting(
             self._damage, self._stripes, _corrupt_rows, self._garbage, self._archiving, self._stalls, _leaks, _beliefs
         )
@@ -70,13 +70,17 @@ class Quiescence:
             for check, lines in left.items():
                 still = set(check(nodes)) if lines else set()
                 left[check] = [line for line in lines if line in still]
-        return [f"after {TIMEOUT_S:g} s of rest, {line}" for lines in left.values() for line in lines[:LINES_MAX]]
+        return [
+            f"after {TIMEOUT_S:g} s without load or faults, {line}"
+            for lines in left.values()
+            for line in lines[:LINES_MAX]
+        ]
 
     def _running(self) -> Nodes:
         return [(node, inside) for node in self._nodes if (inside := node.inside()) is not None]
 
     def _damage(self, nodes: Nodes) -> Iterator[str]:
-        """Lost disks are caught up on, and whatever has rotted is fetched from another replica."""
+        """Lost disks are caught up on, and whatever is corrupt is fetched from another replica."""
         for node, inside in nodes:
             if inside.slots_behind:
                 yield f"{node.name} has not caught up after its lost disk"
@@ -97,11 +101,11 @@ class Quiescence:
             disks = {node.name: node.disk for node in self._nodes}
             first, later = self._shape.code, self._shape.later_code
             codes = {node.name: later if node.has_restarted and later != "same" else first for node in self._nodes}
-            yield from stripes.at_rest(disks, [inside for _, inside in nodes], self._shape, codes)
+            yield from stripes.when_quiescent(disks, [inside for _, inside in nodes], self._shape, codes)
 
     def _unshipped(self, nodes: Nodes) -> Iterator[str]:
-        """Objects that the scenario archives get there, whatever the nodes have queued or set aside."""
-        for node, inside in nodes if self._settles else ():
+        """Objects that the scenario archives get there, whatever the nodes have queued or quarantined."""
+        for node, inside in nodes if self._finalizes else ():
             for path, _, register in inside.rows:
                 if register is None or register.head is None or path.startswith(SYSTEM_START):
                     continue
@@ -136,7 +140,7 @@ class Quiescence:
 
     def _archiving(self, nodes: Nodes) -> Iterator[str]:
         """What is archived gets finalized, and is evicted while the disks hold too much."""
-        if not self._settles or not self._heals:
+        if not self._finalizes or not self._heals:
             return
         uploading = {
             digest
@@ -171,7 +175,7 @@ def _corrupt_rows(nodes: Nodes) -> Iterator[str]:
     for node, inside in nodes:
         for row in inside.rows:
             if row.register is None and not row.path.startswith(SYSTEM_START):
-                yield f"the row of {row.path} on {node.name} has rotted, and was never recovered"
+                yield f"the row of {row.path} on {node.name} is corrupt, and was never recovered"
 
 
 def _leaks(nodes: Nodes) -> Iterator[str]:

@@ -3,7 +3,7 @@
 - When a write is acknowledged, each of its stripes would survive a power cut of all machines, and the loss of any one.
 - No deletion of a shard makes a stripe undecodable that a replica's head names.
 - No node is removed with a shard that no other has.
-- At rest, each named stripe is whole, intact, spread over nodes and racks, and in the code that is configured. Those of
+- In the end, each named stripe is whole, intact, spread over nodes and racks, and in the configured code. Those of
   unfinished uploads can be read. No other shard is left.
 """
 
@@ -67,7 +67,7 @@ def after_deletion(disks: Disks, insides: Iterable[Inside], node: str, file: str
             yield f"{node} has deleted the shard {index} of {stripe.digest[:12]}, without which {path} cannot be read"
 
 
-def when_settled(disks: Disks, insides: Sequence[Inside], membership: Membership) -> Iterator[str]:
+def when_finalized(disks: Disks, insides: Sequence[Inside], membership: Membership) -> Iterator[str]:
     """A change of membership has just ended."""
     if not (copies := _copies(disks, "/shards/")) or any(disk.is_replaced for disk in disks.values()):
         return
@@ -77,7 +77,9 @@ def when_settled(disks: Disks, insides: Sequence[Inside], membership: Membership
         yield from (f"{node} was removed with the only shard {at} of {paths[0]}" for node, at in held if at not in kept)
 
 
-def at_rest(disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes: Mapping[str, str]) -> Iterator[str]:
+def when_quiescent(
+    disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes: Mapping[str, str]
+) -> Iterator[str]:
     """What keeps the stripes from being as they should. `codes` has each node's; a slot's first replica decides."""
     named, copies = named_by(insides), _copies(disks, "/shards/")
     for (slot, stripe), paths in named.items():

@@ -15,7 +15,7 @@ from impl.archive.names import place
 from impl.archive.retries import ArchiveLimits
 from impl.environment import RealClock, RealRandom, make_directory_durably
 from impl.errors import AmberioError, ArchiveChanged, ArchiveCorrupted, ArchiveUnavailable, NotInArchive
-from tracegen.systems.amberio.targets.crash.witness import Owed, Witness
+from tracegen.systems.amberio.targets.crash.witness import Acknowledged, Witness
 
 KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")
 """The last three share a name that is too long for one directory, and sort on both sides of the slash."""
@@ -48,7 +48,7 @@ def _some_body(rng: Random) -> bytes | None:
     return None if rng.random() < 0.3 else rng.randbytes(rng.choice(SIZES))
 
 
-async def faults_after_crash(root: Path, witness: Witness, owed: Owed) -> AsyncIterator[str]:
+async def anomalies_after_crash(root: Path, witness: Witness, acknowledged: Acknowledged) -> AsyncIterator[str]:
     """Each object is as it was acknowledged, or newer. Parts that a note names, and no object, are cleared away."""
     noted = {file.name for file in root.glob("notes/*/*") if file.read_bytes().endswith(b"}")}
     noted &= {file.name for lock in root.glob("notes/*/lock") for file in lock.parent.iterdir()}
@@ -63,29 +63,29 @@ async def faults_after_crash(root: Path, witness: Witness, owed: Owed) -> AsyncI
             except AmberioError as error:
                 yield f"the archive does not return {key!r}: {error}"
                 continue
-            if held.get(key) not in bodies[owed.writes.get(key, 0) :]:
+            if held.get(key) not in bodies[acknowledged.writes.get(key, 0) :]:
                 yield f"the archive has {'an older body' if key in held else 'nothing'} at {key!r}"
         if left := noted & _unnamed(root):
             yield f"the archive keeps parts that a dead process had noted: {sorted(left)}"
-        async for fault in _contradictions(archive, held):
-            yield fault
+        async for anomaly in _contradictions(archive, held):
+            yield anomaly
     finally:
         await archive.close()
 
 
-async def faults_after_damage(root: Path, rng: Random) -> AsyncIterator[str]:
-    """Fill an archive. Then each file rots in turn, each part gets lost, and the directory is unmounted."""
+async def anomalies_after_damage(root: Path, rng: Random) -> AsyncIterator[str]:
+    """Fill an archive. Then each file is corrupted in turn, each part gets lost, and the directory is unmounted."""
     archive, held = await open_archive(root), {key: rng.randbytes(size) for key, size in zip(KEYS, cycle(SIZES))}
     try:
         for key, body in held.items():
             await archive.put(key, body)
-            async for fault in _faults_of_object(archive, root, key, body, rng):
-                yield fault
-        async for fault in _contradictions(archive, held):
-            yield fault
+            async for anomaly in _faults_of_object(archive, root, key, body, rng):
+                yield anomaly
+        async for anomaly in _contradictions(archive, held):
+            yield anomaly
         await archive.put(KEYS[0], _beside_another_process(root))
-        if fault := await _fault_when_unreadable(archive, root) or await _fault_when_unmounted(archive, root):
-            yield fault
+        if anomaly := await _fault_when_unreadable(archive, root) or await _fault_when_unmounted(archive, root):
+            yield anomaly
         for key in held:
             await archive.delete(key)
         if left := [file.name for file in (*root.glob("objects/*"), *root.glob("notes/*/*")) if file.name != "lock"]:
@@ -98,10 +98,10 @@ async def faults_after_damage(root: Path, rng: Random) -> AsyncIterator[str]:
 
 async def _faults_of_object(archive: Archive, root: Path, key: str, body: bytes, rng: Random) -> AsyncIterator[str]:
     """A damaged object is reported as such, and can be written anew."""
-    for damage in ("a part rots", "a part is lost", "its metadata rots"):
+    for damage in ("a part is corrupted", "a part is lost", "its metadata is corrupted"):
         about = next(file for file in root.rglob("*=m") if f'"key":"{key}"'.encode() in file.read_bytes())
         parts = [file for file in sorted(about.parent.glob("*=b.*")) if file.suffix[1:].encode() in about.read_bytes()]
-        file = about if damage == "its metadata rots" else rng.choice(parts)
+        file = about if damage == "its metadata is corrupted" else rng.choice(parts)
         content = bytearray(file.read_bytes())
         content[rng.randrange(len(content))] ^= 1 << rng.randrange(8)
         file.write_bytes(content)
@@ -125,28 +125,28 @@ async def _beside_another_process(root: Path) -> AsyncIterator[bytes]:
 async def _fault_when_unreadable(archive: Archive, root: Path) -> str:
     """An object that cannot be read is not missing. A directory in place of its file causes such an error."""
     file = root / "objects" / f"{place(KEYS[0])[1]}=m"
-    fault, away = "", file.rename(root.with_name("unreadable"))
+    anomaly, away = "", file.rename(root.with_name("unreadable"))
     file.mkdir()
     with suppress(AmberioError):
         with suppress(NotInArchive):
             await archive.head(KEYS[0])
-        fault = "the archive cannot read an object, and does not say so"
+        anomaly = "the archive cannot read an object, and does not say so"
     file.rmdir()
     away.rename(file)
-    return fault
+    return anomaly
 
 
 async def _fault_when_unmounted(archive: Archive, root: Path) -> str:
     """The empty mount point must not be taken for an archive that has nothing."""
-    fault, away = "", root.rename(root.with_name("unmounted"))
+    anomaly, away = "", root.rename(root.with_name("unmounted"))
     root.mkdir()
     for request in (partial(archive.put, KEYS[0], b""), partial(archive.head, KEYS[0]), archive.list):
         with suppress(ArchiveUnavailable):
             with suppress(NotInArchive):
                 await request()
-            fault = "the archive's directory is unmounted, and it answers"
-    if fault or any(root.iterdir()):
-        return fault or "the archive's directory is unmounted, and files are made in its place"
+            anomaly = "the archive's directory is unmounted, and it answers"
+    if anomaly or any(root.iterdir()):
+        return anomaly or "the archive's directory is unmounted, and files are made in its place"
     away.rename(root)
     return ""
 

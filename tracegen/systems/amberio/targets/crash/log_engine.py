@@ -38,7 +38,7 @@ Recover = Callable[[LogFiles], object]
 class Witnessed(LogFiles, Protocol):
     """Files that a workload tells which of its steps is durable."""
 
-    def answer(self, count: int) -> None: ...
+    def acknowledge(self, count: int) -> None: ...
 
 
 class Subject(NamedTuple):
@@ -63,19 +63,21 @@ def try_crashes(seed: int) -> tuple[int, list[str]]:
             expected = workload(files, rng)
         except FAILURES as error:
             return count, [f"the {name} fails without a power cut: {error!r}"]
-        after_rot = [state for state, _ in groupby(expected)][-2:] if is_only_copy else expected
-        for fault in chain(_faults(files, recover, expected, rng), _rot(files, recover, after_rot, rng)):
+        after_bit_rot = [state for state, _ in groupby(expected)][-2:] if is_only_copy else expected
+        for anomaly in chain(_anomalies(files, recover, expected, rng), _bit_rot(files, recover, after_bit_rot, rng)):
             count += 1
-            if fault:
-                return count, [f"the {name} {fault}"]
+            if anomaly:
+                return count, [f"the {name} {anomaly}"]
     return count, []
 
 
-def _faults(files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random | None) -> Iterator[str]:
+def _anomalies(
+    files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random | None
+) -> Iterator[str]:
     """For each distinct state, what is wrong with it, or ""."""
     seen = set()
     for crash in crashes(files.operations):
-        if (key := hash((crash.image.contents(), crash.answers))) in seen:
+        if (key := hash((crash.image.contents(), crash.responses))) in seen:
             continue
         seen.add(key)
         left, where = MemoryFiles.of(crash.image), f"after operation {crash.after}, with {crash.left}"
@@ -84,13 +86,13 @@ def _faults(files: MemoryFiles, recover: Recover, expected: list[object], rng: r
         except FAILURES as error:
             yield f"does not recover {where}: {error!r}"
             continue
-        yield "" if found in expected[crash.answers :] else f"has lost or mixed up commits {where}"
+        yield "" if found in expected[crash.responses :] else f"has lost or mixed up commits {where}"
         if rng is not None and rng.random() < RECOVERIES_CRASHED:
-            for fault in _faults(left, recover, expected[crash.answers :], None):
-                yield fault and f"{fault}, in the recovery {where}"
+            for anomaly in _anomalies(left, recover, expected[crash.responses :], None):
+                yield anomaly and f"{anomaly}, in the recovery {where}"
 
 
-def _rot(files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random) -> Iterator[str]:
+def _bit_rot(files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random) -> Iterator[str]:
     """For each damage, what is wrong with the recovery, or an empty text."""
     for left in _damaged({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}, rng):
         try:
@@ -102,9 +104,9 @@ def _rot(files: MemoryFiles, recover: Recover, expected: list[object], rng: rand
 
 
 def _damaged(whole: dict[str, bytes], rng: random.Random) -> Iterator[MemoryFiles]:
-    """Flipped bits anywhere; then in the first headers of each file, which chance seldom hits; then zeroed pages."""
+    """Flipped bits anywhere; then in the first headers of each file, which those seldom hit; then zeroed pages."""
     for _ in range(FLIPS):
-        (left := MemoryFiles(whole)).rot(rng)
+        (left := MemoryFiles(whole)).flip_bit(rng)
         yield left
     for name, content in whole.items():
         for at in range(0, min(len(content), HEADERS_BYTES), 2):
@@ -123,7 +125,7 @@ def _pager_works(files: Witnessed, rng: random.Random) -> list[object]:
     half = pager.pool.content_bytes // 2
     committed = {(page, side): bytes(half) for page in range(PAGES) for side in (0, 1)}
     expected: list[object] = [None, dict(committed)]
-    files.answer(1)
+    files.acknowledge(1)
     open_ones: dict[int, tuple[int, dict[tuple[int, int], bytes]]] = {}
     for _ in range(2 * STEPS):
         side, what = rng.randrange(2), rng.choices(("write", "commit", "checkpoint", "kill"), (10, 3, 2, 1))[0]
@@ -139,7 +141,7 @@ def _pager_works(files: Witnessed, rng: random.Random) -> list[object]:
             pager.commit(transaction)
         elif what == "checkpoint":
             pager.checkpoint()
-            files.answer(len(expected) - 1)
+            files.acknowledge(len(expected) - 1)
         elif what == "kill":
             pager, open_ones = Pager(files, _LAYOUT), {}
         for lsn in pager.pool.dirty.values():
@@ -207,7 +209,7 @@ def _engine_works(files: Witnessed, rng: random.Random, steps: int = STEPS) -> l
         expected.append(heap.held)
         _check_engine(engine, files, heap)
         if layout.syncs_commits or what == "checkpoint":
-            files.answer(len(expected) - 1)
+            files.acknowledge(len(expected) - 1)
     return expected
 
 
@@ -250,9 +252,9 @@ def _erasure_works(files: Witnessed, rng: random.Random) -> list[object]:
     for _ in range(3):
         engine.pager.checkpoint()
     assert engine.pager.wal.segments == 1, "checkpoints delete the WAL that is not needed"
-    files.answer(len(expected) - 1)
+    files.acknowledge(len(expected) - 1)
     erase(files)
-    files.answer(len(expected) + 1)
+    files.acknowledge(len(expected) + 1)
     return [*expected, None, _Heap().held]
 
 
@@ -281,7 +283,7 @@ def _log_works(files: Witnessed, rng: random.Random) -> list[object]:
             term += 1
             log.next_term()
         expected.append((lwm, trimmed, term, entries[trimmed:]))
-        files.answer(step)
+        files.acknowledge(step)
     return expected
 
 

@@ -12,13 +12,13 @@ from pathlib import Path
 import msgspec
 
 from tracegen.backends.disk.passthrough import Passthrough, serve, unmount
-from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK, Recorder
+from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK, DiskRecorder
 
 
 class Recording(Passthrough):
     """A Passthrough that also handles the two attributes."""
 
-    def __init__(self, recorder: Recorder) -> None:
+    def __init__(self, recorder: DiskRecorder) -> None:
         super().__init__(recorder)
         self._recorder = recorder
 
@@ -33,12 +33,12 @@ class Recording(Passthrough):
 def main() -> None:
     """Serve until the input ends."""
     directory, mountpoint, file = map(Path, sys.argv[1:])
-    recorder = Recorder(directory)
+    recorder = DiskRecorder(directory)
     threading.Thread(target=_finish, args=(recorder, file, mountpoint), daemon=True).start()
     serve(Recording(recorder), mountpoint)
 
 
-def _finish(recorder: Recorder, file: Path, mountpoint: Path) -> None:
+def _finish(recorder: DiskRecorder, file: Path, mountpoint: Path) -> None:
     """Save first: as long as anything holds the mount, `serve` does not return, and this process may be killed."""
     sys.stdin.read()
     file.write_bytes(msgspec.msgpack.encode(recorder.operations))

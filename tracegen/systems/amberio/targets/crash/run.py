@@ -24,19 +24,19 @@ from tracegen.backends.disk.power import MountedDisk
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
 from tracegen.systems.amberio.sim.crash_states import Crash, crashes, describe
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
-from tracegen.systems.amberio.sim.recorder import MARK, Operation
+from tracegen.systems.amberio.sim.recorder import MARK, DiskOperation
 from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
-from tracegen.systems.amberio.targets.crash.archive import faults_after_crash
+from tracegen.systems.amberio.targets.crash.archive import anomalies_after_crash
 from tracegen.systems.amberio.targets.crash.log_engine import FAILURES, SUBJECTS, Subject
-from tracegen.systems.amberio.targets.crash.witness import Owed, Witness
+from tracegen.systems.amberio.targets.crash.witness import Acknowledged, Witness
 from tracegen.systems.amberio.targets.crash.workload import (
     ARCHIVE,
     CONFIGURATION,
     FORGOTTEN,
     PATHS,
+    CrashWorkload,
     NodeStorage,
-    Workload,
     make_old,
 )
 
@@ -78,11 +78,11 @@ async def _try_store(scenario: str, seed: int, counts: Counter[str]) -> list[str
         if is_migration:
             make_old(mountpoint / NODE, witness)
         witness.begin()
-        workload = Workload(mountpoint / NODE, witness, Random(seed), engine)
+        workload = CrashWorkload(mountpoint / NODE, witness, Random(seed), engine)
         await workload.run(STEPS_AFTER_MIGRATION if is_migration else STEPS)
 
-    async def check(directory: Path, answers: int) -> list[str]:
-        return await faults(directory / NODE, engine, witness, witness.owed(answers))
+    async def check(directory: Path, responses: int) -> list[str]:
+        return await anomalies(directory / NODE, engine, witness, witness.acknowledged(responses))
 
     return await _try_crashes(operations, check, counts)
 
@@ -91,16 +91,16 @@ async def _try_log_tier(subject: Subject, seed: int, counts: Counter[str]) -> li
     async with recorded_disk() as (mountpoint, operations):
         expected, wrong = _work_on_files(subject, mountpoint, seed)
 
-    async def check(directory: Path, answers: int) -> list[str]:
-        return _check_recovery(subject, directory, expected[answers:])
+    async def check(directory: Path, responses: int) -> list[str]:
+        return _check_recovery(subject, directory, expected[responses:])
 
     return wrong or await _try_crashes(operations, check, counts)
 
 
 @asynccontextmanager
-async def recorded_disk() -> AsyncIterator[tuple[Path, list[Operation]]]:
+async def recorded_disk() -> AsyncIterator[tuple[Path, list[DiskOperation]]]:
     """The mount point of a new disk, and a list that has the disk's operations once the context is left."""
-    operations: list[Operation] = []
+    operations: list[DiskOperation] = []
     with tempfile.TemporaryDirectory(prefix="amberio-crash-") as name:
         backing_store, mountpoint, log, file = (Path(name, each) for each in ("backing", "mount", "log", "operations"))
         disk = MountedDisk(
@@ -111,10 +111,10 @@ async def recorded_disk() -> AsyncIterator[tuple[Path, list[Operation]]]:
             yield mountpoint, operations
         finally:
             await disk.unmount()
-        operations += msgspec.msgpack.decode(file.read_bytes(), type=list[Operation])
+        operations += msgspec.msgpack.decode(file.read_bytes(), type=list[DiskOperation])
 
 
-async def _try_crashes(operations: Sequence[Operation], check: Check, counts: Counter[str]) -> list[str]:
+async def _try_crashes(operations: Sequence[DiskOperation], check: Check, counts: Counter[str]) -> list[str]:
     """Check each distinct state that a crash may leave of these operations, up to the first that is wrong."""
     counts["calls"] += len(operations)
     states: dict[object, Crash] = {}
@@ -125,7 +125,7 @@ async def _try_crashes(operations: Sequence[Operation], check: Check, counts: Co
         counts["states"] += 1
         with tempfile.TemporaryDirectory(prefix="amberio-crash-", dir=IN_MEMORY) as directory:
             crash.image.write_to(Path(directory))
-            found = await check(Path(directory), crash.answers)
+            found = await check(Path(directory), crash.responses)
         if found:
             before = describe(operations[crash.after]) if crash.after < len(operations) else "the end"
             return [*found, f"after a crash before call {crash.after}, {before}, which left {crash.left}"]
@@ -135,21 +135,23 @@ async def _try_crashes(operations: Sequence[Operation], check: Check, counts: Co
 # -- the store after a crash: everything that was acknowledged must be there
 
 
-async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> list[str]:
+async def anomalies(directory: Path, engine: str, witness: Witness, acknowledged: Acknowledged) -> list[str]:
     """All faults of this data directory, given what had been acknowledged. The directory is modified."""
-    if (fault := _backup_fault(directory, witness)) is not None:
-        return [fault]
+    if (anomaly := _backup_anomaly(directory, witness)) is not None:
+        return [anomaly]
     configuration = DirectoryFile(directory).read()
-    if configuration != CONFIGURATION and (owed.is_configured or configuration is not None):
+    if configuration != CONFIGURATION and (acknowledged.is_configured or configuration is not None):
         return ["the cluster's configuration is not there, or not whole"]
     try:
         storage = NodeStorage(directory, engine)
     except AmberioError as error:
         return [f"the store does not open: {error}"]
     try:
-        found = [fault async for fault in _faults(storage, witness, owed)]
+        found = [anomaly async for anomaly in _anomalies(storage, witness, acknowledged)]
         if witness.archived:
-            found += [fault async for fault in faults_after_crash(directory.with_name(ARCHIVE), witness, owed)]
+            found += [
+                anomaly async for anomaly in anomalies_after_crash(directory.with_name(ARCHIVE), witness, acknowledged)
+            ]
         return found
     except AmberioError as error:
         return [f"the store does not answer: {error}"]
@@ -157,11 +159,11 @@ async def faults(directory: Path, engine: str, witness: Witness, owed: Owed) -> 
         await storage.close()
 
 
-async def _faults(storage: NodeStorage, witness: Witness, owed: Owed) -> AsyncIterator[str]:
-    if storage.store.records.incarnation <= owed.incarnation:
-        yield f"start {owed.incarnation} of the node is counted a second time"
-    if (first := await storage.store.records.reserve_rounds(1)) <= owed.rounds:
-        yield f"round {first} is given out again, after {owed.rounds}"
+async def _anomalies(storage: NodeStorage, witness: Witness, acknowledged: Acknowledged) -> AsyncIterator[str]:
+    if storage.store.records.incarnation <= acknowledged.incarnation:
+        yield f"start {acknowledged.incarnation} of the node is counted a second time"
+    if (first := await storage.store.records.reserve_rounds(1)) <= acknowledged.rounds:
+        yield f"round {first} is given out again, after {acknowledged.rounds}"
     listed = dict((await storage.store.queries.scan("", None, 1000)).registers)
     if unknown := listed.keys() - {*PATHS, FORGOTTEN}:
         yield f"paths are there that nobody wrote: {unknown}"
@@ -169,8 +171,8 @@ async def _faults(storage: NodeStorage, witness: Witness, owed: Owed) -> AsyncIt
         zip(witness.parts, await asyncio.gather(*(_part(storage, *part) for part in witness.parts)), strict=True)
     )
     for path, register in zip(PATHS, await asyncio.gather(*map(storage.store.registers.read, PATHS)), strict=True):
-        if not witness.is_kept(path, register, owed):
-            durable = witness.asked[path][owed.steps.get(path, 0)]
+        if not witness.is_kept(path, register, acknowledged):
+            durable = witness.asked[path][acknowledged.steps.get(path, 0)]
             yield f"{path!r} has {_describe(register)}, not {_describe(durable)} or later"
         if (path in listed) != bool(register.promised):
             yield f"{path!r} is read, but not listed, or the other way round"
@@ -178,7 +180,7 @@ async def _faults(storage: NodeStorage, witness: Witness, owed: Owed) -> AsyncIt
             if parts[slot_of(path), named.digest] is None:
                 yield f"{path!r} names part {named.digest[:8]}, which is not there"
     for part, found in parts.items():
-        if found is None and part in owed.parts:
+        if found is None and part in acknowledged.parts:
             yield f"part {part[1][:8]} is gone"
         elif isinstance(found, AmberioError):
             yield f"a part is there in name only: {found}"
@@ -196,7 +198,7 @@ async def _part(storage: NodeStorage, slot: int, digest: str) -> bytes | Amberio
         return error
 
 
-def _backup_fault(directory: Path, witness: Witness) -> str | None:
+def _backup_anomaly(directory: Path, witness: Witness) -> str | None:
     """A migrated database must have an intact backup of its former content beside it."""
     database = DiskLayout(directory).database
     if not witness.old_rows:
@@ -242,9 +244,9 @@ class _MarkedFiles(RealFiles):
     def __init__(self, mountpoint: Path) -> None:
         super().__init__(mountpoint / HOT_DIRECTORY)
         self._mountpoint = mountpoint
-        self.answer(0)
+        self.acknowledge(0)
 
-    def answer(self, count: int) -> None:
+    def acknowledge(self, count: int) -> None:
         os.setxattr(self._mountpoint, MARK, str(count).encode())
 
 

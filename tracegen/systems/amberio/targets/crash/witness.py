@@ -1,4 +1,4 @@
-"""Records what a workload has requested of a store and which answers it got, to judge the states after a crash."""
+"""Records what a workload has requested of a store and which answers it got, to check the states after a crash."""
 
 import os
 from collections.abc import Callable, Sequence
@@ -12,7 +12,7 @@ from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK
 
 
 @dataclass
-class Owed:
+class Acknowledged:
     """What has been acknowledged so far, and must survive a crash.
 
     `steps` has the number of acknowledged steps for each path, as an index into the register's `asked` states, and
@@ -39,11 +39,11 @@ class Witness:
         """Every body that each object in the archive was ever meant to have, in order; None for a deletion."""
         self.old_rows: list[tuple[object, ...]] = []
         """The rows of the old-format database that the workload began with, if any."""
-        self._answers: list[Callable[[Owed], object]] = []
+        self._responses: list[Callable[[Acknowledged], object]] = []
         self._is_begun = False
 
     def asks(self, path: str, register: Register) -> int:
-        """A step that leads to this register was decided. Returns its number, for `answered`."""
+        """A step that leads to this register was decided. Returns its number, for `acknowledge_step`."""
         states = self.asked.setdefault(path, [UNPROMISED])
         states.append(register)
         return len(states) - 1
@@ -59,16 +59,16 @@ class Witness:
         bodies = self.archived.setdefault(key, [None])
         bodies.append(body)
         write = len(bodies) - 1
-        return lambda: self.record_response(lambda owed: owed.writes.update({key: write}))
+        return lambda: self.record_response(lambda acknowledged: acknowledged.writes.update({key: write}))
 
     def begin(self) -> None:
         """Everything on the disk by now counts as durable: it was there before the workload."""
         self._is_begun = True
         self._mark()
 
-    def record_response(self, answer: Callable[[Owed], object]) -> None:
-        """An answer was given; `answer` adds what is owed because of it."""
-        self._answers.append(answer)
+    def record_response(self, acknowledge: Callable[[Acknowledged], object]) -> None:
+        """An answer was given; `acknowledge` adds what is required because of it."""
+        self._responses.append(acknowledge)
         if self._is_begun:
             self._mark()
 
@@ -80,28 +80,30 @@ class Witness:
         """This was read after a failure, which acknowledges it: the last state, or one requested without an answer."""
         if register != self.last_asked(path):
             self.asks(path, register)
-        self.answered(path, len(self._states(path)) - 1)
+        self.acknowledge_step(path, len(self._states(path)) - 1)
 
     def _mark(self) -> None:
-        os.setxattr(self._mountpoint, MARK, str(len(self._answers)).encode())
+        os.setxattr(self._mountpoint, MARK, str(len(self._responses)).encode())
 
-    def answered(self, path: str, step: int) -> None:
+    def acknowledge_step(self, path: str, step: int) -> None:
         """This step, and all before it, are durable."""
-        self.record_response(lambda owed: owed.steps.update({path: max(step, owed.steps.get(path, 0))}))
+        self.record_response(
+            lambda acknowledged: acknowledged.steps.update({path: max(step, acknowledged.steps.get(path, 0))})
+        )
 
-    def owed(self, answers: int) -> Owed:
+    def acknowledged(self, responses: int) -> Acknowledged:
         """What must be durable after this many answers."""
-        owed = Owed()
-        for response in self._answers[:answers]:
-            response(owed)
-        return owed
+        acknowledged = Acknowledged()
+        for response in self._responses[:responses]:
+            response(acknowledged)
+        return acknowledged
 
     def last_asked(self, path: str) -> Register:
         return self._states(path)[-1]
 
-    def is_kept(self, path: str, register: Register, owed: Owed) -> bool:
+    def is_kept(self, path: str, register: Register, acknowledged: Acknowledged) -> bool:
         """May the register have this state after a crash? It must be the last acknowledged one, or a later one."""
-        return register in self._states(path)[owed.steps.get(path, 0) :]
+        return register in self._states(path)[acknowledged.steps.get(path, 0) :]
 
     def _states(self, path: str) -> Sequence[Register]:
         return self.asked.get(path, [UNPROMISED])

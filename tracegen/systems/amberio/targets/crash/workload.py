@@ -76,7 +76,7 @@ class NodeStorage:
         self._lock.release()
 
 
-class Workload:
+class CrashWorkload:
     """A sequence of random steps, some of which contain concurrent operations."""
 
     def __init__(self, directory: Path, witness: Witness, rng: Random, engine: str) -> None:
@@ -105,10 +105,10 @@ class Workload:
 
     def _start(self) -> None:
         DirectoryFile(self._directory).create(CONFIGURATION)
-        self._witness.record_response(lambda owed: setattr(owed, "is_configured", True))
+        self._witness.record_response(lambda acknowledged: setattr(acknowledged, "is_configured", True))
         self._storage = self._open()
         incarnation = self._storage.store.records.incarnation
-        self._witness.record_response(lambda owed: setattr(owed, "incarnation", incarnation))
+        self._witness.record_response(lambda acknowledged: setattr(acknowledged, "incarnation", incarnation))
 
     async def _restart(self) -> None:
         await self._storage.close()
@@ -152,7 +152,7 @@ class Workload:
         await _all(steps)
 
     async def _forget(self) -> None:
-        """A register comes and goes, each time up to a checkpoint. Nothing is owed of it, but a store that opens."""
+        """A register comes and goes, each time up to a checkpoint. The store must only open afterwards."""
         for step in (Step(Register(self._ballot()), True, None), Step(UNPROMISED, True, None, forgets=True)):
             await self._storage.store.registers.apply(FORGOTTEN, slot_of(FORGOTTEN), partial(_decided, step))
             await self._restart()
@@ -167,7 +167,7 @@ class Workload:
 
     async def _put(self, part: Part) -> None:
         await self._storage.parts.put(*part, [self._witness.parts[part]])
-        self._witness.record_response(lambda owed: owed.parts.add(part))
+        self._witness.record_response(lambda acknowledged: acknowledged.parts.add(part))
 
     async def _discard(self) -> None:
         """Delete a part that no head names any more."""
@@ -180,7 +180,7 @@ class Workload:
         unused = sorted(self._witness.parts.keys() - named)
         if unused:
             part = unused[0]
-            self._witness.record_response(lambda owed: owed.parts.discard(part))
+            self._witness.record_response(lambda acknowledged: acknowledged.parts.discard(part))
             self._storage.parts.uses.seen(set(), {part}, 0.0)
             await self._storage.parts.discard(*part)
 
@@ -189,13 +189,13 @@ class Workload:
 
     async def _reserve(self) -> None:
         last = await self._storage.store.records.reserve_rounds(10) + 9
-        self._witness.record_response(lambda owed: setattr(owed, "rounds", last))
+        self._witness.record_response(lambda acknowledged: setattr(acknowledged, "rounds", last))
 
     async def _take(self, path: str, decide: Decide) -> None:
         register = decide(self._witness.last_asked(path)).register
         step = self._witness.asks(path, register)
         await self._storage.store.registers.apply(path, slot_of(path), decide)
-        self._witness.answered(path, step)
+        self._witness.acknowledge_step(path, step)
 
     def _accept(self, path: str, body: bytes | None, parts: list[Part] | None = None) -> Decide:
         ballot = self._ballot()
@@ -237,7 +237,7 @@ def make_old(directory: Path, witness: Witness) -> None:
             ballot = Ballot(number, "n1")
             content_type = "text/plain".ljust(ADVANCED_DEFAULTS.long_head_bytes // 2 if number == 1 else 0, "n")
             register = Register(ballot, ballot, Head(number, False, "e", len(body), content_type, 0, body, (), ()))
-            witness.answered(path, witness.asks(path, register))
+            witness.acknowledge_step(path, witness.asks(path, register))
             row = row_of(path, slot_of(path), register)
             witness.old_rows.append(row[:-4] + row[-2:])  # without a summary
         connection.executemany(f"INSERT INTO registers VALUES ({', '.join('?' * 18)})", witness.old_rows)

@@ -1,4 +1,4 @@
-"""Incidents in which the archive refuses, loses or spoils objects (docs/operate/archive.md)."""
+"""Incidents in which the archive refuses, loses or corrupts objects (docs/operate/archive.md)."""
 
 import asyncio
 import shutil
@@ -10,15 +10,15 @@ from impl.config.tiers import KEY_BYTES_MAX
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.sim.archive import Faults
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, LARGE, Incident, Site
+from tracegen.systems.amberio.sim.archive import BucketFaults
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.workload.prefill import STATE
 
 OLD: Final = {"old/large": bytes(LARGE), "old/small": b"small", "old/empty": b"", "top": b"top"}
 """What the archive holds from before the cluster."""
 
 
-async def key_is_refused(site: Site) -> None:
+async def key_is_refused(site: IncidentSite) -> None:
     """A write-through that the archive refuses, while it takes others, gets a 424. It is kept, and shipped later."""
     site.archive.refused_keys.add(f"{KEY_PREFIX}a")
     site.bodies["a"] = b"refused"
@@ -29,12 +29,12 @@ async def key_is_refused(site: Site) -> None:
     site.bodies["c"] = b"waits"
     await site.must(503, "PUT", "c", b"waits")
     await asyncio.sleep(A_WHILE_S)
-    expect("what is set aside", await _quarantined(site), ["a"])
+    expect("what is quarantined", await _quarantined(site), ["a"])
     site.archive.faults.refuse = False
     site.archive.refused_keys.clear()
 
 
-async def retry_is_refused(site: Site) -> None:
+async def retry_is_refused(site: IncidentSite) -> None:
     """A write-through whose first attempt fails, and whose second is refused, is not acknowledged."""
     await site.put("deleted", "replaced", size_bytes=1)
     for method, path, body in (("DELETE", "deleted", None), ("PUT", "replaced", b"new")):
@@ -49,7 +49,7 @@ async def retry_is_refused(site: Site) -> None:
     site.archive.refused_keys.clear()
 
 
-async def key_is_too_long(site: Site) -> None:
+async def key_is_too_long(site: IncidentSite) -> None:
     """The longest key that S3 takes is archived. A longer one is refused when it is written."""
     longest = "x" * (KEY_BYTES_MAX - len(KEY_PREFIX))
     await site.must(404, "GET", f"{longest}x")
@@ -59,22 +59,22 @@ async def key_is_too_long(site: Site) -> None:
     await site.must(404, "POST", f"{STATE}/blobs/{longest}x")
 
 
-async def unshipped_body_is_lost(site: Site) -> None:
-    """A body that is lost before it is shipped is set aside, and holds up no other."""
+async def unshipped_body_is_lost(site: IncidentSite) -> None:
+    """A body that is lost before it is shipped is quarantined, and holds up no other."""
     site.archive.faults.outage = "refuses"
     await site.put("a", "b")
     site.lose_body("a")
     site.archive.faults.outage = None
     await until("nothing waits", lambda: not site.metric("unshipped"))
-    expect("what is set aside, and archived", (await _quarantined(site), [*site.archived()]), (["a"], ["b"]))
+    expect("what is quarantined, and archived", (await _quarantined(site), [*site.archived()]), (["a"], ["b"]))
     await site.put("a")
 
 
-async def evicted_body_rots(site: Site) -> None:
-    """Bytes that have rotted in the archive are never served. An outage is not mistaken for that."""
+async def evicted_body_is_corrupt(site: IncidentSite) -> None:
+    """Bytes that are corrupt in the archive are never served. An outage is not mistaken for that."""
     await site.put("a", "b")
     await until("both are evicted", lambda: not site.holders("a") + site.holders("b"))
-    site.archive.rot(f"{KEY_PREFIX}a")
+    site.archive.flip_bit(f"{KEY_PREFIX}a")
     await site.must(500, "GET", "a")
     site.archive.faults.outage = "refuses"
     await site.must(503, "GET", "b")
@@ -86,7 +86,7 @@ async def evicted_body_rots(site: Site) -> None:
     await site.delete("a")
 
 
-async def archived_body_is_lost(site: Site) -> None:
+async def archived_body_is_lost(site: IncidentSite) -> None:
     """A new disk takes from the archive what no other node has any more. In an outage, it is not called lost."""
     await site.put("a")
     await site.until_shipped()
@@ -102,7 +102,7 @@ async def archived_body_is_lost(site: Site) -> None:
     site.archive.faults.outage = None
 
 
-async def disks_are_over_their_limit(site: Site) -> None:
+async def disks_are_over_their_limit(site: IncidentSite) -> None:
     """A node evicts what it must and not all that it may, and does not fetch it back unasked."""
     paths = [f"object-{number}" for number in range(8)]
     await site.put(*paths)
@@ -116,7 +116,7 @@ async def disks_are_over_their_limit(site: Site) -> None:
     expect("the parts that were fetched", site.archive.requests["get_object"], 0)
 
 
-async def imports_are_restored(site: Site) -> None:
+async def imports_are_restored(site: IncidentSite) -> None:
     """Imported objects that have been restored are served without the archive. Only folders become buckets."""
     site.bodies |= OLD
     await site.put("deleted")
@@ -132,7 +132,7 @@ async def imports_are_restored(site: Site) -> None:
     site.archive.faults.outage = None
 
 
-async def import_is_replaced(site: Site) -> None:
+async def import_is_replaced(site: IncidentSite) -> None:
     """An imported object that somebody replaces or deletes in the archive is reported as lost, and not as missing."""
     site.bodies |= OLD
     await asyncio.sleep(A_WHILE_S)
@@ -143,7 +143,7 @@ async def import_is_replaced(site: Site) -> None:
         await site.put(path)
 
 
-async def stopped_while_it_hangs(site: Site) -> None:
+async def stopped_while_it_hangs(site: IncidentSite) -> None:
     """Nodes stop in time while the archive is silent, and ship what was under way after their next start."""
     site.bodies |= OLD
     await asyncio.sleep(A_WHILE_S)
@@ -159,20 +159,20 @@ async def stopped_while_it_hangs(site: Site) -> None:
     await site.start(*site.cluster.nodes)
 
 
-async def archive_asks_for_time(site: Site) -> None:
+async def archive_asks_for_time(site: IncidentSite) -> None:
     """A node leaves the archive alone for as long as it asks, and gets through although most writes fail."""
     await asyncio.sleep(1)
-    site.archive.faults = Faults(throttle=1.0, retry_after_s=4.0)
+    site.archive.faults = BucketFaults(throttle=1.0, retry_after_s=4.0)
     await site.put("a", size_bytes=3 * LARGE)
     await asyncio.sleep(3)
     expect("whether it was asked more than once, and probed", site.archive.done["throttle"] > 2, False)
-    site.archive.faults = Faults(fail=0.6, only=frozenset({"upload_part", "put_object"}))
+    site.archive.faults = BucketFaults(fail=0.6, only=frozenset({"upload_part", "put_object"}))
     await site.put("b", "c", size_bytes=3 * LARGE)
     await site.until_shipped()
-    site.archive.faults = Faults()
+    site.archive.faults = BucketFaults()
 
 
-async def directory_is_unmounted(site: Site) -> None:
+async def directory_is_unmounted(site: IncidentSite) -> None:
     """Nothing is written to an archive's directory that was used and is now empty, not after a restart either."""
     assert site.directory is not None
     root, elsewhere = site.directory.root, site.directory.root.with_name("unmounted")
@@ -189,18 +189,18 @@ async def directory_is_unmounted(site: Site) -> None:
     await until("all find it up", lambda: site.metric("archive_up") == 3)
 
 
-async def refusal_comes_late(site: Site) -> None:
+async def refusal_comes_late(site: IncidentSite) -> None:
     """The refusal of one generation does not set the next one aside."""
     site.archive.refused_keys.add(f"{KEY_PREFIX}a")
     way = site.archive.route("n1")
     way.faults.slow_s = 0.3
     await site.put("a")
-    await until("the archive has refused it", lambda: way.done["refuse"], AT_ONCE_S)
+    await until("the archive has refused it", lambda: way.done["refuse"], FAST_POLL_S)
     site.archive.refused_keys.clear()
     await site.put("a", size_bytes=1)
 
 
-async def import_meets_an_outage(site: Site) -> None:
+async def import_meets_an_outage(site: IncidentSite) -> None:
     """While an import waits for the archive, no path that may be there is called missing, nor its bucket free."""
     site.bodies |= OLD
     site.archive.faults.outage = "refuses"
@@ -211,17 +211,17 @@ async def import_meets_an_outage(site: Site) -> None:
     await asyncio.sleep(A_WHILE_S)
 
 
-async def shipment_takes_too_long(site: Site) -> None:
-    """A write-through to an archive that is too slow may be tried again. It is not set aside as refused."""
+async def shipment_takes_too_long(site: IncidentSite) -> None:
+    """A write-through to an archive that is too slow may be tried again. It is not quarantined as refused."""
     await site.put("a", size_bytes=1)
     site.archive.route("n1").faults.slow_s = 0.3
     site.bodies["a"] = b"slow"
     await site.must(503, "PUT", "a", b"slow")
-    expect("what is set aside", await _quarantined(site), [])
+    expect("what is quarantined", await _quarantined(site), [])
     site.archive.route("n1").faults.slow_s = 0.0
 
 
-async def index_has_gaps(site: Site) -> None:
+async def index_has_gaps(site: IncidentSite) -> None:
     """The archive's index has every object, also beyond pages of rows that it leaves out."""
     for bucket in ("one", "two", "three", "four"):
         await site.create(bucket)
@@ -229,7 +229,7 @@ async def index_has_gaps(site: Site) -> None:
     expect("the index", await site.listed(f"{STATE}/index"), [*site.bodies])
 
 
-async def directory_is_changed(site: Site) -> None:
+async def directory_is_changed(site: IncidentSite) -> None:
     """Another directory in the configuration is a new archive, and not a missing mount."""
     assert site.directory is not None
     await asyncio.sleep(1)
@@ -239,12 +239,12 @@ async def directory_is_changed(site: Site) -> None:
     await site.put("a")
 
 
-async def _next_request(site: Site, operation: str) -> None:
+async def _next_request(site: IncidentSite, operation: str) -> None:
     before = site.archive.requests[operation]
-    await until(f"a {operation} arrives", lambda: site.archive.requests[operation] > before, AT_ONCE_S)
+    await until(f"a {operation} arrives", lambda: site.archive.requests[operation] > before, FAST_POLL_S)
 
 
-async def _quarantined(site: Site) -> list[str]:
+async def _quarantined(site: IncidentSite) -> list[str]:
     return [each["path"] for each in (await site.json(STATE))["refused"]]
 
 
@@ -259,7 +259,7 @@ INCIDENTS: Final = {
     "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_lifetime_s=900)),
     "key-is-too-long": Incident(key_is_too_long, THREE, IMPORTING),
     "unshipped-body-is-lost": Incident(unshipped_body_is_lost, THREE, BACK),
-    "evicted-body-rots": Incident(evicted_body_rots, THREE, replace(BACK, evict_above_bytes=1)),
+    "evicted-body-is-corrupt": Incident(evicted_body_is_corrupt, THREE, replace(BACK, evict_above_bytes=1)),
     "archived-body-is-lost": Incident(archived_body_is_lost, THREE, BACK),
     "archived-stripe-is-lost": Incident(archived_body_is_lost, replace(THREE, code="rs 2+1"), BACK),
     "disks-are-over-their-limit": Incident(

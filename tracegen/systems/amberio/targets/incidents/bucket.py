@@ -11,7 +11,7 @@ from typing import Final
 
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
-from tracegen.systems.amberio.targets.incidents.site import LARGE, Site
+from tracegen.systems.amberio.targets.incidents.site import LARGE, IncidentSite
 from tracegen.systems.amberio.targets.incidents.version import (
     CHECKSUM,
     ENCRYPTION,
@@ -19,8 +19,8 @@ from tracegen.systems.amberio.targets.incidents.version import (
     NOT_ARCHIVED,
     NULL,
     PLAIN,
-    Reading,
-    Version,
+    VersionModel,
+    VersionReader,
     checksum_of,
     etag_of,
 )
@@ -44,18 +44,18 @@ class _Upload:
     parts: dict[int, tuple[str, bytes]] = field(default_factory=dict)
 
 
-class Bucket:
+class BucketModel:
     """`versions` has those of each key, oldest first."""
 
-    def __init__(self, site: Site, imported: Mapping[str, bytes]) -> None:
-        self.versions = {key: [Version(imported[key], PLAIN)] if key in imported else [] for key in KEYS}
+    def __init__(self, site: IncidentSite, imported: Mapping[str, bytes]) -> None:
+        self.versions = {key: [VersionModel(imported[key], PLAIN)] if key in imported else [] for key in KEYS}
         self._site = site
         self._rng = site.rng
         self._versioning = ""
         self._uploads: list[_Upload] = []
         self._numbers = count()
 
-    def current(self) -> dict[str, Version]:
+    def current(self) -> dict[str, VersionModel]:
         """The keys that have an object."""
         return {key: own[-1] for key, own in self.versions.items() if own and own[-1].body is not None}
 
@@ -68,14 +68,14 @@ class Bucket:
         tag = self._rng.choice(("", "first"))
         tagging = {"x-amz-tagging": f"tag={tag}"} if tag else {}
         response = await self._write(200, "PUT", key, body, {**headers, **tagging, CHECKSUM: checksum_of(body)})
-        self._add(key, Version(body, headers, tag, etag=etag_of(body), has_checksum=True), response)
+        self._add(key, VersionModel(body, headers, tag, etag=etag_of(body), has_checksum=True), response)
 
     async def put_natively(self) -> None:
         """The bucket's versioning holds for the native API, too."""
         key, body = self._rng.choice(KEYS), self._body()
         named = {**PLAIN, WRITE_ID: f"w{next(self._numbers)}"}
         await self._site.must((200, 201), "PUT", f"{NAME}/{key}", body, **named)
-        self._add(key, Version(body, PLAIN), await self._site.must(200, "HEAD", f"/{NAME}/{key}"))
+        self._add(key, VersionModel(body, PLAIN), await self._site.must(200, "HEAD", f"/{NAME}/{key}"))
 
     async def copy(self) -> None:
         """Copy any version with its tags: to another key with its metadata, or to its own with new metadata."""
@@ -87,7 +87,7 @@ class Bucket:
                 named |= {**headers, "x-amz-metadata-directive": "REPLACE"}
             await self._write(412, "PUT", key, b"", {**named, "x-amz-copy-source-if-match": '"other"'})
             response = await self._write(200, "PUT", key, b"", named)
-            self._add(key, Version(version.body, headers, version.tag, etag=texts(response, "ETag")[0]), response)
+            self._add(key, VersionModel(version.body, headers, version.tag, etag=texts(response, "ETag")[0]), response)
 
     async def tag(self) -> None:
         """Tag any version, or remove its tags."""
@@ -164,7 +164,7 @@ class Bucket:
                 await self._write(412, "POST", upload.target, document, {"if-none-match": "*"})
             response, again = [await self._write(200, "POST", upload.target, document) for _ in range(2)]
             expect("the answer to a second completion", again.body, response.body)
-            version = Version(b"".join(bodies), upload.headers, etag=etag_of(b"", bodies), parts=bodies)
+            version = VersionModel(b"".join(bodies), upload.headers, etag=etag_of(b"", bodies), parts=bodies)
             self._add(upload.key, version, response)
 
     async def abort_upload(self) -> None:
@@ -185,19 +185,19 @@ class Bucket:
         self.versions = {key: [] for key in KEYS}
         for key, version in current.items():
             headers = {name: value for name, value in version.headers.items() if name != NOT_ARCHIVED}
-            self.versions[key] = [Version(version.body, headers, version.tag)]
+            self.versions[key] = [VersionModel(version.body, headers, version.tag)]
 
     async def read(self) -> None:
         """Read any version."""
         for key, version in self._some_version():
-            await Reading(self._site, f"{NAME}/{key}", version).run()
+            await VersionReader(self._site, f"{NAME}/{key}", version).run()
 
     async def read_all(self) -> None:
         """Read every version, and list them."""
         await self.list_all()
         for key, own in self.versions.items():
             for version in (each for each in own if each.body is not None):
-                await Reading(self._site, f"{NAME}/{key}", version).run()
+                await VersionReader(self._site, f"{NAME}/{key}", version).run()
 
     async def list_all(self) -> None:
         """List objects and versions at each node, at once."""
@@ -208,7 +208,7 @@ class Bucket:
         while self._uploads:
             key = self._uploads[0].key
             await self.complete_upload()
-            await Reading(self._site, f"{NAME}/{key}", self.versions[key][-1]).run()
+            await VersionReader(self._site, f"{NAME}/{key}", self.versions[key][-1]).run()
 
     async def empty(self) -> None:
         """Delete every version. Until then, the bucket cannot be deleted."""
@@ -248,17 +248,17 @@ class Bucket:
     async def _deleted(self, key: str) -> None:
         response = await self._site.must(404, "HEAD", f"/{NAME}/{key}")
         if self._versioning:
-            self._add(key, Version(None), response)
+            self._add(key, VersionModel(None), response)
         else:
             self.versions[key] = []
 
-    def _add(self, key: str, version: Version, answer: Response) -> None:
+    def _add(self, key: str, version: VersionModel, response: Response) -> None:
         etag = "" if ENCRYPTION in version.headers else version.etag
-        version = replace(version, etag=etag, id=header(answer, VERSION) or NULL)
+        version = replace(version, etag=etag, id=header(response, VERSION) or NULL)
         expect(f"whether the new version of {key} has an id", version.id != NULL, self._versioning == "Enabled")
         self.versions[key] = [*(each for each in self.versions[key] if each.id != NULL or version.id != NULL), version]
 
-    def _some_version(self) -> list[tuple[str, Version]]:
+    def _some_version(self) -> list[tuple[str, VersionModel]]:
         """One that has a body, or none."""
         there = [(key, each) for key, own in self.versions.items() for each in own if each.body is not None]
         return self._rng.sample(there, min(1, len(there)))
@@ -267,5 +267,5 @@ class Bucket:
         return self._rng.randbytes(self._rng.choice(SIZES))
 
 
-def _copied(key: str, version: Version) -> dict[str, str]:
+def _copied(key: str, version: VersionModel) -> dict[str, str]:
     return {"x-amz-copy-source": f"/{NAME}/{key}?versionId={version.id}"}

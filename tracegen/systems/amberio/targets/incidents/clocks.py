@@ -7,11 +7,11 @@ from impl.cluster.clocks import READING_LIFETIME_S
 from tracegen.systems.amberio.features.object_lock import DAY_MS
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import until, xml
-from tracegen.systems.amberio.targets.incidents.site import Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 from tracegen.systems.amberio.workload.exchange import header
 
 
-async def clock_jumps(site: Site) -> None:
+async def clock_jumps(site: IncidentSite) -> None:
     """A clock that jumps ends no retention, not even before the next ping. Its node tells clients to use another."""
     version = await _locked(site)
     site.cluster.set_skew_ms("n2", 2 * DAY_MS)
@@ -23,7 +23,7 @@ async def clock_jumps(site: Site) -> None:
     await until("all are ready", lambda: len(site.ready()) == 3)
 
 
-async def most_clocks_are_unknown(site: Site) -> None:
+async def most_clocks_are_unknown(site: IncidentSite) -> None:
     """Nodes that hold a quorum of replicas, but not of clocks, neither start nor end a retention."""
     version, left = await _locked(site), site.running("n1").node.locate("locked/a")[1].nodes[:2]
     await site.stop(*(others := [node for node in site.cluster.nodes if node not in left]))
@@ -37,7 +37,7 @@ async def most_clocks_are_unknown(site: Site) -> None:
     await site.start(*others)
 
 
-async def _locked(site: Site) -> str:
+async def _locked(site: IncidentSite) -> str:
     """The target of a new version that is retained for a day."""
     await site.must(200, "PUT", "/locked", x_amz_bucket_object_lock_enabled="true")
     default = xml(ObjectLockEnabled="Enabled", Rule=xml(DefaultRetention=xml(Mode="COMPLIANCE", Days=1)))

@@ -19,7 +19,7 @@ HARNESS: Final = "harness"
 PAGE: Final = 2
 
 
-class Directory:
+class DirectoryArchive:
     """Call `hold` first, and `close` last."""
 
     def __init__(self, root: Path, loop: SimLoop, seed: int) -> None:

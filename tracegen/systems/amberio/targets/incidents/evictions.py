@@ -8,10 +8,10 @@ from typing import Final
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import expect, until, versioning
 from tracegen.systems.amberio.targets.incidents.archive import BACK, EXISTING, IMPORTING, OLD, ONE, THREE
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 
 
-async def eviction_is_not_confirmed(site: Site) -> None:
+async def eviction_is_not_confirmed(site: IncidentSite) -> None:
     """A body is not evicted while the archive does not answer, nor once the archive has lost it."""
     await site.put("a")
     await asyncio.sleep(A_WHILE_S)
@@ -25,7 +25,7 @@ async def eviction_is_not_confirmed(site: Site) -> None:
     await site.put("a")
 
 
-async def imports_are_evicted(site: Site) -> None:
+async def imports_are_evicted(site: IncidentSite) -> None:
     """What a node has cached of an imported body is evicted like any other, also if it is no replica."""
     site.bodies |= OLD
     for node in site.cluster.nodes:
@@ -33,7 +33,7 @@ async def imports_are_evicted(site: Site) -> None:
     await until("all caches are empty", lambda: not site.holders("old/large"))
 
 
-async def older_version_is_lost(site: Site) -> None:
+async def older_version_is_lost(site: IncidentSite) -> None:
     """The archive has only the current version, so a node that loses an older one fetches it from a replica."""
     await site.create("bucket", versioning=versioning("Enabled"))
     await site.put("bucket/a")
@@ -47,7 +47,7 @@ async def older_version_is_lost(site: Site) -> None:
     await site.must(204, "DELETE", "/bucket/a?versionId=null")
 
 
-async def reader_hangs_up(site: Site) -> None:
+async def reader_hangs_up(site: IncidentSite) -> None:
     """A reader that gives up does not take the fetch with it that others wait for."""
 
     async def give_up() -> bool:
@@ -62,11 +62,11 @@ async def reader_hangs_up(site: Site) -> None:
     expect("the other reader's body", response.body, site.bodies["a"])
 
 
-async def import_has_rotted(site: Site) -> None:
-    """A new cluster does not serve an object that has rotted in the archive of the old one."""
+async def import_is_corrupt(site: IncidentSite) -> None:
+    """A new cluster does not serve an object that is corrupt in the archive of the old one."""
     await site.put("a")
     await site.lose_cluster()
-    site.archive.rot(f"{KEY_PREFIX}a")
+    site.archive.flip_bit(f"{KEY_PREFIX}a")
     await site.start("n1")
     await site.must(500, "GET", "a")
     await site.put("a")
@@ -80,5 +80,5 @@ INCIDENTS: Final = {
     ),
     "older-version-is-lost": Incident(older_version_is_lost, THREE, EVICTING),
     "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),
-    "import-has-rotted": Incident(import_has_rotted, ONE, IMPORTING),
+    "import-is-corrupt": Incident(import_is_corrupt, ONE, IMPORTING),
 }

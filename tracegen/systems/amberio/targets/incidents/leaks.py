@@ -9,7 +9,7 @@ from typing import Final
 
 from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 
 OBJECTS: Final = 12
 GROWTH_MAX: Final = OBJECTS // 2
@@ -21,7 +21,7 @@ CACHES: Final = frozenset(
 UNUSED: Final = "Uses._unused_since_s"
 
 
-async def nothing_leaks(site: Site) -> None:
+async def nothing_leaks(site: IncidentSite) -> None:
     """Once objects are deleted and forgotten, nodes do not remember most of them, outside their caches."""
     await site.must(200, "PUT", "/bucket")
     before, after = [await _sizes_after(site, f"bucket/{name}") for name in ("first", "second")]
@@ -29,7 +29,7 @@ async def nothing_leaks(site: Site) -> None:
     expect("what has grown", grown, {})
 
 
-async def garbage_vanishes(site: Site) -> None:
+async def garbage_vanishes(site: IncidentSite) -> None:
     """A node forgets garbage that is gone before it was collected, as a temporary file is."""
     await site.put(*(paths := [str(number) for number in range(OBJECTS)]))
     await asyncio.gather(*(site.must(200, "DELETE", path) for path in paths))
@@ -40,7 +40,7 @@ async def garbage_vanishes(site: Site) -> None:
     await until("n1 has forgotten it", lambda: not _sizes(site.running("n1"))[UNUSED])
 
 
-async def _sizes_after(site: Site, prefix: str) -> Counter[str]:
+async def _sizes_after(site: IncidentSite, prefix: str) -> Counter[str]:
     cluster, paths = site.cluster, [f"{prefix}/{number}" for number in range(OBJECTS)]
     glitches = cluster.glitching.run(cluster.nodes, 2.0, 0.5, cluster.loop.time() + A_WHILE_S, prefix)
     hits, *_ = await asyncio.gather(glitches, *(_use(site, path) for path in paths))
@@ -51,7 +51,7 @@ async def _sizes_after(site: Site, prefix: str) -> Counter[str]:
     return sum((_sizes(site.running(node)) for node in cluster.nodes), Counter())
 
 
-async def _use(site: Site, path: str) -> None:
+async def _use(site: IncidentSite, path: str) -> None:
     for method, target in (("PUT", path), ("GET", "/bucket?list-type=2"), ("PUT", f"/{path}"), ("GET", path)):
         await asyncio.sleep(site.rng.uniform(0, A_WHILE_S / 3))
         await site.ask(method, target, site.rng.randbytes(LARGE) if method == "PUT" else b"")

@@ -1,4 +1,4 @@
-"""Incidents in which copies are spoilt, or every copy is lost.
+"""Incidents in which copies are corrupt, or every copy is lost.
 
 See docs/internals/bit-rot.md, docs/operate/erasure-coding.md.
 """
@@ -11,16 +11,16 @@ from typing import Final
 from tracegen.backends.sim.vfs import is_intact
 from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 from tracegen.systems.amberio.workload.native import BLOBS
 
 
-async def only_row_rots(site: Site) -> None:
-    """An object whose only row has rotted answers an error, and keeps its body, until it is written or deleted."""
+async def only_row_is_corrupt(site: IncidentSite) -> None:
+    """An object whose only row is corrupt answers an error, and keeps its body, until it is written or deleted."""
     await site.put("intact", "rewritten", "deleted")
     node, holders = site.running("n1").node.locate("intact")[1].nodes[0], site.holders("rewritten")
     await site.stop(node)
-    site.cluster.rot_paths(node, "rewritten", "deleted")
+    site.cluster.corrupt_paths(node, "rewritten", "deleted")
     await site.start(node)
     await site.must(500, "GET", "rewritten", at=node)
     await site.read("intact")
@@ -37,19 +37,19 @@ async def only_row_rots(site: Site) -> None:
     await site.delete("deleted", at=node)
 
 
-async def rot_after_the_factor_rose(site: Site) -> None:
+async def corruption_after_the_factor_rose(site: IncidentSite) -> None:
     """Once there are more copies, a list fails rather than leave out a corrupt row."""
-    await site.change("factor 3; settle")
+    await site.change("factor 3; finalize")
     await site.stop("n3")
     await site.put("a")
     await site.stop("n2")
-    site.cluster.rot_paths("n1", "a")
+    site.cluster.corrupt_paths("n1", "a")
     await site.start("n3")
     await site.must(503, "GET", BLOBS)
     await site.start("n2")
 
 
-async def only_database_is_damaged(site: Site) -> None:
+async def only_database_is_damaged(site: IncidentSite) -> None:
     """A node that has no replicas does not give up a damaged database. It starts from a copy."""
     await site.put("a")
     await site.stop("n1")
@@ -60,7 +60,7 @@ async def only_database_is_damaged(site: Site) -> None:
     await site.start("n1")
 
 
-async def body_is_lost(site: Site) -> None:
+async def body_is_lost(site: IncidentSite) -> None:
     """A body is called lost only once all nodes have answered. It does not block replacing a disk."""
     await site.put("intact", "rewritten", "deleted")
     await site.stop("n3")
@@ -77,7 +77,7 @@ async def body_is_lost(site: Site) -> None:
     await site.delete("deleted")
 
 
-async def last_copy_is_away(site: Site) -> None:
+async def last_copy_is_away(site: IncidentSite) -> None:
     """What a node that is down may still have is not given up: all copies come back with it."""
     await site.put("a")
     await site.stop("n3")
@@ -88,7 +88,7 @@ async def last_copy_is_away(site: Site) -> None:
     await until("all nodes have their share again", lambda: len(site.holders("a")) == 3)
 
 
-async def rack_is_lost_after_a_write(site: Site) -> None:
+async def rack_is_lost_after_a_write(site: IncidentSite) -> None:
     """A coded write that one node has missed survives the loss of any rack, if a whole stripe would."""
     for missing, rack in (("n1", ("n2", "n5")), ("n5", ("n3", "n6"))):
         await site.stop(missing)
@@ -102,8 +102,8 @@ async def rack_is_lost_after_a_write(site: Site) -> None:
     expect("the nodes and racks that may be lost", (survives.nodes, survives.racks), (2, 1))
 
 
-async def mended_by_hand(site: Site) -> None:
-    """Without healing, the ledger counts what is missing, says when it cannot, and mends only when it is asked to."""
+async def repaired_by_hand(site: IncidentSite) -> None:
+    """Without healing, the ledger counts what is missing, says when it cannot, and repairs only when it is asked to."""
     await site.put("a", "b")
     site.lose_body("a", "n2")
     await site.stop("n2", "n3")
@@ -111,11 +111,11 @@ async def mended_by_hand(site: Site) -> None:
     await site.start("n2", "n3")
     expect("the objects that are short", (await site.durability("n1")).short, 1)
     expect("who has the body", site.holders("a"), ["n1", "n3"])
-    expect("the objects that are short after mending", (await site.durability("n1", repairs=True)).short, 0)
+    expect("the objects that are short after repairing", (await site.durability("n1", repairs=True)).short, 0)
     expect("who has the body", site.holders("a"), ["n1", "n2", "n3"])
 
 
-async def stripes_are_watched(site: Site) -> None:
+async def stripes_are_watched(site: IncidentSite) -> None:
     """The metrics by which an operator waits before replacing the next disk count what is not whole."""
     await site.put("a", "b", "c")
     await until("all stripes are checked", lambda: not site.metric("stripes_unchecked"))
@@ -132,7 +132,7 @@ async def stripes_are_watched(site: Site) -> None:
     await until("none is damaged", lambda: not site.metric("stripes_damaged"))
 
 
-async def body_is_altered_on_its_way(site: Site) -> None:
+async def body_is_altered_on_its_way(site: IncidentSite) -> None:
     """Bytes that were altered between two nodes are neither stored nor served."""
     ways = site.cluster.network.ways
     ways["n1", "n2"].bodies_to_alter = ways["n1", "n3"].bodies_to_alter = 1
@@ -152,7 +152,7 @@ async def body_is_altered_on_its_way(site: Site) -> None:
     await site.put("a")
 
 
-async def shards_are_misplaced(site: Site) -> None:
+async def shards_are_misplaced(site: IncidentSite) -> None:
     """Wherever the shards of a stripe have got to, each node ends up with one of them."""
     await site.put(*map(str, range(12)))
     await site.stop(*(nodes := site.cluster.nodes))
@@ -170,10 +170,12 @@ THREE: Final = ClusterShape(slots=1, parts_grace_s=2.0)
 CODED: Final = replace(THREE, code="rs 2+1")
 ONE: Final = replace(THREE, nodes=1, factor=1, min_write_replicas=1)
 INCIDENTS: Final = {
-    "only-row-rots": Incident(only_row_rots, ONE),
-    "only-row-of-an-archived-object-rots": Incident(only_row_rots, ONE, ArchiveShape("s3", "write_back")),
-    "only-row-of-a-stripe-rots": Incident(only_row_rots, replace(CODED, factor=1, min_write_replicas=1)),
-    "rot-after-the-factor-rose": Incident(rot_after_the_factor_rose, replace(ONE, nodes=3, heal_every_s=0)),
+    "only-row-is-corrupt": Incident(only_row_is_corrupt, ONE),
+    "only-row-of-an-archived-object-is-corrupt": Incident(only_row_is_corrupt, ONE, ArchiveShape("s3", "write_back")),
+    "only-row-of-a-stripe-is-corrupt": Incident(only_row_is_corrupt, replace(CODED, factor=1, min_write_replicas=1)),
+    "corruption-after-the-factor-rose": Incident(
+        corruption_after_the_factor_rose, replace(ONE, nodes=3, heal_every_s=0)
+    ),
     "only-database-is-damaged": Incident(only_database_is_damaged, ONE),
     "body-is-lost": Incident(body_is_lost, THREE),
     "stripe-is-lost": Incident(body_is_lost, CODED),
@@ -182,8 +184,8 @@ INCIDENTS: Final = {
     "rack-is-lost-after-a-write": Incident(
         rack_is_lost_after_a_write, replace(THREE, nodes=6, racks=3, code="rs 4+2", heal_every_s=0)
     ),
-    "copy-mended-by-hand": Incident(mended_by_hand, replace(THREE, heal_every_s=0)),
-    "shard-mended-by-hand": Incident(mended_by_hand, replace(CODED, heal_every_s=0)),
+    "copy-repaired-by-hand": Incident(repaired_by_hand, replace(THREE, heal_every_s=0)),
+    "shard-repaired-by-hand": Incident(repaired_by_hand, replace(CODED, heal_every_s=0)),
     "stripes-are-watched": Incident(stripes_are_watched, CODED),
     "part-is-altered-on-its-way": Incident(body_is_altered_on_its_way, ClusterShape(slots=1)),
     "shard-is-altered-on-its-way": Incident(body_is_altered_on_its_way, ClusterShape(slots=1, code="rs 2+1")),

@@ -16,9 +16,9 @@ from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import BrokenPromise, expect, until
-from tracegen.systems.amberio.targets.incidents.bucket import KEYS, NAME, SIZES, Bucket
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, Site
-from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, PLAIN, Version, begin_upload
+from tracegen.systems.amberio.targets.incidents.bucket import KEYS, NAME, SIZES, BucketModel
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
+from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, PLAIN, VersionModel, begin_upload
 
 ROUNDS: Final = 6
 REQUESTS: Final = 5
@@ -27,7 +27,7 @@ IMPORTED: Final = {key: random.Random(key).randbytes(max(SIZES)) for key in KEYS
 Step = Callable[[], Awaitable[None]]
 
 
-async def mixed(site: Site) -> None:
+async def mixed(site: IncidentSite) -> None:
     """Versions, metadata, tags and open uploads outlast any series of outages, new disks, new nodes and evictions."""
     series = _Series(site)
     try:
@@ -36,9 +36,9 @@ async def mixed(site: Site) -> None:
         raise BrokenPromise(f"{error}; after {', '.join(series.taken)}") from None
 
 
-async def rebuilt_from_the_archive(site: Site) -> None:
+async def rebuilt_from_the_archive(site: IncidentSite) -> None:
     """After the loss of every disk, a new cluster imports each current version, with its metadata and tags."""
-    bucket, nodes = Bucket(site, {}), site.cluster.nodes
+    bucket, nodes = BucketModel(site, {}), site.cluster.nodes
     await site.must(200, "PUT", f"/{NAME}")
     await bucket.delete()
     for _ in range(ROUNDS // 2):
@@ -46,13 +46,13 @@ async def rebuilt_from_the_archive(site: Site) -> None:
             await step()
         await asyncio.sleep(A_WHILE_S)
         await site.lose_cluster()
-        await site.start(*nodes, settle_s=A_WHILE_S)
+        await site.start(*nodes, wait_s=A_WHILE_S)
         bucket.keep_what_is_archived()
         await bucket.read_all()
     await bucket.empty()
 
 
-async def upload_is_left_open(site: Site) -> None:
+async def upload_is_left_open(site: IncidentSite) -> None:
     """All replicas keep the part of an open upload, also those that hold no record of any upload."""
     await site.must(200, "PUT", f"/{NAME}")
     for path in (f"{NAME}/{key}" for key in KEYS):
@@ -65,7 +65,7 @@ async def upload_is_left_open(site: Site) -> None:
         site.bodies[path] = None
 
 
-async def uploads_outlive_a_disk(site: Site) -> None:
+async def uploads_outlive_a_disk(site: IncidentSite) -> None:
     """A new disk gets the parts of all open uploads, in however many slots."""
     await site.create(NAME)
     for path in (f"{NAME}/{number}" for number in range(8)):
@@ -81,34 +81,34 @@ async def uploads_outlive_a_disk(site: Site) -> None:
 class _Series:
     """`taken` has the names of its steps so far."""
 
-    def __init__(self, site: Site) -> None:
+    def __init__(self, site: IncidentSite) -> None:
         self.taken: list[str] = []
         self._site = site
         self._rng = site.rng
         self._shape = site.cluster.operators.shape
         self._members = list(self._shape.founders)
         self._spares = list(self._shape.node_ids[len(self._members) :])
-        self._bucket = Bucket(site, IMPORTED if site.cluster.archive and site.archived() else {})
+        self._bucket = BucketModel(site, IMPORTED if site.cluster.archive and site.archived() else {})
 
     async def run(self) -> None:
         await self._site.must((200, 409), "PUT", f"/{NAME}")
         await asyncio.sleep(1)  # until the import is done
         incidents = (
-            self._rest,
+            self._idle,
             self._one_away,
             self._one_away,
             self._most_away,
             self._new_disks,
             self._power_cut,
-            self._rot,
+            self._bit_rot,
         )
         for _ in range(ROUNDS):
             await self._use()
-            await self._take(self._rng.choice((*incidents, self._new_node if self._spares else self._rest)))
-        for step in (self._bucket.read_all, self._bucket.abort_upload, self._bucket.complete_all, self._rest):
+            await self._take(self._rng.choice((*incidents, self._new_node if self._spares else self._idle)))
+        for step in (self._bucket.read_all, self._bucket.abort_upload, self._bucket.complete_all, self._idle):
             await self._take(step)
         await self._away_during(self._bucket.empty, partial(self._site.must, 204, "DELETE", f"/{NAME}"))
-        await self._take(self._rest)
+        await self._take(self._idle)
 
     async def _take(self, step: Step) -> None:
         self.taken.append(step.__name__.removeprefix("_"))
@@ -122,7 +122,7 @@ class _Series:
         for step in self._rng.choices(3 * often + 2 * less + seldom, k=REQUESTS):
             await self._take(step)
 
-    async def _rest(self) -> None:
+    async def _idle(self) -> None:
         """Long enough to ship, evict, collect and repair."""
         await asyncio.sleep(A_WHILE_S)
         if self._site.cluster.archive is not None:
@@ -134,7 +134,7 @@ class _Series:
     async def _away_during(self, missed: Step, while_stale: Callable[[], Awaitable[object]]) -> None:
         await self._site.stop(node := self._rng.choice(self._members))
         await missed()
-        await self._site.start(node, settle_s=0)
+        await self._site.start(node, wait_s=0)
         await while_stale()
         await asyncio.sleep(A_WHILE_S)
 
@@ -152,7 +152,7 @@ class _Series:
         for node in self._members:
             await self._site.cluster.kill(node)
             await self._site.cluster.lose_disk(node)
-            await self._site.start(node, settle_s=0)
+            await self._site.start(node, wait_s=0)
             await self._site.cluster.cut_power(node)
             await self._site.start(node)
             await asyncio.sleep(0 if self._shape.code == "none" else A_WHILE_S)
@@ -161,12 +161,12 @@ class _Series:
         await asyncio.gather(*map(self._site.cluster.cut_power, self._members))
         await self._site.start(*self._members)
 
-    async def _rot(self) -> None:
-        """All bodies rot on one node, after it has verified some."""
+    async def _bit_rot(self) -> None:
+        """All bodies become corrupt on one node, after it has verified some."""
         await self._bucket.read_all()
         await asyncio.sleep(A_WHILE_S)
         disk = self._site.cluster.disk(self._rng.choice(self._members))
-        while disk.rot():
+        while disk.flip_bit():
             pass
         await self._bucket.read_all()
         await asyncio.sleep(A_WHILE_S)
@@ -178,14 +178,14 @@ class _Series:
         await self._site.cluster.kill(old)
         await self._site.cluster.lose_disk(old)
         await self._use()
-        await self._site.change("limit 100000000; settle" if self._shape.code == "none" else f"dead {old}; settle")
+        await self._site.change("limit 100000000; finalize" if self._shape.code == "none" else f"dead {old}; finalize")
         self._members.append(new)
 
     def _is_archived(self) -> bool:
         held = self._site.archived()
         current = {f"{NAME}/{key}": each for key, each in self._bucket.current().items()}
 
-        def is_held(key: str, version: Version) -> bool:
+        def is_held(key: str, version: VersionModel) -> bool:
             about, body = held[key]
             has_bytes = (body == version.body) != (ENCRYPTION in version.headers) or not version.body
             has_tag = about.metadata.get(metadata.TAGS, "").removeprefix("tag=") == version.tag

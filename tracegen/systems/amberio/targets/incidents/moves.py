@@ -9,12 +9,12 @@ from impl.node.membership import register
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sim.inside import Inside
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, AT_ONCE_S, Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, Incident, IncidentSite
 
 PATHS: Final = tuple(f"object-{number}" for number in range(8))
 
 
-async def lost_body_stops_a_move(site: Site) -> None:
+async def lost_body_stops_a_move(site: IncidentSite) -> None:
     """A move copies all other objects, names the lost one, and ends once that is deleted."""
     await site.put("lost", *PATHS)
     site.lose_body("lost")
@@ -23,10 +23,10 @@ async def lost_body_stops_a_move(site: Site) -> None:
     await site.change("replace n3 n4")  # to ask again does no harm
     expect("what the receiver lacks", set(PATHS) - site.rows("n4").keys(), set())
     await site.delete("lost")
-    await site.change("settle; find copies")
+    await site.change("finalize; find copies")
 
 
-async def copied_body_is_lost(site: Site) -> None:
+async def copied_body_is_lost(site: IncidentSite) -> None:
     """A move ends only if the copies are still there when it verifies them."""
     await site.put(*PATHS)
     await site.change("limit 200000; replace n3 n4")
@@ -34,10 +34,10 @@ async def copied_body_is_lost(site: Site) -> None:
     site.lose_body(PATHS[0])
     await site.must_wait(PATHS[0])
     await site.put(PATHS[0])
-    await site.change("settle; find copies")
+    await site.change("finalize; find copies")
 
 
-async def move_is_paused(site: Site) -> None:
+async def move_is_paused(site: IncidentSite) -> None:
     """Nothing is copied while a move is paused, or while its sources have no quorum."""
 
     def copied() -> int:
@@ -57,11 +57,11 @@ async def move_is_paused(site: Site) -> None:
     await site.must_wait("too few nodes say what they hold")
     await site.must(503, "GET", "deleted", at="n4")  # leaves a promise there, above the tombstone's ballot
     await site.start("n2")
-    await site.change("limit 100000000; settle; find copies")
+    await site.change("limit 100000000; finalize; find copies")
     expect("the generation of the tombstone on n4", site.rows("n4").get("deleted"), 2)
 
 
-async def leaving_holder_is_down(site: Site) -> None:
+async def leaving_holder_is_down(site: IncidentSite) -> None:
     """A node that holds shards is not removed while it is down: it may have the last ones of some stripe."""
     await site.put(*PATHS)
     leaving = site.holders(PATHS[0])[0]
@@ -69,11 +69,11 @@ async def leaving_holder_is_down(site: Site) -> None:
     await site.change(f"remove {leaving}")
     await site.must_wait(f"shards cannot be moved while {leaving} is down")
     await site.cluster.start_node(leaving)
-    await site.change("settle")
+    await site.change("finalize")
     expect("the shards on the other nodes", {len({*site.holders(path)} - {leaving}) for path in PATHS}, {3})
 
 
-async def disk_fails_before_a_move(site: Site) -> None:
+async def disk_fails_before_a_move(site: IncidentSite) -> None:
     """A node with a failed disk leaves a move to others, and does not pass for one that holds nothing there."""
     await site.put(*PATHS)
     await site.fail_disk("n1", register.PATH)
@@ -81,20 +81,20 @@ async def disk_fails_before_a_move(site: Site) -> None:
     await until("a part is copied", lambda: any("n4" in site.holders(path) for path in PATHS))
     await site.stop("n3")
     await site.must_wait("a disk has failed")
-    await site.mend_disks("n1")
+    await site.repair_disks("n1")
     await site.start("n1")
-    await site.change("limit 100000000; settle; find copies")
+    await site.change("limit 100000000; finalize; find copies")
 
 
-async def node_with_a_failed_disk_is_replaced(site: Site) -> None:
+async def node_with_a_failed_disk_is_replaced(site: IncidentSite) -> None:
     """The first node can be replaced after the disk has failed on which it kept the membership."""
     await site.put(*PATHS)
     await site.fail_disk("n1", register.PATH)
-    await site.change("replace n1 n4; settle; find copies")
-    await site.mend_disks("n1")
+    await site.change("replace n1 n4; finalize; find copies")
+    await site.repair_disks("n1")
 
 
-async def operators_race(site: Site) -> None:
+async def operators_race(site: IncidentSite) -> None:
     """No change that was confirmed is lost, however soon another follows it at another node."""
 
     async def raise_weight(node: str) -> None:
@@ -112,18 +112,18 @@ async def operators_race(site: Site) -> None:
     expect("the number of memberships", max(site.rows(node)[register.PATH] for node in site.cluster.nodes), now.epoch)
 
 
-async def row_rots_that_has_moved(site: Site) -> None:
+async def moved_row_is_corrupt(site: IncidentSite) -> None:
     """A corrupt row of a slot that has moved away is dropped, not recovered."""
     await site.put(*PATHS, size_bytes=1)
     await site.stop("n3")
-    await site.change("add n4, weight n3 0.01; settle")
+    await site.change("add n4, weight n3 0.01; finalize")
     moved = {path for path in PATHS if "n3" not in site.running("n1").node.locate(path)[1].nodes}
-    site.cluster.rot_paths("n3", *sorted(moved))
+    site.cluster.corrupt_paths("n3", *sorted(moved))
     await site.start("n3")
     await until("n3 has dropped what has moved", lambda: moved and not moved & site.rows("n3").keys())
 
 
-async def only_disk_is_lost_as_a_move_ends(site: Site) -> None:
+async def only_disk_is_lost_as_a_move_ends(site: IncidentSite) -> None:
     """With a factor of 1, a receiver that may have served alone does not recover from its source. It takes a backup."""
 
     def is_finishing() -> bool:
@@ -136,23 +136,23 @@ async def only_disk_is_lost_as_a_move_ends(site: Site) -> None:
     await until("the move has begun", lambda: all(site.running(node).node.membership().move for node in nodes))
     await asyncio.gather(*map(site.cluster.copy_disk, nodes))
     site.cluster.wire("n2", "n1").delay(0.02, 0, "")
-    await until("n1 has accepted the end of the move", is_finishing, AT_ONCE_S)
+    await until("n1 has accepted the end of the move", is_finishing, FAST_POLL_S)
     await asyncio.gather(*map(site.cluster.kill, nodes))
     await site.cluster.lose_disk("n2")
     await asyncio.gather(*map(site.cluster.start_node, nodes))
     await asyncio.sleep(A_WHILE_S)
     await site.must(503, "GET", "a", at="n2")
     await site.restore_all()
-    await site.change("settle")
+    await site.change("finalize")
 
 
-async def founders_are_replaced(site: Site) -> None:
-    """Nodes that were added, and have not restarted since, scrub, heal, and notice an old copy of a disk."""
-    await site.change("add n4 n5 n6, remove n1 n2 n3; settle")
+async def founders_are_replaced(site: IncidentSite) -> None:
+    """Nodes that were added, and have not restarted since, scrub, heal, and notice a rolled-back disk."""
+    await site.change("add n4 n5 n6, remove n1 n2 n3; finalize")
     await site.stop("n1", "n2", "n3")
     await site.put("a")
     await site.cluster.copy_disk("n6")
-    site.cluster.disk("n4").rot()
+    site.cluster.disk("n4").flip_bit()
     await until("n4 has a good copy", lambda: site.bodies["a"] in site.cluster.sim_node("n4").parts().values())
     with site.cut_off("n5"):
         await site.put("b", at="n4")
@@ -161,19 +161,21 @@ async def founders_are_replaced(site: Site) -> None:
     await site.stop("n6")
     site.cluster.numbered_disks("n6")[1].put_back()
     await site.start("n6")
-    expect("whether n6 has begun a new life", Inside(site.running("n6")).store.records.disk_generation > 1, True)
+    expect(
+        "whether n6 has begun a new disk generation", Inside(site.running("n6")).store.records.disk_generation > 1, True
+    )
 
 
-async def write_quorum_is_raised(site: Site) -> None:
+async def write_quorum_is_raised(site: IncidentSite) -> None:
     """A change of the write quorum alone takes effect."""
-    await site.change("factor 3 3; settle")
+    await site.change("factor 3 3; finalize")
     await site.stop("n3")
     await site.must(503, "PUT", "a", b"on two nodes")
     await site.start("n3")
     await site.put("a")
 
 
-async def node_dies_during_a_recovery(site: Site) -> None:
+async def node_dies_during_a_recovery(site: IncidentSite) -> None:
     """A node with a new disk does not wait for another once that is declared dead."""
     await site.put("a")
     replicas = site.running("n1").node.locate("a")[1].nodes
@@ -182,11 +184,11 @@ async def node_dies_during_a_recovery(site: Site) -> None:
     await site.cluster.lose_disk(replicas[-1])
     await site.cluster.start_node(replicas[-1])
     await site.cluster.kill(other)
-    await site.change(f"sleep 1; dead {other}; settle")
+    await site.change(f"sleep 1; dead {other}; finalize")
     await until("all replicas are ready", lambda: set(site.ready()) == set(replicas))
 
 
-async def clients_never_pause(site: Site) -> None:
+async def clients_never_pause(site: IncidentSite) -> None:
     """A move ends although a node always has a request in progress."""
 
     async def keep_writing(path: str) -> None:
@@ -196,7 +198,7 @@ async def clients_never_pause(site: Site) -> None:
 
     await site.put(*PATHS)
     site.cluster.disk("n1").delay_s = site.cluster.disk("n2").delay_s = 0.05
-    moving = asyncio.create_task(site.change("sleep 2; limit 100000; replace n3 n4; settle"))
+    moving = asyncio.create_task(site.change("sleep 2; limit 100000; replace n3 n4; finalize"))
     await asyncio.gather(moving, *map(keep_writing, "abc"))
 
 
@@ -215,7 +217,7 @@ INCIDENTS: Final = {
         only_disk_is_lost_as_a_move_ends, ClusterShape(2, 1, 1, slots=1, spares=1)
     ),
     "operators-race": Incident(operators_race, ClusterShape(slots=1), seeds=range(1, 7)),
-    "row-rots-that-has-moved": Incident(row_rots_that_has_moved, WITH_A_SPARE),
+    "moved-row-is-corrupt": Incident(moved_row_is_corrupt, WITH_A_SPARE),
     "founders-are-replaced": Incident(founders_are_replaced, replace(WITH_A_SPARE, nodes=6, spares=3, slots=1)),
     "write-quorum-is-raised": Incident(write_quorum_is_raised, ClusterShape(slots=1)),
     "node-dies-during-a-recovery": Incident(node_dies_during_a_recovery, ClusterShape(4, slots=1)),

@@ -16,7 +16,7 @@ from impl.services.rules.replication import STAMP_HEADER
 from tracegen.systems.amberio.features.roles import AS_GUEST, AS_HOST
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
-from tracegen.systems.amberio.targets.incidents.site import Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, LONG_AGO, begin_upload
 from tracegen.systems.amberio.workload.exchange import OUTCOME, header
 from tracegen.systems.amberio.workload.native import WRITE_ID
@@ -29,7 +29,7 @@ ODD_KEYS: Final = ("A", "a", "a b", "a%2Fb", "a&b", "a+b", "a-b", "a.b", "a/b", 
 """In the order of their UTF-8 bytes, which is not that of their segments, nor that of UTF-16."""
 
 
-async def retry_comes_late(site: Site) -> None:
+async def retry_comes_late(site: IncidentSite) -> None:
     """The retry of a write never undoes a later one, by either API, with versions, with encryption, or with neither."""
     ids = map(str, count())
     buckets = {"plain": {}, "kept": {"versioning": VERSIONED}, "secret": {"encryption": ENCRYPTED}}
@@ -50,7 +50,7 @@ async def retry_comes_late(site: Site) -> None:
             await site.read(path)
 
 
-async def attempt_is_overtaken(site: Site) -> None:
+async def attempt_is_overtaken(site: IncidentSite) -> None:
     """An attempt that arrives after its retry has left the path's recent writes is not applied again."""
     await site.create("bucket")
     await site.put(path := "bucket/a", source := "bucket/source", size_bytes=9)
@@ -71,7 +71,7 @@ async def attempt_is_overtaken(site: Site) -> None:
     await site.read(path)
 
 
-async def invocation_id_is_reused(site: Site) -> None:
+async def invocation_id_is_reused(site: IncidentSite) -> None:
     """A put under a used invocation id is a new write if it asks for anything else."""
     await site.create("bucket")
     site.bodies["bucket/a"] = b"a"
@@ -83,7 +83,7 @@ async def invocation_id_is_reused(site: Site) -> None:
         expect(name, header(await site.must(200, "HEAD", "/bucket/a"), name.encode()), value)
 
 
-async def copy_has_conditions(site: Site) -> None:
+async def copy_has_conditions(site: IncidentSite) -> None:
     """A copy, or that of a part, is made if and only if the conditions on its source hold."""
     await site.create("bucket")
     await site.put("bucket/source", size_bytes=9)
@@ -102,7 +102,7 @@ async def copy_has_conditions(site: Site) -> None:
     site.bodies["bucket/copy"] = site.bodies["bucket/source"]
 
 
-async def limits_are_reached(site: Site) -> None:
+async def limits_are_reached(site: IncidentSite) -> None:
     """What is just within one of S3's limits is taken, and what is just beyond is refused."""
     await site.create("bucket")
     upload = await begin_upload(site, "bucket/a")
@@ -118,7 +118,7 @@ async def limits_are_reached(site: Site) -> None:
         await site.must(204, "DELETE", target)
 
 
-async def keys_are_odd(site: Site) -> None:
+async def keys_are_odd(site: IncidentSite) -> None:
     """Every kind of list has keys in the order of their bytes, and goes on right after any of them."""
     await site.create("bucket")
     for key in site.rng.sample(ODD_KEYS, len(ODD_KEYS)):
@@ -134,7 +134,7 @@ async def keys_are_odd(site: Site) -> None:
         await site.must(204, "DELETE", f"/bucket/{quote(key)}")
 
 
-async def expiry_is_announced(site: Site) -> None:
+async def expiry_is_announced(site: IncidentSite) -> None:
     """Writes and reads say when a lifecycle rule will expire the object: at the midnight after its last day."""
     rule = xml(ID="soon", Status="Enabled", Filter=xml(Prefix=""), Expiration=xml(Days=3))
     await site.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
@@ -142,11 +142,11 @@ async def expiry_is_announced(site: Site) -> None:
     written, read = await site.must(200, "PUT", "/bucket/a", b"a"), await site.must(200, "GET", "/bucket/a")
     for response in (written, read):
         expires = parsedate_to_datetime(header(response, b"x-amz-expiration").split('"')[1])
-        disk_generation = expires - parsedate_to_datetime(header(read, b"last-modified"))
-        expect("the days until it expires, and the hour", (disk_generation.days, expires.hour), (3, 0))
+        lifetime = expires - parsedate_to_datetime(header(read, b"last-modified"))
+        expect("the days until it expires, and the hour", (lifetime.days, expires.hour), (3, 0))
 
 
-async def replica_is_forged(site: Site) -> None:
+async def replica_is_forged(site: IncidentSite) -> None:
     """A client that may write, but not replicate, cannot pass its changes off as those of another cluster."""
     actions = ["s3:PutObject*", "s3:DeleteObject"]
     grant = {"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": "arn:aws:s3:::bucket/*"}

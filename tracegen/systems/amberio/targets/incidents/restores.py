@@ -7,11 +7,11 @@ from typing import Final
 from impl.node.startup.opening import accept_copies, initialise
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 from tracegen.systems.amberio.workload.native import WRITE_ID
 
 
-async def cluster_is_restored(site: Site) -> None:
+async def cluster_is_restored(site: IncidentSite) -> None:
     """With --restored on all nodes, a cluster has all from before the first copy, and nothing after the last."""
     await site.put("before", "overwritten")
     for node in site.cluster.nodes:
@@ -25,7 +25,7 @@ async def cluster_is_restored(site: Site) -> None:
     await site.put("between")
 
 
-async def one_node_is_restored(site: Site) -> None:
+async def one_node_is_restored(site: IncidentSite) -> None:
     """With --restored on one node alone, it refuses to start and names the others. An empty disk is the way out."""
     await site.put("a")
     await site.cluster.copy_disk("n1")
@@ -41,7 +41,7 @@ async def one_node_is_restored(site: Site) -> None:
     await site.start("n1")
 
 
-async def cluster_is_founded_again(site: Site) -> None:
+async def cluster_is_founded_again(site: IncidentSite) -> None:
     """With --init, a majority serves before the last node has ever started. A second --init changes nothing."""
     await site.lose_cluster()
     for path in ("a", "b"):
@@ -53,7 +53,7 @@ async def cluster_is_founded_again(site: Site) -> None:
     await site.start(*site.cluster.nodes)
 
 
-async def empty_nodes_meet(site: Site) -> None:
+async def empty_nodes_meet(site: IncidentSite) -> None:
     """Without --init, empty nodes wait for each other, and then serve."""
     await site.lose_cluster()
     *first, last = site.cluster.nodes
@@ -64,19 +64,19 @@ async def empty_nodes_meet(site: Site) -> None:
     await site.put("a")
 
 
-async def stranger_is_emptied(site: Site) -> None:
+async def non_member_is_emptied(site: IncidentSite) -> None:
     """A node on an empty disk that is no member yet waits until it is added."""
     await site.put("a")
     await site.stop("n4")
     await site.cluster.lose_disk("n4")
     starting = asyncio.create_task(site.start("n4"))
     await asyncio.sleep(A_WHILE_S)
-    expect("whether n4 has begun a life", site.cluster.sim_node("n4").is_serving, False)
-    await site.change("add n4; settle")
+    expect("whether n4 has begun a disk generation", site.cluster.sim_node("n4").is_serving, False)
+    await site.change("add n4; finalize")
     await starting
 
 
-async def answer_is_lost_with_the_power(site: Site) -> None:
+async def answer_is_lost_with_the_power(site: IncidentSite) -> None:
     """After a power cut of all nodes, a retry gets its first outcome, also if its condition no longer holds."""
     site.bodies["a"], same_id = b"once", {WRITE_ID: "w"}
     await site.must(201, "PUT", "a", b"once", **same_id)
@@ -92,7 +92,7 @@ async def answer_is_lost_with_the_power(site: Site) -> None:
     await site.must(409, "PUT", "a", b"another", **same_id)
 
 
-async def ballots_have_run_ahead(site: Site) -> None:
+async def ballots_have_run_ahead(site: IncidentSite) -> None:
     """A node that is no replica can write where the ballots are far above its own, as they are after restarts."""
     replicas = site.running("n1").node.locate("a")[1].nodes
     for _ in range(3):
@@ -102,7 +102,7 @@ async def ballots_have_run_ahead(site: Site) -> None:
     await site.put("a", at=next(node for node in site.cluster.nodes if node not in replicas))
 
 
-async def init_follows_a_lost_disk(site: Site) -> None:
+async def init_follows_a_lost_disk(site: IncidentSite) -> None:
     """--init is refused on a node that has lost only one of its disks."""
     await site.put("a", "b", "c")
     for disk in site.cluster.numbered_disks("n1").values():
@@ -112,8 +112,8 @@ async def init_follows_a_lost_disk(site: Site) -> None:
         await site.start("n1")
 
 
-async def old_copy_starts_alone(site: Site) -> None:
-    """A node that started on an old copy while the others were down stops once they are back, however busy it was."""
+async def rolled_back_node_starts_alone(site: IncidentSite) -> None:
+    """A node that started alone on a rolled-back disk stops once the others are back, however busy it was."""
     await site.put("a")
     await site.cluster.copy_disk("n1")
     await site.put("a")
@@ -136,9 +136,9 @@ INCIDENTS: Final = {
     "empty-nodes-meet": Incident(empty_nodes_meet, THREE),
     "empty-nodes-without-replicas-meet": Incident(empty_nodes_meet, ClusterShape(2, 1, 1, slots=4)),
     "empty-node-is-alone": Incident(empty_nodes_meet, ClusterShape(1, 1, 1, slots=4)),
-    "stranger-is-emptied": Incident(stranger_is_emptied, ClusterShape(4, slots=4, spares=1)),
+    "non-member-is-emptied": Incident(non_member_is_emptied, ClusterShape(4, slots=4, spares=1)),
     "answer-is-lost-with-the-power": Incident(answer_is_lost_with_the_power, THREE),
     "ballots-have-run-ahead": Incident(ballots_have_run_ahead, ClusterShape(4, slots=1)),
     "init-follows-a-lost-disk": Incident(init_follows_a_lost_disk, ClusterShape(slots=4, disks_per_node=2)),
-    "old-copy-starts-alone": Incident(old_copy_starts_alone, THREE),
+    "rolled-back-node-starts-alone": Incident(rolled_back_node_starts_alone, THREE),
 }

@@ -1,4 +1,4 @@
-"""Runs one incident. In the end, every path must hold what its script expects, and the cluster must come to rest."""
+"""Runs one incident. In the end, every path must hold what its script expects, and the cluster be quiescent."""
 
 from collections.abc import Mapping
 from typing import Final
@@ -22,8 +22,8 @@ from tracegen.systems.amberio.targets.incidents import (
     restores,
     stale,
 )
-from tracegen.systems.amberio.targets.incidents.directory import Directory
-from tracegen.systems.amberio.targets.incidents.site import Incident, Site
+from tracegen.systems.amberio.targets.incidents.directory import DirectoryArchive
+from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
 INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
@@ -44,15 +44,19 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
             incident.shape, run_paths, sim.loop, str(seed), archive=incident.archive, trace=False, advanced=advanced
         )
         sim.at_exit(cluster.close)
-        directory = Directory(run_paths.archive, sim.loop, seed) if incident.archive.kind == "directory" else None
+        directory = (
+            DirectoryArchive(run_paths.archive, sim.loop, seed) if incident.archive.kind == "directory" else None
+        )
         if directory is not None:
             sim.at_exit(directory.close)
         for node in map(cluster.sim_node, cluster.nodes):
             node.is_guarded, node.directory = True, directory.access if directory else None
-        return RunResult.of(sim.errors_of(_follow(incident, Site(cluster, directory, f"{case.scenario}/{seed}"))))
+        return RunResult.of(
+            sim.errors_of(_follow(incident, IncidentSite(cluster, directory, f"{case.scenario}/{seed}")))
+        )
 
 
-async def _follow(incident: Incident, site: Site) -> None:
+async def _follow(incident: Incident, site: IncidentSite) -> None:
     if site.directory is not None:
         await site.directory.hold(incident.existing)
     await site.cluster.start(incident.existing)

@@ -22,24 +22,24 @@ from tracegen.systems.amberio.scripting import POLL_S, TIMEOUT_S, BrokenPromise,
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
-from tracegen.systems.amberio.targets.incidents.directory import Directory
+from tracegen.systems.amberio.targets.incidents.directory import DirectoryArchive
 from tracegen.systems.amberio.workload.native import BLOBS
 
 LARGE: Final = INLINE_BODY_BYTES_MAX + 1
 """The size of a body of one part."""
 A_WHILE_S: Final = 8.0
 """Several passes of every background task: long enough for what must not happen."""
-AT_ONCE_S: Final = 0.002
-BROKEN: Final = Response(0, {}, b"")
+FAST_POLL_S: Final = 0.002
+NO_RESPONSE: Final = Response(0, {}, b"")
 """Stands for a connection that was refused, or broke."""
 
 Result = TypeVar("Result")
 
 
-class Site:
+class IncidentSite:
     """Its methods raise BrokenPromise. `bodies` has what each path must hold by now; None if it is deleted."""
 
-    def __init__(self, cluster: SimCluster, directory: Directory | None, seed: str) -> None:
+    def __init__(self, cluster: SimCluster, directory: DirectoryArchive | None, seed: str) -> None:
         self.cluster = cluster
         self.directory = directory
         self.bodies: dict[str, bytes | None] = {}
@@ -52,7 +52,7 @@ class Site:
         await until("a node is ready", lambda: at or self.ready())
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         node, target = at or self.rng.choice(self.ready()), target if target.startswith("/") else f"{BLOBS}/{target}"
-        return await send_once(self.cluster, node, method, target, body, named, TIMEOUT_S) or BROKEN
+        return await send_once(self.cluster, node, method, target, body, named, TIMEOUT_S) or NO_RESPONSE
 
     async def must(
         self, status: int | tuple[int, ...], method: str, target: str, body: bytes = b"", /, **headers: str
@@ -63,7 +63,7 @@ class Site:
             response = await self.ask(method, target, body, **headers)
             if response.status in wanted:
                 return response
-            if response.status not in (503, BROKEN.status):
+            if response.status not in (503, NO_RESPONSE.status):
                 break
             await asyncio.sleep(POLL_S)
         raise BrokenPromise(
@@ -118,13 +118,13 @@ class Site:
         """Stop these nodes cleanly."""
         await asyncio.gather(*map(self.cluster.terminate, nodes))
 
-    async def start(self, *nodes: str, settle_s: float = 1.0) -> None:
+    async def start(self, *nodes: str, wait_s: float = 1.0) -> None:
         """Start these nodes, and wait until they are ready, and then for their links."""
         await asyncio.gather(*map(self.cluster.start_node, nodes))
         await until(
-            f"the health check passes on {', '.join(nodes)}", lambda: set(nodes) <= set(self.ready()), AT_ONCE_S
+            f"the health check passes on {', '.join(nodes)}", lambda: set(nodes) <= set(self.ready()), FAST_POLL_S
         )
-        await asyncio.sleep(settle_s)
+        await asyncio.sleep(wait_s)
 
     async def reconfigure(self, node: str, section: str, **settings: object) -> None:
         """Restart a node with other settings in one section."""
@@ -226,7 +226,7 @@ class Site:
         await self.put(*(f"noticed-{number}" for number in range(12)), size_bytes=1, at=self.ready()[-1])
         await until(f"{node} has given the disk up", lambda: "failed" in running.node.disks().values())
 
-    async def mend_disks(self, node: str) -> None:
+    async def repair_disks(self, node: str) -> None:
         """Stop a node, and put all its disks in order."""
         await self.stop(node)
         for disk in self.cluster.numbered_disks(node).values():
@@ -243,7 +243,7 @@ class Site:
             wire.open()
 
     def rows(self, node: str) -> dict[str, int]:
-        """The generation in each row of a node; 0 if the row has rotted."""
+        """The generation in each row of a node; 0 if the row is corrupt."""
         return {row.path: row.register.generation if row.register else 0 for row in Inside(self.running(node)).rows}
 
     def holders(self, path: str) -> list[str]:
@@ -268,7 +268,7 @@ class Site:
 class Incident(NamedTuple):
     """A script, whose docstring is the promise, and the cluster that it begins with. `existing` is in the archive."""
 
-    script: Callable[[Site], Awaitable[None]]
+    script: Callable[[IncidentSite], Awaitable[None]]
     shape: ClusterShape
     archive: ArchiveShape = NO_ARCHIVE
     existing: tuple[ExistingObject, ...] = ()

@@ -12,22 +12,22 @@ from impl.errors import NoQuorum
 from impl.node.parts.uploads import HEDGE_S
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, texts, until, versioning
-from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 from tracegen.systems.amberio.workload.native import BLOBS
 
 BUCKET: Final = "stale"
 MISSED: Final = ("created", "replaced", "deleted", "revived")
-"""What n3 has missed of the keys below each prefix. A list of only one shows a mistake that the others would mend."""
+"""What n3 has missed of the keys below each prefix. A list of only one shows a mistake that the others would repair."""
 KEYS: Final = 4
 
 
-async def stale_node_is_asked(site: Site) -> None:
+async def stale_node_is_asked(site: IncidentSite) -> None:
     """Lists at a node that has missed writes show them."""
     await _miss_writes(site)
     await _ask_stale_node(site)
 
 
-async def stale_beside_a_new_disk(site: Site) -> None:
+async def stale_beside_a_new_disk(site: IncidentSite) -> None:
     """A node that is catching up after a lost disk does not confirm what a stale one lacks."""
     await _miss_writes(site)
     await site.stop("n1")
@@ -41,18 +41,18 @@ async def stale_beside_a_new_disk(site: Site) -> None:
     site.cluster.disk("n2").delay_s = 0.0
 
 
-async def stale_beside_a_failed_disk(site: Site) -> None:
+async def stale_beside_a_failed_disk(site: IncidentSite) -> None:
     """A disk that has failed does not confirm what a stale node reports."""
     await _miss_writes(site)
     await site.fail_disk("n1", f"{BUCKET}/revived/0")
     site.cluster.disk("n2").delay_s = 0.05
     await _ask_stale_node(site)
     site.cluster.disk("n2").delay_s = 0.0
-    await site.mend_disks("n1")
+    await site.repair_disks("n1")
     await site.start("n1")
 
 
-async def stale_node_is_left_alone(site: Site) -> None:
+async def stale_node_is_left_alone(site: IncidentSite) -> None:
     """A node catches up without any read, also if it had nothing at all."""
     await site.stop("n3")
     await site.put("a", "b")
@@ -60,7 +60,7 @@ async def stale_node_is_left_alone(site: Site) -> None:
     await until("n3 has caught up", lambda: site.rows("n3") == site.rows("n1"))
 
 
-async def last_copy_is_slow(site: Site) -> None:
+async def last_copy_is_slow(site: IncidentSite) -> None:
     """A body that only a slow replica has is waited for, and not called lost."""
     for slow, quick in (("n2", "n3"), ("n3", "n2")):
         await site.put("a")
@@ -72,7 +72,7 @@ async def last_copy_is_slow(site: Site) -> None:
     await site.durability("n1", repairs=True)
 
 
-async def stale_node_has_promised(site: Site) -> None:
+async def stale_node_has_promised(site: IncidentSite) -> None:
     """A node that has only made promises for some paths takes over their versions, also those below a marker."""
     await site.create(BUCKET, versioning=versioning("Enabled"))
     await site.stop("n3")
@@ -86,14 +86,14 @@ async def stale_node_has_promised(site: Site) -> None:
     await until("n3 has caught up", lambda: all(site.rows("n3").get(path) for path in site.bodies))
 
 
-async def _fail_to_read(site: Site, path: str) -> bool:
+async def _fail_to_read(site: IncidentSite, path: str) -> bool:
     """A request would not get past its bucket."""
     with suppress(NoQuorum):
         await site.running("n3").node.head(path)
     return True
 
 
-async def _miss_writes(site: Site) -> None:
+async def _miss_writes(site: IncidentSite) -> None:
     def paths(*prefixes: str) -> list[str]:
         return [f"{BUCKET}/{prefix}/{number}" for prefix in prefixes for number in range(KEYS)]
 
@@ -107,7 +107,7 @@ async def _miss_writes(site: Site) -> None:
     await site.start("n3")
 
 
-async def _ask_stale_node(site: Site) -> None:
+async def _ask_stale_node(site: IncidentSite) -> None:
     async def ask(prefix: str) -> None:
         there = {path: body for path, body in site.bodies.items() if body and f"/{prefix}/" in path}
         by_s3, native = await asyncio.gather(

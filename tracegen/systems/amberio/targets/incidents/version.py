@@ -10,7 +10,7 @@ from typing import Final
 
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.scripting import expect, texts
-from tracegen.systems.amberio.targets.incidents.site import LARGE, Site
+from tracegen.systems.amberio.targets.incidents.site import LARGE, IncidentSite
 from tracegen.systems.amberio.workload.exchange import header
 
 ENCRYPTION: Final = "x-amz-server-side-encryption"
@@ -32,13 +32,13 @@ HEADERS: Final = (
 RETURNED_AS: Final = {"ambr\xc3\xa9": "=?UTF-8?B?YW1icsOp?="}
 """S3 returns metadata beyond ASCII in the encoding of RFC 2047."""
 NOT_ARCHIVED: Final = "x-amz-meta-longer"
-"""An archive has no room for it."""
+"""An archive has no space for it."""
 NULL: Final = "null"
 LONG_AGO: Final = "Thu, 01 Jan 2015 00:00:00 GMT"
 
 
 @dataclass(frozen=True)
-class Version:
+class VersionModel:
     """Without a body, it is a delete marker. `parts` are those of its upload. An empty `etag` is not known."""
 
     body: bytes | None
@@ -62,15 +62,15 @@ def etag_of(body: bytes, parts: tuple[bytes, ...] = ()) -> str:
     return f'"{hashlib.md5(b"".join(hashlib.md5(part).digest() for part in parts)).hexdigest()}-{len(parts)}"'
 
 
-async def begin_upload(site: Site, path: str) -> str:
+async def begin_upload(site: IncidentSite, path: str) -> str:
     """The target of a new multipart upload."""
     return f"/{path}?uploadId={texts(await site.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
 
 
-class Reading:
+class VersionReader:
     """Reads a version that has a body, at one node. Raises BrokenPromise."""
 
-    def __init__(self, site: Site, path: str, version: Version) -> None:
+    def __init__(self, site: IncidentSite, path: str, version: VersionModel) -> None:
         self._site = site
         self._path = path
         self._version = version

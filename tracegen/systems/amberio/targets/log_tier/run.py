@@ -1,7 +1,7 @@
 """One run: clients write, read the present and the past, list and restore, while three series of faults go on.
 
-At the end all faults are healed. The lag must then end, the drill must pass, and after all nodes have lost their disks,
-each must read everything as it was.
+At the end all faults are healed. The lag must then end, the restore drill must pass, and after the loss of all disks,
+each node must read everything as it was.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.targets.case import FINDINGS_MAX, Case, RunResult
 from tracegen.systems.amberio.targets.crash.log_engine import try_crashes
 from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
-from tracegen.systems.amberio.targets.log_tier.world import NODES, World
+from tracegen.systems.amberio.targets.log_tier.world import NODES, LogTierCluster
 
 MANIFEST: Final = "spec/logtiering/manifest.toml"
 DURATION_S: Final = 40.0
@@ -40,9 +40,9 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     if found:
         return RunResult.of(found)
     with simulation(case.seed, DURATION_S + 3 * RECOVERY_S) as sim:
-        world = World(sim.loop, case.seed)
+        world = LogTierCluster(sim.loop, case.seed)
         errors = sim.errors_of(_Run(world).execute())
-        problems, events = [*world.truth.problems, *errors][:FINDINGS_MAX], b"".join(world.events)
+        problems, events = [*world.model.problems, *errors][:FINDINGS_MAX], b"".join(world.events)
     run_paths.make()
     (run_paths.root / "log.ndjson").write_bytes(events)
     described = {"manifest": MANIFEST, "seed": case.seed, "traces_only": True, "problems": problems}
@@ -53,9 +53,9 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
 
 
 class _Run:
-    def __init__(self, world: World) -> None:
+    def __init__(self, world: LogTierCluster) -> None:
         self._world = world
-        self._truth = world.truth
+        self._model = world.model
         self._rng = world.rng
         self._write_ids = itertools.count(1)
         self._failed: list[str] = []
@@ -68,11 +68,11 @@ class _Run:
         await asyncio.gather(
             *(self._client() for _ in range(CLIENTS)),
             self._orchestrate(),
-            self._strike((*of_nodes, world.pause, world.log_trimmed_early)),
-            self._strike((world.log_partitioned, world.log_loses_responses, world.log_restarted)),
-            self._strike((world.archive_down, world.archive_slow, world.archive_loses_responses)),
+            self._inject((*of_nodes, world.pause, world.log_trimmed_early)),
+            self._inject((world.log_partitioned, world.log_loses_responses, world.log_restarted)),
+            self._inject((world.archive_down, world.archive_slow, world.archive_loses_responses)),
         )
-        if not self._truth.problems:
+        if not self._model.problems:
             await self._end()
         for name in NODES:
             world.stop(name)
@@ -80,13 +80,13 @@ class _Run:
     async def _goes_on(self, after_s: float) -> bool:
         await asyncio.sleep(after_s)
         for name, (_, service) in self._world.nodes.items():
-            purged, hwm = service.tier.hot.state.purged, self._truth.manifest.hwm
-            self._truth.require(purged <= hwm, f"{name} has purged up to {purged}, above the HWM {hwm}")
-        return self._world.loop.time() < DURATION_S and not self._truth.problems
+            purged, hwm = service.tier.hot.state.purged, self._model.manifest.hwm
+            self._model.require(purged <= hwm, f"{name} has purged up to {purged}, above the HWM {hwm}")
+        return self._world.loop.time() < DURATION_S and not self._model.problems
 
-    async def _strike(self, faults: Sequence[Callable[[str], Awaitable[None]]]) -> None:
-        rest_s = self._rng.choice((3.0, 12.0))
-        while await self._goes_on(self._rng.uniform(0, rest_s)):
+    async def _inject(self, faults: Sequence[Callable[[str], Awaitable[None]]]) -> None:
+        interval_s = self._rng.choice((3.0, 12.0))
+        while await self._goes_on(self._rng.uniform(0, interval_s)):
             fault = self._rng.choice(faults)
             self._world.counts[f"× {fault.__name__}"] += 1
             await fault(self._rng.choice(NODES))
@@ -96,7 +96,7 @@ class _Run:
         while not self._world.settings.releases and await self._goes_on(self._rng.random()):
             applied = max(service.tier.hot.state.applied for _, service in self._world.nodes.values())
             await self._world.release(max(0, applied - self._rng.randrange(5)))
-            self._truth.check_marks(await self._world.shared.marks())
+            self._model.check_marks(await self._world.shared.marks())
 
     async def _client(self) -> None:
         works: dict[str, Work] = {
@@ -128,41 +128,41 @@ class _Run:
             await asyncio.wait_for(ended.wait(), 2 * timeout_s)
         if not task.done() or (error := task.exception()) is None:
             return task.done()
-        is_excused = isinstance(error, LogGap) and self._truth.trimmed_by_hand > 0
-        is_fault = isinstance(error, ChecksumMismatch | ArchiveCorrupted | LogGap) and not is_excused
-        self._truth.require(isinstance(error, AmberioError | TimeoutError) and not is_fault, f"{name}: {error!r}")
+        is_excused = isinstance(error, LogGap) and self._model.trimmed_by_hand > 0
+        is_anomaly = isinstance(error, ChecksumMismatch | ArchiveCorrupted | LogGap) and not is_excused
+        self._model.require(isinstance(error, AmberioError | TimeoutError) and not is_anomaly, f"{name}: {error!r}")
         return False
 
     async def _end(self) -> None:
-        world, truth = self._world, self._truth
+        world, model = self._world, self._model
         await asyncio.sleep(3 * TIMEOUT_S)  # for requests that are still on their way
         await self._insist("catch up", NODES[0], self._read)
-        await world.release(truth.last)
+        await world.release(model.last)
         for _ in range(int(RECOVERY_S)):
             await asyncio.sleep(1.0)
             if (marks := await world.shared.marks()).trimmed == marks.last:
                 break
-        truth.require(marks.trimmed == marks.last, f"the lag does not end: {marks}")
+        model.require(marks.trimmed == marks.last, f"the lag does not end: {marks}")
         for write_id in self._failed:
-            truth.require(not truth.has(write_id), f"the write {write_id} was reported as failed, but took effect")
+            model.require(not model.has(write_id), f"the write {write_id} was reported as failed, but took effect")
         for name in NODES:
             world.stop(name, erase=True)
             world.start(name)
         for name in NODES:
             await self._insist("read back", name, self._read_back)
-        world.counts["expiries"] += bool(truth.manifest.floor)
+        world.counts["expiries"] += bool(model.manifest.floor)
         world.counts["terms"] += marks.term
 
     async def _insist(self, what: str, name: str, work: Work) -> None:
         until_s = self._world.loop.time() + RECOVERY_S
-        while not await self._at(name, work, RECOVERY_S / 4) and not self._truth.problems:
+        while not await self._at(name, work, RECOVERY_S / 4) and not self._model.problems:
             await asyncio.sleep(1.0)
-            self._truth.require(self._world.loop.time() < until_s, f"{name} cannot {what}, though all is healed")
+            self._model.require(self._world.loop.time() < until_s, f"{name} cannot {what}, though all is healed")
 
     async def _write(self, service: LogService) -> None:
-        rng, truth, write_id = self._rng, self._truth, f"w{next(self._write_ids)}"
-        path, owed = rng.choice(PATHS), truth.answered
-        known = truth.objects(owed).get(path)
+        rng, model, write_id = self._rng, self._model, f"w{next(self._write_ids)}"
+        path, least_seq = rng.choice(PATHS), model.acknowledged
+        known = model.objects(least_seq).get(path)
         condition = rng.choice((NO_CONDITION, Condition("etag_is", known.etag) if known else Condition("absent")))
         if rng.random() < 0.3:
             change = Change("delete", write_id, version=rng.choice(known.version_ids) if known else 0)
@@ -177,69 +177,71 @@ class _Run:
         except AmberioError as error:
             self._failed += [] if isinstance(error, OutcomeUnknown) else [write_id]
             raise
-        self._told(seq, owed)
-        found = truth.objects(seq - (result.outcome == "applied")).get(path)
-        truth.require(apply(change, found).outcome == result.outcome, f"{write_id} is {result.outcome} at {seq}")
-        truth.require(truth.has(write_id) == (result.outcome == "applied"), f"{write_id} is not {result.outcome}")
+        self._observe(seq, least_seq)
+        found = model.objects(seq - (result.outcome == "applied")).get(path)
+        model.require(apply(change, found).outcome == result.outcome, f"{write_id} is {result.outcome} at {seq}")
+        model.require(model.has(write_id) == (result.outcome == "applied"), f"{write_id} is not {result.outcome}")
 
     async def _read(self, service: LogService) -> None:
-        owed = self._truth.answered
+        least_seq = self._model.acknowledged
         if service.is_follower and self._rng.random() < 0.5:
-            at = await service.tier.at_least(owed, service.tier.settings.follower_lag_s)
-            self._truth.require(at >= owed, f"a follower answers at {at}, and was asked for {owed}")
+            at = await service.tier.at_least(least_seq, service.tier.settings.follower_lag_s)
+            self._model.require(at >= least_seq, f"a follower answers at {at}, and was asked for {least_seq}")
         else:
-            self._told(at := await service.tier.now(), owed)
+            self._observe(at := await service.tier.now(), least_seq)
         await self._compare(service, at)
 
     async def _read_past(self, service: LogService) -> None:
-        at = self._rng.randint(max(0, self._truth.manifest.floor - 5), self._truth.answered)
+        at = self._rng.randint(max(0, self._model.manifest.floor - 5), self._model.acknowledged)
         await service.tier.at_least(at)
         await self._compare(service, at)
 
     async def _restore(self, service: LogService) -> None:
         """One path; if nobody has written beside it, that must be as it was."""
-        truth, path = self._truth, self._rng.choice(PATHS[2:])
-        at, before = self._rng.randint(min(truth.manifest.floor, truth.answered), truth.answered), truth.last
+        model, path = self._model, self._rng.choice(PATHS[2:])
+        at, before = self._rng.randint(min(model.manifest.floor, model.acknowledged), model.acknowledged), model.last
         try:
             await service.objects.restore(path, at, None, is_dry_run=False)
         except ChecksumMismatch:
-            if at >= truth.manifest.floor:
+            if at >= model.manifest.floor:
                 raise
             return
-        states = [_versions(truth.objects(seq).get(path)) for seq in range(min(before, truth.answered), truth.last + 1)]
-        truth.require(_versions(truth.objects(at).get(path)) in states, f"{path} was not restored to {at}")
+        states = [
+            _versions(model.objects(seq).get(path)) for seq in range(min(before, model.acknowledged), model.last + 1)
+        ]
+        model.require(_versions(model.objects(at).get(path)) in states, f"{path} was not restored to {at}")
 
     async def _rehydrate(self, service: LogService) -> None:
         await service.objects.rehydrate("bucket/", None)
 
     async def _read_back(self, service: LogService) -> None:
         report = await service.drill.run()
-        self._truth.require(not report.problems, f"the drill fails: {report.problems}")
+        self._model.require(not report.problems, f"the drill fails: {report.problems}")
         await self._compare(service, await service.tier.now(), PATHS)
 
     async def _compare(self, service: LogService, at: int, paths: Sequence[str] = ()) -> None:
         """Read and list at a sequence number. Only what the floor has passed may be refused."""
-        objects, expected = service.objects, self._truth.objects(at)
+        objects, expected = service.objects, self._model.objects(at)
         try:
             for path in paths or (self._rng.choice(PATHS),):
                 head = await objects.head(path, at)
-                self._truth.require(_versions(head) == _versions(expected.get(path)), f"{path} is wrong at {at}")
+                self._model.require(_versions(head) == _versions(expected.get(path)), f"{path} is wrong at {at}")
                 if head is not None and head.parts:
                     content = b"".join([piece async for piece in objects.body(head, 0, head.size_bytes)])
-                    self._truth.require(
+                    self._model.require(
                         hashlib.sha256(content).hexdigest()[:16] == head.etag, f"{path} has other bytes"
                     )
             if paths or self._rng.random() < 0.3:
                 listed = objects.heads(self._rng.choice(("", "bucket/")), None, at, self._rng.choice((2, 99)))
                 found = [(path, head) async for path, head in listed if head.version_ids]
-                self._truth.require(found == list(expected.items()), f"the list is wrong at {at}")
+                self._model.require(found == list(expected.items()), f"the list is wrong at {at}")
         except (HistoryExpired, ChecksumMismatch):
-            if at >= self._truth.manifest.floor:
+            if at >= self._model.manifest.floor:
                 raise ChecksumMismatch(f"what was there at {at} is gone, though the floor is lower") from None
 
-    def _told(self, seq: int, owed: int) -> None:
-        self._truth.require(seq >= owed, f"an answer at {seq} came after one at {owed}")
-        self._truth.answered = max(seq, self._truth.answered)
+    def _observe(self, seq: int, least_seq: int) -> None:
+        self._model.require(seq >= least_seq, f"an answer at {seq} came after one at {least_seq}")
+        self._model.acknowledged = max(seq, self._model.acknowledged)
 
 
 def _versions(head: Head | None) -> object:

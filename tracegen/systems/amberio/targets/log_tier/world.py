@@ -21,21 +21,21 @@ from impl.logtier.tier import LogEnvironment, LogSizes
 from impl.model import Head
 from impl.trace import SharedTrace
 from tracegen.backends.sim.loop import Owner, SimLoop
-from tracegen.systems.amberio.sim.archive import Faults, SimBucket
+from tracegen.systems.amberio.sim.archive import BucketFaults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
-from tracegen.systems.amberio.sim.shared_log import Link, SharedLog
+from tracegen.systems.amberio.sim.shared_log import SharedLog, SimLogClient
 
 
-class Truth:
+class LogModel:
     """What the log really took, and the invariants of LogTieringMC.tla for the many runs that TLC does not replay.
 
-    `answered` is the highest sequence number that a client has seen. `manifest` is the archive's.
+    `acknowledged` is the highest sequence number that a client has seen. `manifest` is the archive's.
     """
 
     def __init__(self) -> None:
         self.problems: list[str] = []
-        self.last = self.answered = self.trimmed_by_hand = 0
+        self.last = self.acknowledged = self.trimmed_by_hand = 0
         self.manifest = LogManifest()
         self._history: dict[str, list[tuple[int, Head]]] = {}
 
@@ -90,13 +90,13 @@ RETENTION_S: Final = 14.0
 HOLD_S_MAX: Final = 4.0
 
 
-class World:
-    """Each fault is a method that strikes a node, if it needs one, holds, and heals."""
+class LogTierCluster:
+    """Each fault is a method that hits a node, if it needs one, holds, and heals."""
 
     def __init__(self, loop: SimLoop, seed: int) -> None:
         self.loop = loop
         self.rng = rng = random.Random(f"{seed}/log-tier")
-        self.truth = Truth()
+        self.model = LogModel()
         self.events: list[bytes] = []
         self.counts: Counter[str] = Counter()
         self.nodes: dict[str, tuple[Owner, LogService]] = {}
@@ -104,7 +104,7 @@ class World:
         self.bucket.on_change = self._check_archive
         self._clock = SimClock(loop)
         self.shared = shared = SharedLog(loop, rng)
-        shared.on_append, shared.on_trim = self.truth.appended, self.truth.check_marks
+        shared.on_append, shared.on_trim = self.model.appended, self.model.check_marks
         self._disks = {name: MemoryFiles() for name in NODES}
         pick = rng.choice
         self.settings = LogSettings(
@@ -132,7 +132,7 @@ class World:
             self.bucket.access(name), ArchiveLimits(attempt_s=2, pause_max_s=2), self._clock, self._random()
         )
         around = LogEnvironment(
-            Link(self.shared, name),
+            SimLogClient(self.shared, name),
             archive,
             "",
             self._disks[name],
@@ -158,7 +158,7 @@ class World:
         meter = service.tier.meter
         self.counts.update(segments=meter.shipped_segments, compactions=meter.compactions, rebuilds=meter.rebuilds)
         self.counts["reads of the archive"] += meter.cold_reads
-        self.truth.require(not meter.drill_problems or self.truth.trimmed_by_hand > 0, f"a drill of {name} has failed")
+        self.model.require(not meter.drill_problems or self.model.trimmed_by_hand > 0, f"a drill of {name} has failed")
         if erase:
             self._disks[name] = MemoryFiles()
 
@@ -179,7 +179,7 @@ class World:
         await self._down(name, lambda disk: MemoryFiles())
 
     async def bit_rot(self, name: str) -> None:
-        self._disks[name].rot(self.rng)
+        self._disks[name].flip_bit(self.rng)
         await self._down(name)
 
     async def disk_full(self, name: str) -> None:
@@ -197,21 +197,21 @@ class World:
 
     async def log_trimmed_early(self, name: str) -> None:
         """The others must ship what only they have now, and this node must refuse the gap until they have."""
-        for each in NODES:  # what a node holds must be durable, and so free of rot
+        for each in NODES:  # what a node holds must be durable, and so free of corruption
             self.stop(each, erase=each == name)
             if each != name:
                 self.start(each)
         self.bucket.cut_off = set(NODES)
         await self._hold()
         seq = min(service.tier.hot.state.applied for _, service in self.nodes.values())
-        self.truth.trimmed_by_hand = max(seq, self.truth.trimmed_by_hand)
+        self.model.trimmed_by_hand = max(seq, self.model.trimmed_by_hand)
         await self.release(seq)
         await self.shared.outside(self.shared.log.trim(seq))
         self.start(name)
         self.bucket.cut_off = set(NODES) - {name}
         await self._hold()
         self.bucket.cut_off = set()
-        while self.truth.manifest.hwm < seq:
+        while self.model.manifest.hwm < seq:
             await self._hold()
 
     # -- faults of the log and the archive
@@ -227,21 +227,21 @@ class World:
         self.shared.loss = 0.0
 
     async def log_restarted(self, name: str) -> None:
-        self.truth.require(self.shared.cut_power() >= self.truth.last, "the log has lost entries")
+        self.model.require(self.shared.cut_power() >= self.model.last, "the log has lost entries")
 
     async def archive_down(self, name: str) -> None:
-        await self._archive(Faults(outage=self.rng.choice(("refuses", "silent"))))
+        await self._archive(BucketFaults(outage=self.rng.choice(("refuses", "silent"))))
 
     async def archive_slow(self, name: str) -> None:
-        await self._archive(Faults(slow_s=3.0))
+        await self._archive(BucketFaults(slow_s=3.0))
 
     async def archive_loses_responses(self, name: str) -> None:
-        await self._archive(Faults(lose=0.3, fail=0.4))
+        await self._archive(BucketFaults(lose=0.3, fail=0.4))
 
-    async def _archive(self, faults: Faults) -> None:
+    async def _archive(self, faults: BucketFaults) -> None:
         self.bucket.faults = faults
         await self._hold()
-        self.bucket.faults = Faults()
+        self.bucket.faults = BucketFaults()
 
     async def _down(self, name: str, leaves: Callable[[MemoryFiles], MemoryFiles] = lambda disk: disk) -> None:
         self.stop(name)
@@ -258,4 +258,4 @@ class World:
     def _check_archive(self) -> None:
         stored = self.bucket.objects()
         if manifests.KEY in stored:
-            self.truth.check_archive(manifests.decode(stored[manifests.KEY][1]), stored)
+            self.model.check_archive(manifests.decode(stored[manifests.KEY][1]), stored)

@@ -2,9 +2,9 @@
 
 In a cluster, the mistake of one replica is mostly outvoted or healed, and shows only when the others fail at the same
 time. Here nothing covers for it: every promise of `impl/storage/store.py` is checked at once, under concurrent
-calls, kills, power cuts, and full, failing, rotting and replaced disks. Amazon checks ShardStore in this way (Bornholt
+calls, kills, power cuts, and full, failing, corrupt and replaced disks. Amazon checks ShardStore in this way (Bornholt
 et al., SOSP 2021).
 
-`model.py` has what the store owes, and `machine.py` its disks and its start. `registers.py`, `records.py` and
+`model.py` has what the store must hold, and `machine.py` its disks and its start. `registers.py`, `records.py` and
 `parts.py` make the calls, `audit.py` compares everything at rest, and `run.py` draws a run from a seed.
 """

@@ -19,15 +19,15 @@ from impl.storage.sqlite.pages import PAGE_BYTES
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.sim.audits.queries import QueryAudit
 from tracegen.systems.amberio.sim.environment import TOTAL_BYTES
-from tracegen.systems.amberio.sim.inside import Row
-from tracegen.systems.amberio.targets.store.machine import Process
-from tracegen.systems.amberio.targets.store.model import PATHS, TIERED, Floor
+from tracegen.systems.amberio.sim.inside import StoredRow
+from tracegen.systems.amberio.targets.store.machine import StoreProcess
+from tracegen.systems.amberio.targets.store.model import PATHS, TIERED, FloorModel
 
 SHORT_LOG_PAGES: Final = TOTAL_BYTES // 32 // PAGE_BYTES
 """A quarter of the reserve, which is an eighth of the disk."""
 
 
-async def audit(process: Process, cache_bytes: int, rng: random.Random) -> None:
+async def audit(process: StoreProcess, cache_bytes: int, rng: random.Random) -> None:
     """No row may be corrupt. Disks that are out of service must refuse, and the others go on."""
     model, is_whole = process.model, len(process.serving) == len(process.each)
     rows = {path: row for path, row in model.rows.items() if process.directory_of(path) in process.serving}
@@ -36,8 +36,8 @@ async def audit(process: Process, cache_bytes: int, rng: random.Random) -> None:
     deleted = {(path, row.accepted) for path, row in rows.items() if deletion_of(row)}
     is_right = deleted - model.perhaps_agreed <= set(fresh.items()) <= deleted - model.agreed
     model.expect(is_right, f"{fresh} are fresh, of the deletions {sorted(deleted)}; agreed: {deleted & model.agreed}")
-    async for query, found, owed in queries.all(fresh) if is_whole else queries.of_disks_in_service():
-        model.expect_equal(query, found, owed)
+    async for query, found, expected in queries.all(fresh) if is_whole else queries.of_disks_in_service():
+        model.expect_equal(query, found, expected)
     _audit_totals(process, rows, cache_bytes)
     _audit_floors(process)
     _audit_memory(process)
@@ -50,22 +50,22 @@ async def audit(process: Process, cache_bytes: int, rng: random.Random) -> None:
     model.counts["audits"] += 1
 
 
-async def audit_beside_rot(process: Process, rng: random.Random) -> None:
+async def audit_while_corrupt(process: StoreProcess, rng: random.Random) -> None:
     """A page that lacks a path says that there is none, so it is complete or refused. The only copy lists the rest."""
     model, is_only_copy = process.model, process.each[process.serving[0]]._options.is_only_copy()
     queries = _queries(process, model.rows, rng)
     fresh = await queries.fresh_deletions()
     for responses in (queries.scans(fresh, model.corrupt if is_only_copy else ()), queries.lookups()):
         try:
-            async for query, found, owed in responses:
-                model.expect_equal(f"{query}, beside corrupt rows", found, owed)
+            async for query, found, expected in responses:
+                model.expect_equal(f"{query}, beside corrupt rows", found, expected)
         except NotReady as error:
             process.explain(error)
     if is_only_copy:
         await process.store.queries.scan("", None, len(PATHS))
 
 
-def audit_log(process: Process, disk: SimDisk, directory: Path, *, is_short: bool) -> None:
+def audit_log(process: StoreProcess, disk: SimDisk, directory: Path, *, is_short: bool) -> None:
     """Call it when the store has been idle for a while."""
     engine = process.each[directory].engine
     if isinstance(engine, Sqlite):
@@ -76,11 +76,11 @@ def audit_log(process: Process, disk: SimDisk, directory: Path, *, is_short: boo
         process.model.expect(not any(disk.files("/files/journal/")), "the journal of an idle disk is not empty")
 
 
-def _queries(process: Process, rows: dict[str, Register], rng: random.Random) -> QueryAudit:
-    return QueryAudit(process.store, [Row(path, process.model.slot_of(path), rows[path]) for path in rows], rng)
+def _queries(process: StoreProcess, rows: dict[str, Register], rng: random.Random) -> QueryAudit:
+    return QueryAudit(process.store, [StoredRow(path, process.model.slot_of(path), rows[path]) for path in rows], rng)
 
 
-def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int) -> None:
+def _audit_totals(process: StoreProcess, rows: dict[str, Register], cache_bytes: int) -> None:
     model, store = process.model, process.store
     digests = {
         slot: digest_of(
@@ -93,10 +93,10 @@ def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int)
     )
     heads = [row.head for path, row in model.rows.items() if row.waits_for_archive(path.startswith(TIERED))]
     refused = sum(row.quarantined is not None for row in model.rows.values())
-    owed = len(heads), sum(head.size_bytes for head in heads if head), refused
+    expected = len(heads), sum(head.size_bytes for head in heads if head), refused
     backlog = store.registers.backlog
     if not process.failing:  # a corrupt row on a disk that fails may never be counted again
-        model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), owed)
+        model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), expected)
     model.expect(backlog.grew.is_set() or not heads, "registers wait for the archive, and the shipper is not woken")
     model.expect(not any(map(store.registers.is_changing, PATHS)), "a register is changing in a store at rest")
     model.expect_equal("what is queued when idle", store.registers.queued, (0, 0))
@@ -108,7 +108,7 @@ def _audit_totals(process: Process, rows: dict[str, Register], cache_bytes: int)
     model.expect(is_right, f"the cache counts {entries} entries of {size_bytes} bytes, and may have {cache_bytes}")
 
 
-def _audit_memory(process: Process) -> None:
+def _audit_memory(process: StoreProcess) -> None:
     """The budget of the engine `memory` counts what is kept and what is reserved, and nothing else."""
     if not isinstance(process.bodies, MemoryDisk):
         return
@@ -119,22 +119,22 @@ def _audit_memory(process: Process) -> None:
     process.model.expect_equal("the bytes in memory", counted_bytes, sum(sizes) + ENTRY_BYTES * len(sizes))
 
 
-def _audit_floors(process: Process) -> None:
+def _audit_floors(process: StoreProcess) -> None:
     model = process.model
     slots = [slot for slot, directory in enumerate(process.directories) if directory in process.serving]
     model.expect_equal(
         "the slots that are behind", process.store.disks.behind.intersection(slots), model.behind.intersection(slots)
     )
     for slot in slots:
-        floor = Floor.of(dict(process.store.registers.floors([slot])).get(slot, Register()))
+        floor = FloorModel.of(dict(process.store.registers.floors([slot])).get(slot, Register()))
         least, most = model.least_floors[slot], model.most_floors[slot]
         model.expect(floor.covers(least) and most.covers(floor), f"slot {slot} has {floor}, not from {least} to {most}")
 
 
-async def _audit_health(process: Process) -> None:
+async def _audit_health(process: StoreProcess) -> None:
     model, store = process.model, process.store
     out = process.each.keys() - set(process.serving)
-    model.expect(out <= process.failing, "a disk is out of service that no fault has struck")
+    model.expect(out <= process.failing, "a disk is out of service that no fault has hit")
     model.expect(not store.disks.failed.is_set(), "the store has given up, though a disk is in service")
     for path in PATHS:
         is_out = process.directory_of(path) in out
@@ -149,7 +149,7 @@ async def _audit_health(process: Process) -> None:
         )
 
 
-async def expect_refused(process: Process, call: Awaitable[object], what: str) -> None:
+async def expect_refused(process: StoreProcess, call: Awaitable[object], what: str) -> None:
     """The call needs a disk that is out of service."""
     try:
         with suppress(DiskFailed):

@@ -1,4 +1,4 @@
-"""Rot in the rows of a running store, and disks on which a store must refuse to start."""
+"""Corruption in the rows of a running store, and disks on which a store must refuse to start."""
 
 import random
 from collections.abc import Iterator, Mapping
@@ -16,8 +16,8 @@ from impl.storage.layout import DATABASE
 from impl.storage.memory import MemoryQuota
 from impl.storage.sqlite.engine import Sqlite
 from tracegen.systems.amberio.sim.corruption import flipped, page_of
-from tracegen.systems.amberio.targets.store.machine import Machine, Process, Setup
-from tracegen.systems.amberio.targets.store.model import PATHS, Model
+from tracegen.systems.amberio.targets.store.machine import StoreMachine, StoreProcess, StoreSetup
+from tracegen.systems.amberio.targets.store.model import PATHS, StoreModel
 
 COLUMNS: Final = ("head", "body", "checksum", "path_checksum", "body_checksum", "promised_round")
 COPIES: Final = ("summary", "summary_checksum", "entry_checksum")
@@ -26,15 +26,15 @@ INDEXES: Final = ("objects", "fresh_deletions", "agreed", "markers", "unshipped"
 SMALL_TABLES: Final = ("node", "floors", "disk_generations", "behind", "disks", "events")
 
 
-def corrupt_table_rows(machine: Machine, process: Process, rng: random.Random) -> None:
-    """Flip a bit in a few rows that are intact. Call it at rest."""
+def corrupt_table_rows(machine: StoreMachine, process: StoreProcess, rng: random.Random) -> None:
+    """Flip a bit in a few rows that are intact. Call it when idle."""
     model = process.model
     intact = [path for path in model.rows if path not in model.corrupt]
     for path in rng.sample(intact, min(len(intact), 3)):
         directory = process.directory_of(path)
         engine, disk = process.each[directory].engine, machine.disks[directory]
         if isinstance(engine, Sqlite):
-            is_lost = _rot_column(engine, path, rng)
+            is_lost = _corrupt_column(engine, path, rng)
         elif is_lost := disk.exists(name := f"{engine.place}/records/{name_of(REGISTERS + path)}"):
             file = disk.open(name)
             file.content[:], file.is_unreadable = flipped(bytes(file.content), rng), rng.random() < 0.3
@@ -44,7 +44,7 @@ def corrupt_table_rows(machine: Machine, process: Process, rng: random.Random) -
             model.counts["corrupt rows"] += 1
 
 
-def _rot_column(engine: Sqlite, path: str, rng: random.Random) -> bool:
+def _corrupt_column(engine: Sqlite, path: str, rng: random.Random) -> bool:
     """Is the register lost with it?"""
     column = rng.choice(COLUMNS + COPIES)
     ((found,),) = engine.connection.execute(f"SELECT {column} FROM registers WHERE path = ?", (path,))
@@ -54,14 +54,14 @@ def _rot_column(engine: Sqlite, path: str, rng: random.Random) -> bool:
     return bool(found) and column in COLUMNS
 
 
-def rot_page(machine: Machine, process: Process, rng: random.Random) -> None:
-    """The first page of an index rots, which loses nothing, or that of the registers. Call it at rest."""
+def corrupt_page(machine: StoreMachine, process: StoreProcess, rng: random.Random) -> None:
+    """The first page of an index is corrupted, which loses nothing, or that of the registers. Call it when idle."""
     model, directory = process.model, rng.choice(list(process.each))
     if not isinstance(engine := process.each[directory].engine, Sqlite):
         return
     engine.free_space()  # the log may have the page, too
     table = rng.choice(("registers", rng.choice(INDEXES)))
-    machine.disks[directory].rot_page(engine.place, page_of(engine.connection, table))
+    machine.disks[directory].corrupt_page(engine.place, page_of(engine.connection, table))
     model.has_corrupt_page = True
     if table == "registers":
         model.corrupt |= {path for path in PATHS if process.directory_of(path) == directory}
@@ -69,7 +69,7 @@ def rot_page(machine: Machine, process: Process, rng: random.Random) -> None:
     model.counts["corrupt pages"] += 1
 
 
-def try_wrong_disks(machine: Machine, model: Model, rng: random.Random) -> None:
+def try_wrong_disks(machine: StoreMachine, model: StoreModel, rng: random.Random) -> None:
     """With any of these configurations, slots would move, or go back in time. Call it between two incarnations."""
     what, setup = rng.choice(list(_wrong_setups(machine)))
     with suppress(ConfigError), ExitStack() as undo:
@@ -78,11 +78,11 @@ def try_wrong_disks(machine: Machine, model: Model, rng: random.Random) -> None:
     model.counts["wrong configurations"] += 1
 
 
-def _wrong_setups(machine: Machine) -> Iterator[tuple[str, Setup]]:
+def _wrong_setups(machine: StoreMachine) -> Iterator[tuple[str, StoreSetup]]:
     setup = machine.setup
     first, *others = weights = dict(setup.weights)
 
-    def exchanging(directory: Path, other: Path) -> Setup:
+    def exchanging(directory: Path, other: Path) -> StoreSetup:
         return replace(setup, weights={other if at == directory else at: weight for at, weight in weights.items()})
 
     yield "the disks of another node", replace(setup, node_id="n2")
@@ -96,32 +96,34 @@ def _wrong_setups(machine: Machine) -> Iterator[tuple[str, Setup]]:
         yield "a disk that was replaced", exchanging(machine.retired[1], machine.retired[0])
 
 
-def try_damaged_table(machine: Machine, model: Model, rng: random.Random) -> None:
-    """A page of one of SQLite's small tables rots, on a copy of a disk. Nobody knows then what is missing."""
+def try_damaged_table(machine: StoreMachine, model: StoreModel, rng: random.Random) -> None:
+    """A page of one of SQLite's small tables is corrupted, on a copy of a disk. Nobody knows then what is missing."""
     directory, table = machine.new_disk(like=rng.choice(list(machine.setup.weights))), rng.choice(SMALL_TABLES)
-    setup, disk = Setup("sqlite", {directory: 1.0}), machine.disks[directory]
+    setup, disk = StoreSetup("sqlite", {directory: 1.0}), machine.disks[directory]
     with closing(Sqlite(directory / DATABASE, vfs=disk.vfs)) as engine:
         page = page_of(engine.connection, table)
-    disk.rot_page(engine.place, page)
+    disk.corrupt_page(engine.place, page)
     with suppress(Damaged), ExitStack() as undo:
         machine.open(setup, MemoryQuota(0), undo)
-        model.found.append(f"the store opens, though its table {table} has rotted")
+        model.found.append(f"the store opens, though its table {table} is corrupt")
     _quarantined(machine, model, setup)
 
 
-def _quarantined(machine: Machine, model: Model, setup: Setup) -> None:
+def _quarantined(machine: StoreMachine, model: StoreModel, setup: StoreSetup) -> None:
     """What a node does with a damaged disk; it then begins as on an empty one."""
     (directory,) = setup.weights
     kept = quarantine(setup.engine, directory, "damaged", machine.disks[directory])
     model.expect(any(machine.disks[directory].files(str(kept))), f"nothing is kept in {kept}")
     with ExitStack() as undo:
         is_empty = not machine.open(setup, MemoryQuota(0), undo)[directory].label.is_used
-        model.expect(is_empty, "a disk is not empty after its data was set aside")
+        model.expect(is_empty, "a disk is not empty after its data was quarantined")
     model.counts["damaged disks"] += 1
 
 
-def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, bytes], rng: random.Random) -> None:
-    """A file of the engine `files` rots, vanishes, or goes back to its `earlier` content, on a copy of a disk.
+def try_damaged_files(
+    machine: StoreMachine, model: StoreModel, earlier: Mapping[str, bytes], rng: random.Random
+) -> None:
+    """A file of the engine `files` is corrupted, vanishes, or goes back to its `earlier` content, on a copy of a disk.
 
     The engine must then refuse to open, or have what it had, but for rows that it knows to be lost.
     """
@@ -138,16 +140,18 @@ def try_damaged_files(machine: Machine, model: Model, earlier: Mapping[str, byte
         machine.disks[damaged].remove(file)
     else:
         machine.disks[damaged].write_durably(file, [content])
-    owed = _contents(machine, whole)
+    expected = _contents(machine, whole)
     with suppress(Damaged):
         found = _contents(machine, damaged)
         lost = [key for key, value in found.items() if value is None]
         model.expect(len(lost) <= 1, f"{lost} are lost with one file")
-        model.expect_equal(f"what is read when {name} is {how}", found, owed | dict.fromkeys(owed.keys() & lost))
-    _quarantined(machine, model, Setup("files", {damaged: 1.0}))
+        model.expect_equal(
+            f"what is read when {name} is {how}", found, expected | dict.fromkeys(expected.keys() & lost)
+        )
+    _quarantined(machine, model, StoreSetup("files", {damaged: 1.0}))
 
 
-def _contents(machine: Machine, directory: Path) -> dict[str, object]:
+def _contents(machine: StoreMachine, directory: Path) -> dict[str, object]:
     with closing(open_engine("files", directory, EngineOptions(machine.disks[directory], MemoryQuota(0)))) as engine:
         rows = engine.page("", len(PATHS), with_bodies=True)
         registers = {row.path: row.register if isinstance(row, Loaded) else None for row in rows}

@@ -23,7 +23,7 @@ from impl.storage.watermarks import first_watermark
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import SimSpace
-from tracegen.systems.amberio.targets.store.model import TIERED, Model, Trace
+from tracegen.systems.amberio.targets.store.model import TIERED, CheckedTrace, StoreModel
 
 NODE: Final = "n1"
 OTHERS: Final = ("n2", "n3")
@@ -37,7 +37,7 @@ class Killed(BaseException):
 
 
 @dataclass(frozen=True)
-class Setup:
+class StoreSetup:
     """What a node is configured with; `weights` has that of each data directory."""
 
     engine: str
@@ -46,17 +46,17 @@ class Setup:
 
 
 @dataclass
-class Process:
-    """A started store. `directories` has that of each slot; the sets have the disks that a fault has struck."""
+class StoreProcess:
+    """A started store. `directories` has that of each slot; the sets have the disks that a fault has hit."""
 
     store: Store
     each: dict[Path, DataDisk]
     directories: Sequence[Path]
-    trace: Trace
-    room: FreeSpace
+    trace: CheckedTrace
+    free_space: FreeSpace
     budget: MemoryQuota
     bodies: Disk
-    model: Model
+    model: StoreModel
     advanced: AdvancedSettings
     full: set[Path] = field(default_factory=set)
     failing: set[Path] = field(default_factory=set)
@@ -101,10 +101,10 @@ class Process:
         return self.advanced != ADVANCED_DEFAULTS
 
 
-class Machine:
+class StoreMachine:
     """The hardware, which outlives its processes. `retired` has the disk that was replaced last, and its successor."""
 
-    def __init__(self, rng: random.Random, model: Model, advanced: AdvancedSettings) -> None:
+    def __init__(self, rng: random.Random, model: StoreModel, advanced: AdvancedSettings) -> None:
         self.disks: dict[Path, SimDisk] = {}
         self.spaces: dict[Path, SimSpace] = {}
         self.retired: tuple[Path, Path] | None = None
@@ -116,11 +116,11 @@ class Machine:
         self._names = count(1)
         self._slots: dict[Path, list[int]] = {}
         self._empty: set[Path] = set()
-        self._traces: dict[int, Trace] = {}
+        self._traces: dict[int, CheckedTrace] = {}
         self._disk_generation = self._restored = 0
         engine = rng.choice(ENGINES)
         disks = 1 if engine == "memory" else rng.randint(1, 3)
-        self.setup = Setup(engine, {self.new_disk(): rng.choice((1.0, 2.0)) for _ in range(disks)})
+        self.setup = StoreSetup(engine, {self.new_disk(): rng.choice((1.0, 2.0)) for _ in range(disks)})
 
     def new_disk(self, like: Path | None = None) -> Path:
         """The directory of a further disk, which is empty, or has a copy of another."""
@@ -139,15 +139,17 @@ class Machine:
             self._model.lose(directory, self._slots.pop(directory))
         self._empty = set(new.values())
         self.retired = next(iter(new.items())) if self._slots else None
-        self.setup = Setup(self.setup.engine, {new.get(at, at): weight for at, weight in self.setup.weights.items()})
+        self.setup = StoreSetup(
+            self.setup.engine, {new.get(at, at): weight for at, weight in self.setup.weights.items()}
+        )
 
     def shuffle(self) -> None:
         """List the disks in another order."""
         weights = list(self.setup.weights.items())
-        self.setup = Setup(self.setup.engine, dict(self._rng.sample(weights, len(weights))))
+        self.setup = StoreSetup(self.setup.engine, dict(self._rng.sample(weights, len(weights))))
 
     def open(
-        self, setup: Setup, budget: MemoryQuota, undo: ExitStack, reserves: Mapping[Path, Reserve] = {}
+        self, setup: StoreSetup, budget: MemoryQuota, undo: ExitStack, reserves: Mapping[Path, Reserve] = {}
     ) -> dict[Path, DataDisk]:
         """Open each disk; `undo` abandons them. Raises AmberioError."""
         each = {}
@@ -159,10 +161,10 @@ class Machine:
             undo.callback(each[directory].abandon)
         return each
 
-    def join(self, setup: Setup, each: Mapping[Path, DataDisk]) -> Store:
+    def join(self, setup: StoreSetup, each: Mapping[Path, DataDisk]) -> Store:
         return Store(list(each.values()), self._options(setup))
 
-    def _options(self, setup: Setup) -> StoreOptions:
+    def _options(self, setup: StoreSetup) -> StoreOptions:
         return StoreOptions(
             setup.node_id,
             self.cache_bytes,
@@ -180,14 +182,14 @@ class Machine:
             store.records.record_restore(self._disk_generation)
             self._model.expect(
                 store.records.is_restored and store.records.disk_generation == self._disk_generation,
-                "a restore does not begin a life",
+                "a restore does not begin a disk generation",
             )
         for node in OTHERS:
             self._model.numbers.forget(("disk_generation", node))
             self._model.numbers.forget(("mark", node))
         self._model.numbers.acknowledge(self.setup.weights, "mark", first_watermark(self._disk_generation))
 
-    async def start(self, commits_max: int | None = None) -> Process:
+    async def start(self, commits_max: int | None = None) -> StoreProcess:
         """Raises AmberioError; Killed if the start needs more commits than this."""
         budget, is_durable = MemoryQuota(MEMORY_BYTES), self.setup.engine != "memory"
         if not is_durable and self._slots:
@@ -207,12 +209,14 @@ class Machine:
             store.start(asyncio.get_running_loop(), trace)
             undo.pop_all()
         self._check_start(store, directories)
-        room = FreeSpace({each[directory].number: reserve for directory, reserve in reserves.items()})
-        await room.measure()
+        free_space = FreeSpace({each[directory].number: reserve for directory, reserve in reserves.items()})
+        await free_space.measure()
         disks = SimDisks({directory: self.disks[directory] for directory in each}, self._rng)
         bodies = disks if is_durable else MemoryDisk(budget)
         full = {directory for directory in each if self.disks[directory].free_bytes is not None}
-        return Process(store, each, directories, trace, room, budget, bodies, self._model, self.advanced, full)
+        return StoreProcess(
+            store, each, directories, trace, free_space, budget, bodies, self._model, self.advanced, full
+        )
 
     def _begin_disk_generation(self, store: Store, each: Mapping[Path, DataDisk], directories: Sequence[Path]) -> None:
         if store.records.is_initialised:
@@ -221,13 +225,13 @@ class Machine:
         if not self._traces:
             self._disk_generation, lost = FIRST, []
         else:
-            self._model.expect(self._empty, "the store has forgotten its life")
+            self._model.expect(self._empty, "the store has forgotten its disk generation")
             self._disk_generation += 1
         empty = [directory for directory, its in each.items() if not its.disk_generation]
         store.records.initialise(self._disk_generation, lost)
         self._model.numbers.acknowledge(empty, "mark", first_watermark(self._disk_generation))
 
-    def _begin_trace(self, store: Store, each: Mapping[Path, DataDisk]) -> Trace:
+    def _begin_trace(self, store: Store, each: Mapping[Path, DataDisk]) -> CheckedTrace:
         kept = {its.number for directory, its in each.items() if directory in self._slots}
         last, left = self._traces.get(store.records.last_incarnation), dict(store.records.events_left())
         new = [event for disk in sorted(kept & left.keys()) if last for event in last.complete(disk, left[disk])]
@@ -238,18 +242,20 @@ class Machine:
         self._model.expect(
             store.records.incarnation >= least, f"a start has the number {store.records.incarnation}, below {least}"
         )
-        self._traces[store.records.incarnation] = Trace(store, self._model)
+        self._traces[store.records.incarnation] = CheckedTrace(store, self._model)
         return self._traces[store.records.incarnation]
 
     def _check_start(self, store: Store, directories: Sequence[Path]) -> None:
         slots = {at: [slot for slot, its in enumerate(directories) if its == at] for at in self.setup.weights}
         self._model.expect_equal("the slots of its disks", {at: slots[at] for at in self._slots}, self._slots)
         self._model.expect_equal(
-            "its life",
+            "its disk generation",
             (store.records.disk_generation, store.records.is_restored),
             (self._disk_generation, self._disk_generation == self._restored),
         )
-        self._model.expect(store.records.is_initialised, "a disk does not know the life that the node has begun")
+        self._model.expect(
+            store.records.is_initialised, "a disk does not know the disk generation that the node has begun"
+        )
         self._slots, self._empty = slots, set()
 
 

@@ -1,4 +1,4 @@
-"""What a store owes, given the calls that it has got and those that it has answered. Disks go by their directories."""
+"""What a store must hold, given the calls that it has received and completed. Disks are named by their directories."""
 
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
@@ -19,25 +19,25 @@ PATHS: Final = (
 """Some continue others, and some need escaping in JSON, or are no name for a file."""
 
 
-class Floor(NamedTuple):
+class FloorModel(NamedTuple):
     """What is known of a path without a row."""
 
     round: int = 0
     generation: int = 0
 
     @classmethod
-    def of(cls, register: Register) -> "Floor":
+    def of(cls, register: Register) -> "FloorModel":
         return cls(register.promised.round, register.head.generation if register.head else 0)
 
-    def covers(self, other: "Floor") -> bool:
+    def covers(self, other: "FloorModel") -> bool:
         return self.round >= other.round and self.generation >= other.generation
 
-    def raised(self, other: "Floor") -> "Floor":
-        return Floor(max(self.round, other.round), max(self.generation, other.generation))
+    def raised(self, other: "FloorModel") -> "FloorModel":
+        return FloorModel(max(self.round, other.round), max(self.generation, other.generation))
 
 
 @dataclass(eq=False)
-class Job:
+class PendingStep:
     """A call of `apply`. It has a `step` once that is decided; `found` is None then if it recovers a lost row."""
 
     path: str
@@ -46,7 +46,7 @@ class Job:
     step: Step | None = None
 
 
-class Numbers:
+class CounterModel:
     """Numbers that never fall. Each is at least what a disk has acknowledged, and at most what was asked for."""
 
     def __init__(self) -> None:
@@ -71,7 +71,7 @@ class Numbers:
             kept[key] = 0
 
 
-class Model:
+class StoreModel:
     """`found` has a line for each broken promise."""
 
     def __init__(self, total_slots: int) -> None:
@@ -80,18 +80,18 @@ class Model:
         self.total_slots = total_slots
         self.history: dict[str, list[Register | None]] = {path: [None] for path in PATHS}
         """The acknowledged rows of each path; None while it has none."""
-        self.least_floors: defaultdict[int, Floor] = defaultdict(Floor)
-        self.most_floors: defaultdict[int, Floor] = defaultdict(Floor)
-        self.path_floors: defaultdict[str, Floor] = defaultdict(Floor)
+        self.least_floors: defaultdict[int, FloorModel] = defaultdict(FloorModel)
+        self.most_floors: defaultdict[int, FloorModel] = defaultdict(FloorModel)
+        self.path_floors: defaultdict[str, FloorModel] = defaultdict(FloorModel)
         """Until the next start, the cache may still have a path as it was before its neighbours were forgotten."""
         self.behind: set[int] = set()
-        self.numbers = Numbers()
+        self.numbers = CounterModel()
         self.agreed: set[tuple[str, Ballot]] = set()
         self.perhaps_agreed: set[tuple[str, Ballot]] = set()
         self.corrupt: set[str] = set()
         """The paths whose rows were damaged, and not written since."""
         self.has_corrupt_page = False
-        self.in_doubt: dict[bytes, Job | dict[int, Register]] = {}
+        self.in_doubt: dict[bytes, PendingStep | dict[int, Register]] = {}
         """By its event, each step and each catching up that may be on a disk, though it is not acknowledged."""
         self._forgotten: set[str] = set()
         """In this incarnation. The store may still know what these have promised themselves, and need no floor."""
@@ -101,9 +101,9 @@ class Model:
         if not holds:
             self.found.append(otherwise)
 
-    def expect_equal(self, what: str, found: object, owed: object) -> None:
-        if found != owed:
-            self.found.append(f"{what}: the store has {found!s:.300}, and owes {owed!s:.300}")
+    def expect_equal(self, what: str, found: object, expected: object) -> None:
+        if found != expected:
+            self.found.append(f"{what}: the store has {found!s:.300}, and should have {expected!s:.300}")
 
     def slot_of(self, path: str) -> int:
         return slot_of(path, self.total_slots)
@@ -117,14 +117,14 @@ class Model:
     def rows(self) -> dict[str, Register]:
         return {path: row for path in sorted(PATHS) if (row := self.history[path][-1]) is not None}
 
-    def is_state(self, path: str, seen: Register, rows: Iterable[Register | None], least: Floor) -> bool:
+    def is_state(self, path: str, seen: Register, rows: Iterable[Register | None], least: FloorModel) -> bool:
         """Is it one of these rows? Where there was none, it is a floor from `least` up."""
-        floor, most = Floor.of(seen), self.most_floors[self.slot_of(path)]
+        floor, most = FloorModel.of(seen), self.most_floors[self.slot_of(path)]
         is_bare = seen == Register(seen.promised, head=seen.head) and (seen.head is None or seen.head.is_vacant)
         is_floor = is_bare and most.covers(floor) and (floor.covers(least) or floor.covers(self.path_floors[path]))
         return any(is_floor if row is None else seen == row for row in rows)
 
-    def commit(self, job: Job, least: Floor) -> None:
+    def commit(self, job: PendingStep, least: FloorModel) -> None:
         """A step is on the disk, and must have been decided on the state that the one before it has left."""
         assert job.step is not None
         path, step, rows = job.path, job.step, self.history[job.path]
@@ -138,26 +138,26 @@ class Model:
         if step.forgets:
             slot = self.slot_of(path)
             self._forgotten.add(path)
-            self.path_floors[path] = Floor.of(step.register)
+            self.path_floors[path] = FloorModel.of(step.register)
             self.least_floors[slot] = self.least_floors[slot].raised(self.path_floors[path])
 
     def ask_floors(self, floors: dict[int, Register]) -> None:
         for slot, floor in floors.items():
-            self.most_floors[slot] = self.most_floors[slot].raised(Floor.of(floor))
+            self.most_floors[slot] = self.most_floors[slot].raised(FloorModel.of(floor))
 
     def raise_floors(self, floors: dict[int, Register]) -> None:
         for slot, floor in floors.items():
-            self.least_floors[slot] = self.least_floors[slot].raised(Floor.of(floor))
+            self.least_floors[slot] = self.least_floors[slot].raised(FloorModel.of(floor))
         for path in PATHS:
             if self.slot_of(path) in floors and path not in self._forgotten:
-                self.path_floors[path] = self.path_floors[path].raised(Floor.of(floors[self.slot_of(path)]))
+                self.path_floors[path] = self.path_floors[path].raised(FloorModel.of(floors[self.slot_of(path)]))
 
-    def take_effect(self, event: bytes) -> Job | None:
+    def take_effect(self, event: bytes) -> PendingStep | None:
         """An event is on a disk, and so is what was committed with it. If that is a step, it is returned."""
         match self.in_doubt.pop(event, None):
             case None:
                 self.found.append(f"a disk has the event {event!r} of a step that was refused, or has it twice")
-            case Job() as job:
+            case PendingStep() as job:
                 return job
             case floors:
                 self.raise_floors(floors)
@@ -168,7 +168,7 @@ class Model:
         """The disks have these events beyond those of the trace."""
         for event in committed:
             if (job := self.take_effect(event)) is not None:
-                self.commit(job, Floor())
+                self.commit(job, FloorModel())
             self.counts["unanswered commits"] += 1
         self._forgotten.clear()
         self.path_floors.update({path: self.least_floors[self.slot_of(path)] for path in PATHS})
@@ -178,18 +178,18 @@ class Model:
         self.numbers.acknowledged.pop(directory, None)
         for slot in slots:
             self.behind.add(slot)
-            self.least_floors[slot] = self.most_floors[slot] = Floor()
+            self.least_floors[slot] = self.most_floors[slot] = FloorModel()
             for path in (path for path in PATHS if self.slot_of(path) == slot):
                 self.history[path].append(None)
                 self.corrupt.discard(path)
 
 
-class Trace:
+class CheckedTrace:
     """A `Tracer` that checks the order of one incarnation's events. `durable` has those of each disk, by number."""
 
     enabled = True
 
-    def __init__(self, store: Store, model: Model) -> None:
+    def __init__(self, store: Store, model: StoreModel) -> None:
         self.durable: defaultdict[int, list[bytes]] = defaultdict(list)
         self.touched: set[str] = set()
         self.flushed_paths: set[str] = set()

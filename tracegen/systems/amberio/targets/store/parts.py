@@ -12,14 +12,14 @@ from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, NeverWri
 from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore, sha256
 from impl.storage.uses import Part
-from tracegen.systems.amberio.targets.store.machine import Machine, Process
+from tracegen.systems.amberio.targets.store.machine import StoreMachine, StoreProcess
 
 SIZES: Final = (1, 2500, 3000, 5000)
 State = Literal["missing", "whole", "corrupt", "unreadable"]
 ERRORS: Final[dict[State, type[AmberioError]]] = {"missing": NeverWritten, "corrupt": ChecksumMismatch}
 
 
-class Bodies:
+class PartModel:
     """The parts of a run, and the state of each on the disks; `last` is the part that a kill may have left open."""
 
     def __init__(self, rng: random.Random) -> None:
@@ -55,22 +55,22 @@ class _Shared:
         self._disk.remove(file)
 
 
-class Parts:
+class PartCalls:
     """The calls of one incarnation."""
 
-    def __init__(self, machine: Machine, process: Process, bodies: Bodies, rng: random.Random) -> None:
+    def __init__(self, machine: StoreMachine, process: StoreProcess, bodies: PartModel, rng: random.Random) -> None:
         self._machine = machine
         self._process = process
         self._model = process.model
         self._bodies = bodies
         self._states = bodies.states
         self._rng = rng
-        self._places = MultiDiskLayout(process.directories)
+        self._layout = MultiDiskLayout(process.directories)
         self._disk = _Shared(process.bodies)
         self.store = PartStore(
-            self._places,
+            self._layout,
             cast(Disk, self._disk),
-            lambda slot: process.room.has_space_for_parts(process.directories[slot]),
+            lambda slot: process.free_space.has_space_for_parts(process.directories[slot]),
             process.advanced,
         )
         self._disk.before_removal = lambda: self._model.expect(
@@ -102,7 +102,7 @@ class Parts:
         self._model.counts["calls for parts"] += 1
 
     async def audit(self) -> None:
-        """Call it at rest."""
+        """Call it when idle."""
         contents, expect_equal = self._bodies.contents, self._model.expect_equal
         expect_equal("its parts", {part: self._on_disk(part) for part in contents}, self._states)
         stored = {part: len(contents[part]) for part, state in self._states.items() if state != "missing"}
@@ -133,13 +133,13 @@ class Parts:
 
     async def _get(self, part: Part) -> None:
         content = self._bodies.contents[part]
-        if self._states[part] == "corrupt" and not self._is_struck and self._rng.random() < 0.3:
+        if self._states[part] == "corrupt" and not self._is_under_fault and self._rng.random() < 0.3:
             self._disk.meanwhile = lambda: self._store_again(part)
         if await self._is_read(part, self.store.get(*part), content):
             self._used(part)
             span = self._span(part)
             found = await self.store.get_span(*part, span)
-            if found is not None or not self._is_struck:
+            if found is not None or not self._is_under_fault:
                 self._model.expect_equal("a span of a part that was just read", found, content[span.start : span.stop])
 
     async def _get_span(self, part: Part) -> None:
@@ -154,8 +154,8 @@ class Parts:
         else:
             await self._is_read(part, self.store.check(*part), len(self._bodies.contents[part]))
 
-    async def _is_read(self, part: Part, read: Awaitable[object], owed: object) -> bool:
-        """Does the read succeed? Then it must return what is `owed`. A corrupt part is gone afterwards."""
+    async def _is_read(self, part: Part, read: Awaitable[object], expected: object) -> bool:
+        """Does the read succeed? Then it must return what is `expected`. A corrupt part is gone afterwards."""
         try:
             found = await read
         except (NeverWritten, ChecksumMismatch) as error:
@@ -164,7 +164,7 @@ class Parts:
             self._states[part] = "missing"
             return False
         state = self._states[part]
-        self._model.expect(found == owed and state == "whole", f"a part that is {state} is read as {found!r:.40}")
+        self._model.expect(found == expected and state == "whole", f"a part that is {state} is read as {found!r:.40}")
         return True
 
     async def _damage(self, part: Part) -> None:
@@ -218,19 +218,19 @@ class Parts:
         self._last_used = part
 
     def _store_again(self, part: Part) -> None:
-        if not self._is_struck:
+        if not self._is_under_fault:
             self._process.bodies.write_durably(self._file(part), [self._bodies.contents[part]])
             self._states[part] = "whole"
 
     @property
-    def _is_struck(self) -> bool:
+    def _is_under_fault(self) -> bool:
         return bool(self._process.full or self._process.failing)
 
     def _span(self, part: Part) -> range:
         return range(*sorted(self._rng.sample(range(len(self._bodies.contents[part]) + 1), 2)))
 
     def _file(self, part: Part) -> Path:
-        return self._places.parts(part[0]) / part[1]
+        return self._layout.parts(part[0]) / part[1]
 
     def _on_disk(self, part: Part) -> State:
         try:

@@ -1,4 +1,4 @@
-"""Calls for what a store keeps beside registers: floors, lives, counters, ballot rounds, agreed deletions, imports."""
+"""Calls for what a store keeps beside registers: floors, disk generations, counters, agreed deletions, imports."""
 
 import random
 from collections.abc import AsyncIterator, Hashable, Sequence
@@ -13,9 +13,9 @@ from impl.model import NO_BALLOT, Register, vacant
 from impl.protocol import events
 from impl.storage.engine import ROUNDS
 from impl.storage.steps import encode_event
-from tracegen.systems.amberio.targets.store.machine import OTHERS, Process
+from tracegen.systems.amberio.targets.store.machine import OTHERS, StoreProcess
 from tracegen.systems.amberio.targets.store.model import PATHS
-from tracegen.systems.amberio.targets.store.registers import Registers
+from tracegen.systems.amberio.targets.store.registers import RegisterCalls
 
 COUNTER: Final = "a counter"
 IMPORTED: Final = tuple((path, etag, part) for path in PATHS[::7] for etag, part in (("e", 0), ("e", 1), ("e/%", 0)))
@@ -26,10 +26,10 @@ def digest_of(imported: tuple[str, str, int]) -> str:
     return f"{IMPORTED.index(imported):064x}"
 
 
-class Records:
+class RecordCalls:
     """The calls of one incarnation."""
 
-    def __init__(self, process: Process, registers: Registers, rng: random.Random) -> None:
+    def __init__(self, process: StoreProcess, registers: RegisterCalls, rng: random.Random) -> None:
         self._process = process
         self._store = process.store
         self._model = process.model
@@ -43,7 +43,9 @@ class Records:
         async with self._process.may_fail():
             await self._store.registers.raise_floors(floors)
             self._model.raise_floors(floors)
-            self._registers.expect_answered([job for job in before if self._is_beside(job.directory, floors)], "a rise")
+            self._registers.expect_completed(
+                [job for job in before if self._is_beside(job.directory, floors)], "a rise"
+            )
 
     async def catch_up(self) -> None:
         """Each disk commits its own event, for its own slots."""
@@ -76,12 +78,14 @@ class Records:
             self._process.expect_kept("a counter", lambda state: state.number(COUNTER) == value)
 
     async def learn(self) -> None:
-        """Sometimes of a life that is over."""
+        """Sometimes of a disk generation that is over."""
         node = self._rng.choice(OTHERS)
         disk_generation = self._rng.randint(1, self._model.numbers.asked["disk_generation", node] + 2)
         async with self._keeping(("disk_generation", node), disk_generation):
             await self._store.records.learn(node, disk_generation)
-            self._process.expect_kept("a life", lambda state: state.disk_generations.get(node, 0) >= disk_generation)
+            self._process.expect_kept(
+                "a disk generation", lambda state: state.disk_generations.get(node, 0) >= disk_generation
+            )
 
     async def import_part(self) -> None:
         imported = self._rng.choice(IMPORTED)
@@ -91,7 +95,7 @@ class Records:
             self._model.numbers.acknowledge([self._process.directory_of(imported[0])], imported, 1)
 
     async def reserve_rounds(self) -> None:
-        """Disks that a fault has struck need not have recorded them."""
+        """Disks that a fault has hit need not have recorded them."""
         numbers, process, count = self._model.numbers, self._process, self._rng.randint(1, 3)
         least = numbers.least(process.each, "rounds")
         try:
@@ -122,7 +126,7 @@ class Records:
             model.agreed.update(each for each in intact if self._process.directory_of(each[0]) in self._process.serving)
 
     async def audit(self) -> None:
-        """Call it at rest."""
+        """Call it when idle."""
         store, model, serving = self._store, self._model, self._process.serving
         found: dict[Hashable, int] = {
             ("disk_generation", node): store.records.disk_generations.get(node, 0) for node in OTHERS

@@ -24,16 +24,26 @@ from impl.model import (
 from impl.protocol import events
 from impl.protocol.acceptor import Step
 from impl.storage.steps import Committed, encode_event
-from tracegen.systems.amberio.targets.store.machine import Process
-from tracegen.systems.amberio.targets.store.marks import Marks
-from tracegen.systems.amberio.targets.store.model import PATHS, Floor, Job
+from tracegen.systems.amberio.targets.store.machine import StoreProcess
+from tracegen.systems.amberio.targets.store.model import PATHS, FloorModel, PendingStep
+from tracegen.systems.amberio.targets.store.watermarks import WatermarkCalls
 
 # -- how a step can change a register; the store knows no rules, so these need not be the protocol's
 
-Kind = Literal["put", "version", "marker", "delete", "absent", "promise", "archive", "set aside", "forget", "refuse"]
-KINDS: Final[dict[Kind, int]] = {
-    **{"put": 6, "version": 3, "marker": 2, "delete": 3, "absent": 1},
-    **{"promise": 2, "archive": 3, "set aside": 1, "forget": 4, "refuse": 2},
+StepKind = Literal[
+    "put", "version", "marker", "delete", "absent", "promise", "archive", "quarantined", "forget", "refuse"
+]
+KINDS: Final[dict[StepKind, int]] = {
+    "put": 6,
+    "version": 3,
+    "marker": 2,
+    "delete": 3,
+    "absent": 1,
+    "promise": 2,
+    "archive": 3,
+    "quarantined": 1,
+    "forget": 4,
+    "refuse": 2,
 }
 """How often each is drawn."""
 BODY_BYTES: Final = (0, 10, 10, 3000, 9000)
@@ -42,7 +52,7 @@ TYPE_BYTES: Final = (0,) * 20 + (5000, 9000)
 OLDER_MAX: Final = 4
 
 
-def changed(kind: Kind, found: Register, ballot: Ballot, rng: random.Random) -> Register | None:
+def changed(kind: StepKind, found: Register, ballot: Ballot, rng: random.Random) -> Register | None:
     """The register after a step at this ballot; None if the step does not apply to it."""
     has_head = bool(found.accepted) and present(found.head) is not None
     match kind:
@@ -54,14 +64,14 @@ def changed(kind: Kind, found: Register, ballot: Ballot, rng: random.Random) -> 
             return replace(found, promised=ballot)
         case "archive" if has_head:
             return replace(found, archived=found.generation, is_finalized=found.archived == found.generation)
-        case "set aside" if has_head:
+        case "quarantined" if has_head:
             return replace(found, quarantined=Quarantine("refused", ballot.round))
         case "forget" if found.is_tombstone:
             return Register(found.promised, NO_BALLOT, vacant(found.generation))
     return None
 
 
-def _written(kind: Kind, found: Register, ballot: Ballot, rng: random.Random) -> Register:
+def _written(kind: StepKind, found: Register, ballot: Ballot, rng: random.Random) -> Register:
     generation = 1 + (found.head.generation if found.head else 0)
     versions = found.head.versions[-OLDER_MAX:] if found.head and kind in ("version", "marker") else ()
     at_ms = ballot.round // 4  # so that some are equal
@@ -82,11 +92,11 @@ def _written(kind: Kind, found: Register, ballot: Ballot, rng: random.Random) ->
 # -- the calls
 
 
-class Registers:
+class RegisterCalls:
     """The calls of one incarnation. `pending` has the steps without an answer, in the order in which they began."""
 
-    def __init__(self, process: Process, marks: Marks, rng: random.Random) -> None:
-        self.pending: dict[Job, None] = {}
+    def __init__(self, process: StoreProcess, marks: WatermarkCalls, rng: random.Random) -> None:
+        self.pending: dict[PendingStep, None] = {}
         self.reported: set[str] = set()
         self._process = process
         self._store = process.store
@@ -101,31 +111,31 @@ class Registers:
         return self._rng.choice(self._rng.choice((PATHS, self._busy)))
 
     def begin(
-        self, path: str | None = None, kind: Kind | None = None, *, recovers: bool = False
+        self, path: str | None = None, kind: StepKind | None = None, *, recovers: bool = False
     ) -> "asyncio.Future[AmberioError | None]":
         """Begin a step; the future gets its error."""
         path = path or self.draw_path()
         kind = kind or self._rng.choices(list(KINDS), list(KINDS.values()))[0]
-        job, answered = Job(path, self._process.directory_of(path)), asyncio.get_running_loop().create_future()
+        job, future = PendingStep(path, self._process.directory_of(path)), asyncio.get_running_loop().create_future()
         least, rises = self._model.path_floors[path], self._marks.rises[job.directory]
         self.pending[job] = None
 
-        def done(answer: Committed | AmberioError) -> None:
+        def done(response: Committed | AmberioError) -> None:
             self._model.expect(job in self.pending, f"a step of {path!r} is answered twice")
             self.pending.pop(job, None)
-            if isinstance(answer, Committed):
-                self._committed(job, answer, least)
-                if answer.taken:
+            if isinstance(response, Committed):
+                self._committed(job, response, least)
+                if response.taken:
                     self._marks.committed(job.directory, rises)
             else:
-                self._refused(job, answer)
-            answered.set_result(None if isinstance(answer, Committed) else answer)
+                self._refused(job, response)
+            future.set_result(None if isinstance(response, Committed) else response)
 
         recover = partial(self._recover, job, kind) if recovers else None
         self._store.registers.apply_then(
             path, self._model.slot_of(path), partial(self._decide, job, kind), done, recover
         )
-        return answered
+        return future
 
     async def step(self) -> None:
         await self.begin(recovers=self._rng.random() < 0.2)
@@ -166,14 +176,14 @@ class Registers:
         before = list(self.pending)
         async with self._process.may_fail():
             await self._store.registers.await_steps()
-            self.expect_answered(before, "await_steps")
+            self.expect_completed(before, "await_steps")
 
-    def expect_answered(self, jobs: list[Job], call: str) -> None:
+    def expect_completed(self, jobs: list[PendingStep], call: str) -> None:
         """None of these steps is still on its way to a disk in service."""
         late = [job.path for job in jobs if job in self.pending and job.directory in self._process.serving]
         self._model.expect(not late, f"{call} returns before earlier steps of {late} are answered")
 
-    def _decide(self, job: Job, kind: Kind, found: Register) -> Step:
+    def _decide(self, job: PendingStep, kind: StepKind, found: Register) -> Step:
         self._drop(job)  # a full disk has refused its first decision
         ballot = self._model.new_ballot()
         after = changed(kind, found, ballot, self._rng)
@@ -186,7 +196,7 @@ class Registers:
             self._model.ask_floors({self._model.slot_of(job.path): job.step.register})
         return job.step
 
-    def _recover(self, job: Job, kind: Kind, promised_round: int) -> Step:
+    def _recover(self, job: PendingStep, kind: StepKind, promised_round: int) -> Step:
         least = self._model.rows[job.path].promised.round
         self._model.expect(promised_round >= least, f"round {least} was promised, above the bound {promised_round}")
         self._model.expect(job.path in self._model.corrupt, f"{job.path!r} is recovered, though its row is intact")
@@ -194,19 +204,19 @@ class Registers:
         job.found = None
         return step
 
-    def _committed(self, job: Job, answer: Committed, least: Floor) -> None:
+    def _committed(self, job: PendingStep, response: Committed, least: FloorModel) -> None:
         assert job.step is not None, "a step is decided before it is answered"
         step, trace = job.step, self._process.trace
         event_id = encode_event(step.event).decode() if step.taken else "volatile"
-        owed = Committed(job.found or UNPROMISED, step.register, step.taken, event_id)
-        self._model.expect_equal(f"the answer to a step of {job.path!r}", answer, owed)
+        expected = Committed(job.found or UNPROMISED, step.register, step.taken, event_id)
+        self._model.expect_equal(f"the answer to a step of {job.path!r}", response, expected)
         is_noted = job.path in (trace.flushed_paths if step.taken else trace.touched)
         self._model.expect(is_noted, f"a step of {job.path!r} is done before the trace has what it found")
         self._model.commit(job, least)
         self._model.counts["steps"] += 1
         self._drop(job)
 
-    def _refused(self, job: Job, error: AmberioError) -> None:
+    def _refused(self, job: PendingStep, error: AmberioError) -> None:
         self._process.explain(error, job.path)
         if not isinstance(error, InternalError):
             self._drop(job)
@@ -214,6 +224,6 @@ class Registers:
             is_out = job.directory not in self._process.serving
             self._model.expect(is_out, f"a commit has failed with {error!r}, and its disk stays in service")
 
-    def _drop(self, job: Job) -> None:
+    def _drop(self, job: PendingStep) -> None:
         if job.step is not None:
             self._model.in_doubt.pop(encode_event(job.step.event), None)

@@ -13,10 +13,10 @@ from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import draw_advanced
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.store.damage import try_damaged_files, try_damaged_table, try_wrong_disks
-from tracegen.systems.amberio.targets.store.machine import Killed, Machine
-from tracegen.systems.amberio.targets.store.model import Model
-from tracegen.systems.amberio.targets.store.parts import Bodies
-from tracegen.systems.amberio.targets.store.session import ROUND_S, Session
+from tracegen.systems.amberio.targets.store.machine import Killed, StoreMachine
+from tracegen.systems.amberio.targets.store.model import StoreModel
+from tracegen.systems.amberio.targets.store.parts import PartModel
+from tracegen.systems.amberio.targets.store.workload import ROUND_S, StoreWorkload
 
 INCARNATIONS: Final = 5
 WORK_S: Final = 0.002
@@ -40,12 +40,12 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
 
 class _Run:
     def __init__(self, loop: SimLoop, rng: random.Random, advanced: AdvancedSettings) -> None:
-        self.model = Model(rng.choice((3, 8)))
+        self.model = StoreModel(rng.choice((3, 8)))
         self._loop = loop
         self._rng = rng
-        self._machine = Machine(rng, self.model, advanced)
-        self._bodies = Bodies(rng)
-        self._session: Session | None = None
+        self._machine = StoreMachine(rng, self.model, advanced)
+        self._bodies = PartModel(rng)
+        self._session: StoreWorkload | None = None
         self._earlier: dict[str, bytes] = {}
 
     async def execute(self) -> None:
@@ -74,13 +74,13 @@ class _Run:
         while process is None:
             with suppress(Killed):
                 process = await self._machine.start(rng.randrange(8) if rng.random() < 0.3 else None)
-        session = self._session = Session(self._machine, process, self._bodies, rng)
+        session = self._session = StoreWorkload(self._machine, process, self._bodies, rng)
         await session.begin()
         for _ in range(0 if is_last else rng.randint(1, 2)):
             if self.model.found or not await session.play():
                 break
         if not process.failing and rng.random() < 0.2:
-            session.rot()
+            session.corrupt()
         elif not process.failing and rng.random() < 0.2:
             session.leave_free_space(rng.choice(list(process.each)), 0)
         if is_last or rng.random() < 0.3:

@@ -15,14 +15,14 @@ from tracegen.systems.amberio.scripting import until
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
-from tracegen.systems.amberio.targets.incidents.site import Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
 
 @pytest.mark.parametrize("rank", [0, 2], ids=["at the node that ships", "at another replica"])
 def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(
     rank: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    async def script(site: Site) -> None:
+    async def script(site: IncidentSite) -> None:
         await site.put("a", size_bytes=1)
         await site.until_shipped()
         slot, group = site.running("n1").node.locate("a")

@@ -20,7 +20,7 @@ from tracegen.systems.amberio.targets.table import cases_of
 
 SEEDS: Final = range(1, 201)
 TLC_EVERY: Final = 50
-"""TLC judges one in this many runs, too."""
+"""TLC checks one in this many runs, too."""
 SAMPLES: Final = {
     "cluster": (range(201, 401), 12),
     "membership": (range(1_000_000, 1_000_040), 2),

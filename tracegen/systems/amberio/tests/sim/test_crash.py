@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from tracegen.core.errors import HarnessError
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sim.crash_states import crashes
-from tracegen.systems.amberio.sim.recorder import ROOT, Create, Mark, Operation, Rename, Sync, Write
+from tracegen.systems.amberio.sim.recorder import ROOT, Acknowledgement, Create, DiskOperation, Rename, Sync, Write
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.crash.run import SCENARIOS, recorded_disk
 
@@ -21,14 +21,14 @@ OLD, NEW = b"old" * 400, b"new" * 400
 FILE, TEMPORARY = 1, 2
 
 
-def left_of(*operations: Operation) -> set[bytes | None]:
+def left_of(*operations: DiskOperation) -> set[bytes | None]:
     """The possible contents of the file `f`, which had OLD before, after a crash at the end; None if it is missing."""
-    before = (Create(FILE, ROOT, "f"), Write(FILE, 0, OLD), Mark(0))
-    at_end = [crash for crash in crashes((*before, *operations, Mark(1))) if crash.answers == 1]
+    before = (Create(FILE, ROOT, "f"), Write(FILE, 0, OLD), Acknowledgement(0))
+    at_end = [crash for crash in crashes((*before, *operations, Acknowledgement(1))) if crash.responses == 1]
     return {dict(crash.image.contents()).get("f") for crash in at_end}
 
 
-def replaced(*operations: Operation) -> Sequence[Operation]:
+def replaced(*operations: DiskOperation) -> Sequence[DiskOperation]:
     return Create(TEMPORARY, ROOT, "t"), Write(TEMPORARY, 0, NEW), *operations
 
 
@@ -56,10 +56,14 @@ calls = st.one_of(
 
 
 @given(st.lists(calls, max_size=12))
-def test_once_all_is_synced_a_crash_leaves_one_state(asked: list[Operation]) -> None:
+def test_once_all_is_synced_a_crash_leaves_one_state(asked: list[DiskOperation]) -> None:
     names = [Create(number, ROOT, str(number)) for number in range(1, 4)]
     synced = [Sync(number) for number in range(1, 4)]
-    last = [crash.image.contents() for crash in crashes([*names, Mark(0), *asked, *synced, Mark(1)]) if crash.answers]
+    last = [
+        crash.image.contents()
+        for crash in crashes([*names, Acknowledgement(0), *asked, *synced, Acknowledgement(1)])
+        if crash.responses
+    ]
     files = {str(number): b"" for number in range(1, 4)}
     for call in asked:
         if isinstance(call, Write):
@@ -103,7 +107,7 @@ def test_a_corrupt_page_of_any_kind_costs_no_more_than_the_manual_says(tmp_path:
 
 @pytest.mark.deep
 def test_a_file_that_stays_open_does_not_cost_the_recording() -> None:
-    async def record() -> list[Operation]:
+    async def record() -> list[DiskOperation]:
         with suppress(OSError), ExitStack() as open_files:  # closing fails once the disk is gone
             async with recorded_disk() as (disk, operations):
                 open_files.enter_context((disk / "f").open("wb"))

@@ -15,7 +15,7 @@ FAILED_DISK = "failed-disk-and-lost-disk"
 
 
 @pytest.mark.parametrize("name", [BAD_SECTORS, FAILED_DISK])
-def test_the_honest_server_outlives_it(name: str, tmp_path: Path) -> None:
+def test_the_unmutated_server_outlives_it(name: str, tmp_path: Path) -> None:
     outcome = run_case(Case(1, scenario=name), tmp_path)
     assert outcome.found == () and outcome.is_adequate
 

@@ -28,21 +28,21 @@ def digest(root: Path) -> str:
     return text.hexdigest()
 
 
-def digests(target: str, first: int, last: int, room: Path) -> list[str]:
+def digests(target: str, first: int, last: int, directory: Path) -> list[str]:
     """The digests of some seeds."""
     found, generator = [], TARGETS[target].generator
     assert generator is not None
     for seed in range(first, last + 1):
-        root = room / str(seed)
+        root = directory / str(seed)
         simulate(generator(seed), seed, RunPaths(root))
         found.append(digest(root))
     return found
 
 
-def digests_of_another(target: str, first: int, last: int, room: Path, hash_seed: str) -> list[str]:
+def digests_of_another(target: str, first: int, last: int, directory: Path, hash_seed: str) -> list[str]:
     """The same digests, from a separate interpreter."""
     code = f"from tracegen.systems.amberio.tests.sim import {Path(__file__).stem} as t; from pathlib import Path; "
-    code += f"print(*t.digests({target!r}, {first}, {last}, Path({str(room)!r})))"
+    code += f"print(*t.digests({target!r}, {first}, {last}, Path({str(directory)!r})))"
     environment = {**os.environ, "PYTHONHASHSEED": hash_seed}
     return subprocess.run(
         [sys.executable, "-c", code], env=environment, check=True, capture_output=True, text=True

@@ -15,7 +15,7 @@ from tracegen.faults.schedule import plan
 from tracegen.runner.scenario_file import to_toml
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.generator import base
-from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, QUIET_S, draw, may_both_be
+from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, QUIET_S, are_independent, draw
 from tracegen.systems.amberio.operations import KINDS
 
 SEEDS = st.integers(0, 2**32)
@@ -91,7 +91,7 @@ def test_an_archive_changes_nothing_else_and_its_faults_are_ones_that_a_file_cou
     assert dataclasses.replace(read, path=drawn.path) == drawn
     others = tuple(fault for fault in drawn.faults if fault.nemesis not in ARCHIVE_NEMESES)
     assert dataclasses.replace(drawn, archive=without.archive, faults=others) == without
-    assert all(may_both_be(one, other) for one, other in itertools.combinations(drawn.faults, 2))
+    assert all(are_independent(one, other) for one, other in itertools.combinations(drawn.faults, 2))
     assert all(0 < fault.at_s < fault.ends_s < drawn.duration_s for fault in drawn.faults)
 
 

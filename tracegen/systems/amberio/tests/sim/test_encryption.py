@@ -1,4 +1,4 @@
-"""Encrypted objects under faults: the honest server passes, and each mutant of encryption is caught."""
+"""Encrypted objects under faults: the unmutated server passes, and each mutant of encryption is caught."""
 
 from dataclasses import replace
 from pathlib import Path
@@ -16,7 +16,7 @@ SHORT = replace(SCENARIO, duration_s=1.5, faults=())
 
 
 @pytest.mark.parametrize("scenario", [SCENARIO, SHORT], ids=["faults", "short"])
-def test_the_honest_server_passes(scenario: AmberioScenario, tmp_path: Path) -> None:
+def test_the_unmutated_server_passes(scenario: AmberioScenario, tmp_path: Path) -> None:
     assert not run_case(Case(1, scenario=scenario), tmp_path).found
 
 

@@ -72,7 +72,7 @@ def test_late_work_is_overtaken_only_on_another_thread(loop: SimLoop, threads: i
 
 
 @pytest.mark.deep
-def test_a_node_that_learns_of_a_disk_error_after_the_repair_is_not_accused(tmp_path: Path) -> None:
+def test_a_node_that_learns_of_a_disk_error_after_the_repair_passes(tmp_path: Path) -> None:
     scenario = scenarios.find("glitches-in-writes")
     errors = FaultSpec(nemesis="disk_error", target="n1", at_s=1.0, for_s=0.1, times=28, every_s=1.0)
     assert run_case(Case(1, scenario=replace(scenario, faults=(*scenario.faults, errors))), tmp_path).found == ()

@@ -1,4 +1,4 @@
-"""Incidents: the honest server keeps each promise, and each incident notices a server that does not."""
+"""Incidents: the unmutated server keeps each promise, and each incident notices a server that does not."""
 
 from pathlib import Path
 from typing import Final
@@ -10,13 +10,13 @@ from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents.run import INCIDENTS
 
-QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-replaced", "only-row-rots")
+QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-replaced", "only-row-is-corrupt")
 
 
 @pytest.mark.parametrize(
     "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.sampled(12)) for name in INCIDENTS]
 )
-def test_the_honest_server_keeps_its_promise(name: str, tmp_path: Path) -> None:
+def test_the_unmutated_server_keeps_its_promise(name: str, tmp_path: Path) -> None:
     assert [run_case(Case(seed, "incidents", name), tmp_path).found for seed in (1, 2)] == [(), ()]
 
 

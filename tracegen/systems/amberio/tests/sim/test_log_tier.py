@@ -1,4 +1,4 @@
-"""The simulated log tier: the honest server passes, by its own checks and by TLC, which refuses mutants."""
+"""The simulated log tier: the unmutated server passes, by its own checks and by TLC, which refuses mutants."""
 
 from pathlib import Path
 
@@ -43,7 +43,7 @@ def test_tlc_refuses_the_trace_of_a_shipper_that_ignores_the_fence(tmp_path: Pat
 
 @pytest.mark.deep
 @pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["no-undo"], "refused")])
-def test_tlc_judges_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
+def test_tlc_checks_the_recoveries_of_the_pager(tmp_path: Path, mutants: list[str], status: str) -> None:
     (tmp_path / "recovery.ndjson").write_bytes(call_with(mutants, trace_recoveries, 2))
     verdict = verify(tmp_path / "recovery.ndjson", Options(manifest=RECOVERY, jvms=1))
     assert verdict.status == status and (mutants or not verdict.replay.never_taken), verdict

@@ -81,7 +81,7 @@ class Operated(SimCluster):
 def run(
     shape: ClusterShape,
     directory: Path,
-    story: Callable[[Operated], Awaitable[None]],
+    script: Callable[[Operated], Awaitable[None]],
     advanced: AdvancedSettings = ADVANCED_DEFAULTS,
 ) -> None:
     loop = SimLoop(120)
@@ -90,7 +90,7 @@ def run(
     async def main() -> None:
         await cluster.start()
         await asyncio.sleep(2)  # a node that starts assumes that it has granted all leases
-        await story(cluster)
+        await script(cluster)
 
     try:
         loop.run_until_complete(main())
@@ -105,7 +105,7 @@ def test_no_read_lease_outlasts_a_move(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setattr(moves, "EVERY_S", 0.02)
     path = CONTROL_START + "leased"
 
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         await cluster.change(NodeChange("n1", weight=1e4))
         for _ in range(2):  # only what a replica has cached is leased
             await asyncio.sleep(0.1)
@@ -117,15 +117,15 @@ def test_no_read_lease_outlasts_a_move(tmp_path: Path, monkeypatch: pytest.Monke
         with suppress(NoQuorum):
             assert await cluster.head("n3", path) is not None
 
-    run(ClusterShape(factor=1, min_write_replicas=1, slots=1), tmp_path, story)
+    run(ClusterShape(factor=1, min_write_replicas=1, slots=1), tmp_path, script)
 
 
-@pytest.mark.parametrize("damage", ["rot", "spoil"])
+@pytest.mark.parametrize("damage", ["flip_bit", "make_unreadable"])
 @pytest.mark.parametrize("is_replaced", [False, True])
 def test_a_damaged_copy_of_a_part_does_not_stop_a_move(damage: str, is_replaced: bool, tmp_path: Path) -> None:
     """Either other replicas have the part, or none has, and the object was written again."""
 
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         await cluster.put("large", INLINE_BODY_BYTES_MAX + 1)
         await asyncio.sleep(0.5)
         for node in ("n1", "n2", "n3") if is_replaced else ("n1",):
@@ -135,40 +135,40 @@ def test_a_damaged_copy_of_a_part_does_not_stop_a_move(damage: str, is_replaced:
         await cluster.change(NodeChange("n4", "active", "n4:1"), NodeChange("n3", "leaving"))
         assert len(cluster.sim_node("n4").parts()) == (0 if is_replaced else 1)
 
-    run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, story)
+    run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, script)
 
 
 def test_a_move_restores_the_copy_that_a_staying_replica_has_lost(tmp_path: Path) -> None:
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         await cluster.put("large", INLINE_BODY_BYTES_MAX + 1)
         await asyncio.sleep(0.5)
-        assert cluster.disk("n2").rot()
+        assert cluster.disk("n2").flip_bit()
         await cluster.change(NodeChange("n4", "active", "n4:1"), NodeChange("n3", "leaving"))
         entry = await cluster.sim_node("n1").run(cluster.running().moves.ledger.of_path("large"))
         assert entry is not None and entry.missing == ()
 
-    run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, story)
+    run(ClusterShape(nodes=4, spares=1, slots=1), tmp_path, script)
 
 
-def test_a_count_that_mends_does_not_settle_for_one_that_does_not(tmp_path: Path) -> None:
-    async def story(cluster: Operated) -> None:
+def test_a_count_that_repairs_does_not_reuse_one_that_does_not(tmp_path: Path) -> None:
+    async def script(cluster: Operated) -> None:
         async def count_twice() -> None:
             for repairs in (False, True):
                 cluster.running().moves.count_copies(repairs=repairs)
 
         await cluster.put("large", INLINE_BODY_BYTES_MAX + 1)
         await asyncio.sleep(0.5)
-        assert cluster.disk("n2").rot()
+        assert cluster.disk("n2").flip_bit()
         ledger = cluster.running().moves.ledger
         await cluster.sim_node("n1").run(count_twice())
         await cluster.until(lambda _: ledger.latest.ended_ms)
         assert (ledger.latest.objects, ledger.latest.short) == (1, 0)
 
-    run(ClusterShape(slots=1), tmp_path, story)
+    run(ClusterShape(slots=1), tmp_path, script)
 
 
-def test_the_ledger_counts_an_object_whose_only_row_has_rotted_as_lost(tmp_path: Path) -> None:
-    async def story(cluster: Operated) -> None:
+def test_the_ledger_counts_an_object_whose_only_row_is_corrupt_as_lost(tmp_path: Path) -> None:
+    async def script(cluster: Operated) -> None:
         async def count() -> None:
             cluster.running().moves.count_copies(repairs=True)
 
@@ -182,12 +182,12 @@ def test_the_ledger_counts_an_object_whose_only_row_has_rotted_as_lost(tmp_path:
         assert [(each.path, each.verified) for each in ledger.latest.examples] == [("only", ())]
         assert [await cluster.sim_node("n1").run(ledger.of_path("only"))] == ledger.latest.examples
 
-    run(ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=1), tmp_path, story)
+    run(ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=1), tmp_path, script)
 
 
 def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(tmp_path: Path) -> None:
 
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         await cluster.kill("n5")
         await cluster.ask_for(NodeChange("n5", "active", "n5:1"))
         await cluster.kill("n4")
@@ -197,11 +197,11 @@ def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(tmp_
         await cluster.start_node("n5")
         await cluster.until(lambda now: now.is_finalized)
 
-    run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, story, AdvancedSettings(receiver_wait_s=1))
+    run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, script, AdvancedSettings(receiver_wait_s=1))
 
 
 def test_a_change_that_cannot_be_meant_is_refused(tmp_path: Path) -> None:
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         for address in ("a..b:80", "0.0.0.0:80", "[]:80", ":::1", "x:80\n", "x:0", "x:65536", "x"):
             with pytest.raises(InvalidArgument, match="cannot be dialled"):
                 await cluster.ask_for(NodeChange("n9", "active", address))
@@ -214,11 +214,11 @@ def test_a_change_that_cannot_be_meant_is_refused(tmp_path: Path) -> None:
             await cluster.ask_for(NodeChange("n9", "active", "[::1]:80"))
         await cluster.ask_for(NodeChange("n8", "dead"), NodeChange("n9", "active", "[::1]:80"))
 
-    run(ClusterShape(nodes=4, slots=1), tmp_path, story)
+    run(ClusterShape(nodes=4, slots=1), tmp_path, script)
 
 
 def test_an_outage_of_the_whole_network_does_not_count_towards_the_death_of_a_node(tmp_path: Path) -> None:
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         await cluster.set_pace(PaceChange(dead_after_s=12))
         cluster.isolate(*cluster.nodes)
         await asyncio.sleep(25)
@@ -228,7 +228,7 @@ def test_an_outage_of_the_whole_network_does_not_count_towards_the_death_of_a_no
         await asyncio.sleep(12)
         assert "n4" not in cluster.running().node.membership().serving
 
-    run(ClusterShape(nodes=4, slots=1), tmp_path, story)
+    run(ClusterShape(nodes=4, slots=1), tmp_path, script)
 
 
 @pytest.mark.parametrize("may_have_finished", [False, True])
@@ -237,7 +237,7 @@ def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
 ) -> None:
     """The membership's own slot is moving, so without the receiver's vote not even the move can be abandoned."""
 
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         await cluster.put("kept", 1)
         await cluster.ask_for(NodeChange("n2", "active", "n2:1", weight=1e9))
         await cluster.until(lambda now: now.move)
@@ -262,11 +262,11 @@ def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
         await cluster.kill("n1")
         assert await cluster.head("n2", "kept") is not None
 
-    run(ClusterShape(nodes=2, spares=1, factor=1, min_write_replicas=1, slots=1), tmp_path, story)
+    run(ClusterShape(nodes=2, spares=1, factor=1, min_write_replicas=1, slots=1), tmp_path, script)
 
 
 def test_if_writes_need_all_replicas_a_node_is_replaced_only_under_its_name(tmp_path: Path) -> None:
-    async def story(cluster: Operated) -> None:
+    async def script(cluster: Operated) -> None:
         await cluster.put("kept", 1)
         with pytest.raises(MembershipConflict, match="on an empty disk"):
             await cluster.ask_for(NodeChange("n3", "dead"))
@@ -277,14 +277,14 @@ def test_if_writes_need_all_replicas_a_node_is_replaced_only_under_its_name(tmp_
         await cluster.put("later", 1)
         assert await cluster.head("n3", "kept") is not None
 
-    run(ClusterShape(min_write_replicas=3, slots=1), tmp_path, story)
+    run(ClusterShape(min_write_replicas=3, slots=1), tmp_path, script)
 
 
 @pytest.mark.deep
 def test_a_move_yields_to_busy_clients_but_goes_on(tmp_path: Path) -> None:
     took_s = []
 
-    async def story(cluster: Operated, is_busy: bool) -> None:
+    async def script(cluster: Operated, is_busy: bool) -> None:
         async def read() -> None:
             while is_busy:
                 await cluster.head("n2", "0")
@@ -302,7 +302,7 @@ def test_a_move_yields_to_busy_clients_but_goes_on(tmp_path: Path) -> None:
         run(
             ClusterShape(nodes=4, spares=1, slots=1),
             tmp_path / str(is_busy),
-            partial(story, is_busy=is_busy),
+            partial(script, is_busy=is_busy),
             AdvancedSettings(read_concurrency=1),
         )
     assert took_s[1] > 3 * took_s[0], "in virtual time"

@@ -1,4 +1,4 @@
-"""Each fault takes effect on a simulated cluster, and the honest server survives it; process clusters refuse some."""
+"""Each fault takes effect on a simulated cluster, and the unmutated server survives it; processes lack some."""
 
 import json
 from dataclasses import replace
@@ -56,7 +56,7 @@ def simulated(root: Path, *faults: FaultSpec, seed: int = 1) -> RunReport:
 
 
 @pytest.mark.parametrize("nemesis", [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES)])
-def test_each_fault_bites_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path, is_small: bool) -> None:
+def test_each_fault_takes_effect_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path, is_small: bool) -> None:
     fault = ONE_FAULT.get(nemesis, FaultSpec(nemesis, at_s=0.4, for_s=1.0, target="n2"))
     scenario = replace(scenario_of(fault), workload=replace(LOAD, think_ms=70) if is_small else LOAD)
     report = simulate(scenario, 1, RunPaths(tmp_path / "run"))
@@ -69,20 +69,20 @@ def test_a_disk_that_is_slow_only_in_syncs_delays_writes_and_no_reads(tmp_path: 
     slow = FaultSpec("slow_disk", at_s=0.3, for_s=2.5, target="all", delay_ms=100, delay_jitter_ms=0, slows="syncs")
     report = simulated(tmp_path / "run", slow)
     assert report.inadequate == [] and report.problems == []
-    (struck,) = read_history(tmp_path / "run").faults
+    (injected,) = read_history(tmp_path / "run").faults
     took_us: dict[str, list[int]] = {"put": [], "get": []}
     for each in read_fields(tmp_path / "run"):
-        is_during = struck.start_us + 1e5 < each["invoke_us"] and (each["return_us"] or 0) < (struck.end_us or 0)
+        is_during = injected.start_us + 1e5 < each["invoke_us"] and (each["return_us"] or 0) < (injected.end_us or 0)
         if is_during and each["outcome"] == "ok" and each["kind"] in took_us:
             took_us[each["kind"]].append(each["return_us"] - each["invoke_us"])
     assert min(took_us["put"]) > 1e5 > 5e4 > min(took_us["get"])
 
 
 def test_events_that_are_corrupted_before_they_are_in_the_trace_cause_no_false_positive(tmp_path: Path) -> None:
-    """The node treats its disk as lost, and says so: its trace goes on with a new life, not with what has rotted."""
-    rots = FaultSpec("corrupt_rows", at_s=0.8, for_s=0.4, target="n2", table="events")
+    """The node treats its disk as lost, and its trace continues with a new disk generation."""
+    corruption = FaultSpec("corrupt_rows", at_s=0.8, for_s=0.4, target="n2", table="events")
     run_paths = RunPaths(tmp_path / "run")
-    simulate(scenario_of(rots), 1, run_paths)
+    simulate(scenario_of(corruption), 1, run_paths)
     assert check_run(run_paths)[0].anomalies == []
     disk_generations = [
         line for file in run_paths.traces.glob("n2.*") for line in file.read_text().splitlines() if '"Lose"' in line
@@ -110,12 +110,12 @@ def test_no_copy_is_put_back_that_is_younger_than_the_server_can_tell(tmp_path: 
 
 @pytest.mark.parametrize("nemesis", ["kill", "power_cut"])
 @pytest.mark.deep
-def test_a_node_may_be_struck_in_the_middle_of_a_write(nemesis: str, tmp_path: Path) -> None:
+def test_a_node_may_be_hit_in_the_middle_of_a_write(nemesis: str, tmp_path: Path) -> None:
     report = simulated(tmp_path / "run", FaultSpec(nemesis, at_s=0.4, for_s=0.5, target="n1", when="mid_write"))
     assert report.inadequate == [] and report.problems == []
 
 
-def test_a_node_struck_again_while_all_start_keeps_no_other_away(tmp_path: Path) -> None:
+def test_a_node_hit_again_while_all_start_keeps_no_other_away(tmp_path: Path) -> None:
     dark = FaultSpec("power_cut", at_s=0.2, for_s=0.1, target="n1+n2+n3")
     again = FaultSpec("disk_lost", at_s=0.31, for_s=0.1, target="n1")
     report = simulate(scenario_of(dark, again, duration_s=0.8), 1, RunPaths(tmp_path / "run"))
@@ -182,7 +182,7 @@ def archive_scenario(mode: str, *faults: FaultSpec) -> AmberioScenario:
         ("archive_refuse", "write_back"),
     ],
 )
-def test_each_fault_of_the_archive_bites_and_the_archive_holds_what_it_should(
+def test_each_fault_of_the_archive_takes_effect_and_the_archive_holds_what_it_should(
     nemesis: str, mode: str, tmp_path: Path
 ) -> None:
     fault = FaultSpec(nemesis, at_s=0.3, for_s=1.2, target="all", late_s=0.7)
@@ -206,14 +206,14 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
     fault = FaultSpec("archive_down", at_s=0.3, for_s=1.5, target="all")
     load = replace(SLOWER, mix={"put": 10, "get": 10})
     simulate(replace(archive_scenario("write_through", fault), workload=load), 1, RunPaths(tmp_path / "run"))
-    (struck,) = read_history(tmp_path / "run").faults
+    (injected,) = read_history(tmp_path / "run").faults
     writes = read_fields(tmp_path / "run")
     during = [
         each
         for each in writes
-        if each["kind"] == "put" and struck.start_us + 2e5 < each["invoke_us"] < (struck.end_us or 0) - 5e5
+        if each["kind"] == "put" and injected.start_us + 2e5 < each["invoke_us"] < (injected.end_us or 0) - 5e5
     ]
-    assert during and all(each["outcome"] == "unknown" or each["return_us"] > (struck.end_us or 0) for each in during)
+    assert during and all(each["outcome"] == "unknown" or each["return_us"] > (injected.end_us or 0) for each in during)
 
 
 @pytest.mark.parametrize(
@@ -224,7 +224,7 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
     ],
 )
 @pytest.mark.deep
-def test_the_last_look_at_the_archive_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
+def test_the_final_audit_of_the_archive_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
     scenario = scenarios.find(f"mutant-{mutant}")
     faults = tuple(replace(fault, at_s=0.3, for_s=1.5) for fault in scenario.faults)
     report = simulate(
@@ -237,8 +237,8 @@ def test_the_last_look_at_the_archive_finds_what_a_mutant_did(mutant: str, found
 @pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unfinalized", "collect-unfinalized-tombstone"])
 def test_the_traces_show_what_a_mutant_did_with_the_archive(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(f"mutant-{mutant}")
-    honest, broken = RunPaths(tmp_path / "honest"), RunPaths(tmp_path / "broken")
-    simulate(scenario, 1, honest)
+    unmutated, broken = RunPaths(tmp_path / "unmutated"), RunPaths(tmp_path / "broken")
+    simulate(scenario, 1, unmutated)
     simulate(scenario, 1, broken, mutants=(mutant,))
-    assert check_traces(honest.root).anomalies == []
+    assert check_traces(unmutated.root).anomalies == []
     assert check_traces(broken.root).anomalies != []

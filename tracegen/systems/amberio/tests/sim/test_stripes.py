@@ -39,7 +39,7 @@ def test_tlc_names_the_guard_that_a_mutant_breaks(mutant: str, guard: str, tmp_p
 
 
 @pytest.mark.deep
-def test_tlc_accepts_an_honest_run_that_takes_every_action(tmp_path: Path) -> None:
+def test_tlc_accepts_an_unmutated_run_that_takes_every_action(tmp_path: Path) -> None:
     outcome = run_case(Case(1, scenario="stripes-moved"), tmp_path, keep=True)
     verdict = verify(Path(outcome.kept), Options())
     assert (verdict.status, verdict.replay.spec) == ("accepted", "membership and striping")

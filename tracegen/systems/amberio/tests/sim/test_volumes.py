@@ -1,4 +1,4 @@
-"""Simulated volumes: the honest server passes, by its history and by TLC, which refuses mutants."""
+"""Simulated volumes: the unmutated server passes, by its history and by TLC, which refuses mutants."""
 
 from pathlib import Path
 

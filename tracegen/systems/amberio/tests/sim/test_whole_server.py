@@ -11,11 +11,11 @@ from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim import node
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
-from tracegen.systems.amberio.targets.incidents.site import Incident, Site
+from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
 
 def test_the_admin_api_drains_a_simulated_node_and_audits_that(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def script(site: Site) -> None:
+    async def script(site: IncidentSite) -> None:
         url, body, token = "/_admin/v1/nodes/n1", b'{"draining": true}', "Bearer a-root-token"
         assert (await site.ask("PUT", f"{url}/drain", body, at="n1")).status == 403
         assert (await site.ask("PUT", f"{url}/drain", body, at="n1", authorization=token)).status == 200

@@ -23,7 +23,7 @@ from tracegen.systems.loading import DEFAULT, load, scenario_for, system_named_i
 
 
 @dataclass(frozen=True)
-class Judged:
+class ReplayResult:
     """A run and its verdict. `was` is the earlier one, "" if there was none."""
 
     run: str
@@ -58,7 +58,7 @@ def system_of(run_paths: RunPaths, name: str | None = None, options: Mapping[str
     return load(name or DEFAULT, options) if name or options else Amberio.with_mutants(read_report(run_paths).mutants)
 
 
-async def judge_again(run_paths: RunPaths, system: System | None = None) -> Judged:
+async def check_again(run_paths: RunPaths, system: System | None = None) -> ReplayResult:
     """Check a kept run with the current checker."""
     was = _verdict(run_paths)
     if system is None and (RunFile.read(run_paths.root).manifest or not run_paths.scenario.exists()):
@@ -66,16 +66,16 @@ async def judge_again(run_paths: RunPaths, system: System | None = None) -> Judg
     else:
         system = system or system_of(run_paths)
         verdict = await check(suite_of(system, _scenario(system, run_paths)).checkers, run_paths)
-    return Judged(str(run_paths.root), was, verdict.status, why=first_reason(verdict))
+    return ReplayResult(str(run_paths.root), was, verdict.status, why=first_reason(verdict))
 
 
-async def run_again(run_paths: RunPaths, notify: Notify, system: System | None = None) -> tuple[Judged, RunPaths]:
+async def run_again(run_paths: RunPaths, notify: Notify, system: System | None = None) -> tuple[ReplayResult, RunPaths]:
     """Repeat a run with the same scenario, seed, backend and mutants, in a new directory beside it."""
     system, backend = system or system_of(run_paths), read_report(run_paths).backend
-    was = _verdict(run_paths) or (await judge_again(run_paths, system)).now
+    was = _verdict(run_paths) or (await check_again(run_paths, system)).now
     again = new_run(run_paths.root.parent, f"{run_paths.root.name}-again")
     verdict = await run(system, _scenario(system, run_paths), again, backend=backend, notify=notify)
-    return Judged(str(again.root), was, verdict.status, why=first_reason(verdict)), again
+    return ReplayResult(str(again.root), was, verdict.status, why=first_reason(verdict)), again
 
 
 def _scenario(system: System, run_paths: RunPaths) -> Scenario:
@@ -94,7 +94,7 @@ def first_reason(verdict: Verdict) -> str:
     return next(iter(verdict.reasons), "")
 
 
-def what_went_wrong(verdict: Verdict) -> str:
+def failure_of(verdict: Verdict) -> str:
     """The reason why a run failed, in one line; "" if it did not. An inadequate run has not failed."""
     return first_reason(verdict) if verdict.status == "refused" else ""
 

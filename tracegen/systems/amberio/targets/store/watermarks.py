@@ -4,13 +4,13 @@ from collections import Counter
 from pathlib import Path
 
 from impl.storage.watermarks import known_watermarks
-from tracegen.systems.amberio.targets.store.machine import OTHERS, Process
+from tracegen.systems.amberio.targets.store.machine import OTHERS, StoreProcess
 
 
-class Marks:
+class WatermarkCalls:
     """Implements `WatermarkSchedule`. `rises` counts those of each disk."""
 
-    def __init__(self, process: Process) -> None:
+    def __init__(self, process: StoreProcess) -> None:
         self.rises: Counter[Path] = Counter()
         self._process = process
         self._model = process.model
@@ -20,7 +20,7 @@ class Marks:
         process.store.watermarks.follow(self)
 
     def fall_due(self) -> None:
-        """Call it at rest."""
+        """Call it when idle."""
         self._due = {self._directories[disk]: mark for disk, mark in self._process.store.watermarks.own.items()}
 
     def is_due(self, disk: int) -> bool:
@@ -40,9 +40,9 @@ class Marks:
             self._unmarked.add(directory)
 
     async def keep(self) -> None:
-        """A commit that no mark covers would be missing from an old copy of the disk unnoticed."""
+        """A commit that no mark covers would be missing from a rolled-back disk unnoticed."""
         numbers, process = self._model.numbers, self._process
-        owed = self._unmarked & self._due.keys()
+        expected = self._unmarked & self._due.keys()
         known = {f"{node}/1": numbers.asked["mark", node] + 1 for node in OTHERS}
         for node in OTHERS:
             numbers.ask(("mark", node), known[f"{node}/1"])
@@ -51,11 +51,11 @@ class Marks:
             for node in OTHERS:
                 numbers.acknowledge(process.serving, ("mark", node), known[f"{node}/1"])
             process.expect_kept("the marks of others", lambda state: known_watermarks(state) == known)
-            is_late = owed & self._due.keys() & set(process.serving)
+            is_late = expected & self._due.keys() & set(process.serving)
             self._model.expect(not is_late, "the marks are kept, and one that was due after a commit has not risen")
 
     async def stay_when_idle(self) -> None:
-        """Call it at rest: the marks rise at most once more."""
+        """Call it when idle: the marks rise at most once more."""
         marks = []
         for _ in range(2):
             self.fall_due()

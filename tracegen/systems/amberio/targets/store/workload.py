@@ -9,14 +9,14 @@ from typing import Final
 from impl.errors import DiskFull
 from impl.model import UNPROMISED
 from impl.storage.files import CHECKPOINT_S
-from tracegen.systems.amberio.targets.store.audit import audit, audit_beside_rot, audit_log, expect_refused
-from tracegen.systems.amberio.targets.store.damage import corrupt_table_rows, rot_page
-from tracegen.systems.amberio.targets.store.machine import Machine, Process
-from tracegen.systems.amberio.targets.store.marks import Marks
+from tracegen.systems.amberio.targets.store.audit import audit, audit_log, audit_while_corrupt, expect_refused
+from tracegen.systems.amberio.targets.store.damage import corrupt_page, corrupt_table_rows
+from tracegen.systems.amberio.targets.store.machine import StoreMachine, StoreProcess
 from tracegen.systems.amberio.targets.store.model import PATHS
-from tracegen.systems.amberio.targets.store.parts import Bodies, Parts
-from tracegen.systems.amberio.targets.store.records import Records
-from tracegen.systems.amberio.targets.store.registers import Kind, Registers
+from tracegen.systems.amberio.targets.store.parts import PartCalls, PartModel
+from tracegen.systems.amberio.targets.store.records import RecordCalls
+from tracegen.systems.amberio.targets.store.registers import RegisterCalls, StepKind
+from tracegen.systems.amberio.targets.store.watermarks import WatermarkCalls
 
 CALLERS: Final = 4
 CALLS: Final = 10
@@ -24,30 +24,30 @@ CALLS: Final = 10
 PAUSE_S: Final = 0.002
 ROUND_S: Final = 0.04
 """About how long a round takes."""
-ROOM_BYTES: Final = (0, 0, 5000, 40_000)
+FREE_BYTES: Final = (0, 0, 5000, 40_000)
 DELETES: Final = 30
 """On a full disk: together they write more than its reserve."""
 FAILING_TICKS: Final = 200
 """A failing disk is looked at so often in a round, so that it may work again after a single error."""
-TAKEN_WHEN_FULL: Final[tuple[Kind, ...]] = ("delete", "delete", "forget", "refuse", "promise")
+TAKEN_WHEN_FULL: Final[tuple[StepKind, ...]] = ("delete", "delete", "forget", "refuse", "promise")
 SHORT_BYTES: Final = 3 * 1024 * 1024
 """Enough for a round, if the engine's log stays short."""
 SCRUB_ROWS: Final = 5
 SCRUB_PAGES: Final = 16
 
 
-class Session:
+class StoreWorkload:
     """The callers of one started store."""
 
-    def __init__(self, machine: Machine, process: Process, bodies: Bodies, rng: random.Random) -> None:
+    def __init__(self, machine: StoreMachine, process: StoreProcess, bodies: PartModel, rng: random.Random) -> None:
         self.process = process
         self._machine = machine
         self._model = process.model
         self._rng = rng
-        self._marks = Marks(process)
-        self._registers = registers = Registers(process, self._marks, rng)
-        self._records = records = Records(process, registers, rng)
-        self._parts = Parts(machine, process, bodies, rng)
+        self._marks = WatermarkCalls(process)
+        self._registers = registers = RegisterCalls(process, self._marks, rng)
+        self._records = records = RecordCalls(process, registers, rng)
+        self._parts = PartCalls(machine, process, bodies, rng)
         self._ballast_bytes = 0
         self._calls: dict[Callable[[], Awaitable[None]], int] = {
             **{registers.step: 20, registers.burst: 5, registers.read: 10, registers.await_steps: 2},
@@ -58,14 +58,14 @@ class Session:
     async def begin(self) -> None:
         """Check what the last incarnation has left."""
         if self.process.full:
-            await self._make_room()
+            await self._free_space()
         if self._model.corrupt or self._model.has_corrupt_page:
-            await self._beside_rot()
+            await self._while_corrupt()
         await self._audit()
 
     async def play(self) -> bool:
         """One round. False if a disk has failed, so that the node must restart."""
-        rounds = (self._keep_logs_short, self._delete_when_full, self._rot, *[self._fill, self._fail] * 2)
+        rounds = (self._keep_logs_short, self._delete_when_full, self._bit_rot, *[self._fill, self._fail] * 2)
         if self._rng.random() < 0.5:
             self._marks.fall_due()
         await self._rng.choice(rounds)()
@@ -118,8 +118,8 @@ class Session:
         process, is_short = self.process, self._rng.random() < 0.5
         for directory in process.each if is_short else ():
             self._machine.disks[directory].leave_free_space(SHORT_BYTES)
-        await process.room.measure()
-        self._model.expect_equal("the full disks, while there is room", process.room.full, set())
+        await process.free_space.measure()
+        self._model.expect_equal("the full disks, while there is free space", process.free_space.full, set())
         await self.load()
         await self._records.remember()  # a checkpoint that has failed is tried again after the next commit
         await asyncio.sleep(2 * CHECKPOINT_S)
@@ -130,18 +130,18 @@ class Session:
     async def _fill(self) -> None:
         async def fill() -> None:
             await asyncio.sleep(self._rng.uniform(0, ROUND_S / 2))
-            self.leave_free_space(self._rng.choice(list(self.process.each)), self._rng.choice(ROOM_BYTES))
+            self.leave_free_space(self._rng.choice(list(self.process.each)), self._rng.choice(FREE_BYTES))
 
         await asyncio.gather(self.load(), fill())
-        await self._make_room()
+        await self._free_space()
 
     async def _delete_when_full(self) -> None:
         """Full disks are reported, and take deletes, also beside puts that they refuse."""
         process = self.process
         for directory in process.each:
             self.leave_free_space(directory, 0)
-        await process.room.measure()
-        self._model.expect_equal("the full disks", process.room.full, set(process.store.disks.health))
+        await process.free_space.measure()
+        self._model.expect_equal("the full disks", process.free_space.full, set(process.store.disks.health))
         for _ in range(DELETES):
             puts = [self._registers.begin(path, "put") for path in self._rng.choices(PATHS, k=2)]
             path = self._rng.choice([path for path, rows in self._model.history.items() if rows == [None]] or PATHS)
@@ -151,10 +151,10 @@ class Session:
             refusal, *_ = await asyncio.gather(self._registers.begin(path, kind), *puts)
             self._model.expect(not isinstance(refusal, DiskFull), f"a full disk refuses a step of the kind {kind}")
             for directory in process.each:
-                has_free_space = process.room.has_space_for_parts(directory)
+                has_free_space = process.free_space.has_space_for_parts(directory)
                 is_short = self._machine.spaces[directory].is_short
                 self._model.expect(not (has_free_space and is_short), "parts may take the space of the reserve")
-        await self._make_room()
+        await self._free_space()
 
     def leave_free_space(self, directory: Path, free_bytes: int) -> None:
         """Other programs take the free space of a disk, but for this much."""
@@ -166,7 +166,7 @@ class Session:
         else:
             self._machine.disks[directory].leave_free_space(free_bytes)
 
-    async def _make_room(self) -> None:
+    async def _free_space(self) -> None:
         process = self.process
         await process.store.registers.await_steps()
         process.budget.take(-self._ballast_bytes)
@@ -174,13 +174,15 @@ class Session:
         for directory in process.full:
             self._machine.disks[directory].leave_free_space(None)
         process.full.clear()
-        self._model.expect(all(map(process.room.has_space_for_parts, process.each)), "there is room, but not for parts")
-        await process.room.measure()
-        self._model.expect_equal("the full disks, once there is room", process.room.full, set())
+        self._model.expect(
+            all(map(process.free_space.has_space_for_parts, process.each)), "there is free space, but not for parts"
+        )
+        await process.free_space.measure()
+        self._model.expect_equal("the full disks, once there is free space", process.free_space.full, set())
         is_short = any(self._machine.spaces[directory].is_short for directory in process.each)
-        self._model.expect(not is_short, "the reserve is not restored once there is room")
+        self._model.expect(not is_short, "the reserve is not restored once there is free space")
 
-    # -- failing and rotting disks
+    # -- failing and corrupt disks
 
     async def _fail(self) -> None:
         directory = self._rng.choice(list(self.process.each))
@@ -203,15 +205,15 @@ class Session:
             await asyncio.sleep(ROUND_S)
             self._model.expect(directory not in self.process.serving, "a disk is in service after a failed sync")
 
-    def rot(self) -> None:
-        """Call it at rest."""
-        self._rng.choice((corrupt_table_rows, corrupt_table_rows, rot_page))(self._machine, self.process, self._rng)
+    def corrupt(self) -> None:
+        """Call it when idle."""
+        self._rng.choice((corrupt_table_rows, corrupt_table_rows, corrupt_page))(self._machine, self.process, self._rng)
 
-    async def _rot(self) -> None:
-        self.rot()
-        await self._beside_rot()
+    async def _bit_rot(self) -> None:
+        self.corrupt()
+        await self._while_corrupt()
 
-    async def _walk_beside_rot(self) -> None:
+    async def _walk_while_corrupt(self) -> None:
         """Whichever walk meets a corrupt row has it written again, or reported."""
         store = self.process.store
         walk = self._rng.choice((store.queries.registers_with_parts, store.queries.tombstones))
@@ -220,10 +222,10 @@ class Session:
         left = met.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
         self._model.expect(not left or self.process.may_shed, f"a walk has met the corrupt rows {left}, to no effect")
 
-    async def _beside_rot(self) -> None:
+    async def _while_corrupt(self) -> None:
         """After a scrub, each corrupt row is written again from memory, or is reported; then it can be recovered."""
-        await audit_beside_rot(self.process, self._rng)
-        await self._walk_beside_rot()
+        await audit_while_corrupt(self.process, self._rng)
+        await self._walk_while_corrupt()
         if self._rng.random() < 0.5:
             await self.load()
         first = 0

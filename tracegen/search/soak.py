@@ -1,0 +1,218 @@
+"""Runs random scenarios until the time is up, and keeps the run directories of those that fail."""
+
+import asyncio
+import random
+import shutil
+import time
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from itertools import count
+from pathlib import Path
+from typing import Final, Literal, get_args
+
+import msgspec
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, start_http_server
+
+from checker.progress import Notify
+from tracegen.core.errors import HarnessError
+from tracegen.core.nemesis import FaultSpec
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import Rotation, Scenario
+from tracegen.core.system import System
+from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES, OF_LINKS, PRESETS, errors_in
+from tracegen.faults.schedule import draw_spec
+from tracegen.runner.backends import can_do, default_backend
+from tracegen.runner.checking import check
+from tracegen.runner.run import record, suite_of
+from tracegen.search.replay import failure_of
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.scenario import AmberioScenario
+from tracegen.systems.amberio.system import Amberio
+from tracegen.systems.loading import default_scenario
+
+NOT_MADE_MAX: Final = 3
+"""A soak test ends early if so many runs in a row cannot be made: the next ones could not either."""
+
+Result = Literal["accepted", "failed", "no evidence", "not made"]
+
+
+class SoakResult(msgspec.Struct, frozen=True):
+    """One run of a soak test. `run` is its directory, "" if it was not kept."""
+
+    seed: int
+    scenario: str
+    result: Result
+    why: str
+    seconds: float
+    run: str = ""
+
+
+async def soak(
+    new_system: Callable[[], System], backend: str | None, first_seed: int, seconds: float, runs: Path, notify: Notify
+) -> AsyncIterator[SoakResult]:
+    """Run the scenarios of consecutive seeds, one after the other. No run begins after the time is up.
+
+    It ends early if runs cannot be made (NOT_MADE_MAX).
+    """
+    is_amberio = isinstance(new_system(), Amberio)
+    catalogue = [scenarios.find(name) for name in scenarios.names()] if is_amberio else []
+    end_s = time.monotonic() + seconds
+    not_made = 0
+    for seed in count(first_seed):
+        if time.monotonic() >= end_s or not_made == NOT_MADE_MAX:
+            return
+        system = new_system()
+        backend = backend or default_backend(system)
+        scenario = draw(seed, catalogue, partial(can_do, backend)) if catalogue else draw_for(system, seed)
+        done = await _one(system, backend, scenario, runs, notify)
+        not_made = not_made + 1 if done.result == "not made" else 0
+        yield done
+
+
+async def _one(system: System, backend: str, scenario: Scenario, runs: Path, notify: Notify) -> SoakResult:
+    seed, start_s = scenario.seed, time.monotonic()
+    run_paths = RunPaths(runs / f"{scenario.name}-{seed}")
+    shutil.rmtree(run_paths.root, ignore_errors=True)
+    result: Result
+    try:
+        suite = suite_of(system, scenario)
+        report = await record(system, scenario, run_paths, suite=suite, backend=backend, keep=True, notify=notify)
+        notify("checking")
+        verdict = await check(suite.checkers, run_paths)
+    except HarnessError as error:
+        result, why = "not made", str(error).splitlines()[0]
+    except asyncio.CancelledError:
+        shutil.rmtree(run_paths.root, ignore_errors=True)
+        raise
+    else:
+        why = failure_of(verdict)
+        result = "failed" if why else "accepted"
+        if not why and verdict.status != "accepted":
+            # traces that cannot be checked count against an adequate run
+            result = "no evidence" if report.inadequate else "failed"
+            why = "; ".join(report.inadequate or verdict.reasons)
+    is_kept = result in ("failed", "not made") and run_paths.root.exists()
+    if not is_kept:
+        shutil.rmtree(run_paths.root, ignore_errors=True)
+    kept = str(run_paths.root) if is_kept else ""
+    return SoakResult(seed, scenario.name, result, why, round(time.monotonic() - start_s, 1), kept)
+
+
+# -- the scenario of a seed
+
+CROSSED_SHARE: Final = 0.6
+QUIET_S: Final = 1.0
+"""The least time between two faults of the same sort, so that their effects can be told apart."""
+APART: Final = ({"loss", "delay"}, {"loss", "drop"})
+"""Faults that exclude each other in a run: links use either the kernel's packet filters or the harness's proxies."""
+PLUGIN_RUN_S: Final = 12.0
+PLUGIN_FAULTS_MAX: Final = 5
+ROTATION_SHARE: Final = 0.3
+MUTANTS: Final = "mutants"
+"""The group of scenarios that were made for one mutant each."""
+
+
+def draw(
+    seed: int, catalogue: Sequence[AmberioScenario], is_able: Callable[[AmberioScenario], bool]
+) -> AmberioScenario:
+    """The scenario for this seed, from those in the catalogue that the backend supports."""
+    able = [scenario for scenario in catalogue if scenario.group != MUTANTS and is_able(scenario)]
+    rng = random.Random(f"{seed}/soak")
+    base = rng.choice(able)
+    others = [fault for other in able if other is not base for fault in other.faults if may_join(fault, base)]
+    faults, says = base.faults, base.says
+    if others and rng.random() < CROSSED_SHARE:
+        more = rng.choice(others)
+        faults = (*faults, more)
+        says = f"{says} And {more.nemesis} of {more.target} at {more.at_s:g} s."
+    return replace(base, name=f"soak-{base.name}", says=says, seed=seed, faults=faults, prefix=base.key_prefix)
+
+
+def draw_for(system: System, seed: int) -> Scenario:
+    """One of a plug-in's workloads, with built-in faults at random times, or with all its faults in random order."""
+    rng = random.Random(f"{seed}/soak")
+    workload = rng.choice([each if isinstance(each, str) else each.name for each in system.workloads] or [""])
+    base = default_scenario(system, duration_s=PLUGIN_RUN_S, workload=workload)
+    assert base.rotation is not None
+    names = rng.sample(base.rotation.faults, len(base.rotation.faults))
+    base = replace(base, name=f"soak-{base.name}", seed=seed, rotation=Rotation(tuple(names)))
+    built_in = [name for name in names if name in PRESETS and name not in system.own_faults()]
+    planned = replace(base, says="Faults at random times.", rotation=None)
+    for name in rng.choices(built_in, k=PLUGIN_FAULTS_MAX) if built_in else ():
+        fault = draw_spec(name, rng, Rotation.for_s)
+        fault = replace(fault, at_s=round(rng.uniform(QUIET_S, PLUGIN_RUN_S - fault.for_s), 2))
+        if may_join(fault, planned):
+            planned = replace(planned, faults=(*planned.faults, fault))
+    return planned if planned.faults and rng.random() >= ROTATION_SHARE else base
+
+
+def may_join(fault: FaultSpec, base: Scenario) -> bool:
+    """Can this fault be added? The scenario must have its targets, and it must not conflict with the other faults."""
+    if any(errors_in(fault, base)) or (fault.nemesis in OF_LINKS and len(base.nodes) < 2):
+        return False
+    if fault.nemesis in LOSES_COPIES and isinstance(base, AmberioScenario) and base.cluster.changes != "none":
+        return False  # beside a node that is declared dead, that is one loss too many
+    if any({fault.nemesis, other.nemesis} in APART for other in base.faults):
+        return False
+    return all(are_compatible(fault, other) for other in base.faults)
+
+
+def are_compatible(one: FaultSpec, other: FaultSpec) -> bool:
+    """Faults of the same sort (nodes, links, or one kind at the archive) must not overlap in time.
+
+    Two must not both destroy copies.
+    """
+    if {one.nemesis, other.nemesis} <= LOSES_COPIES:
+        return False
+    if _sort(one) != _sort(other):
+        return True
+    first, second = sorted((one, other), key=lambda fault: fault.at_s)
+    return first.ends_s + QUIET_S <= second.at_s - second.jitter_s
+
+
+def _sort(fault: FaultSpec) -> str:
+    if fault.nemesis in ARCHIVE_NEMESES:
+        return fault.nemesis
+    return "links" if fault.nemesis in OF_LINKS else "nodes"
+
+
+# -- metrics, for Prometheus and the dashboard of the harness
+
+BOUNDS_S: Final = (2, 5, 10, 20, 30, 60, 120, 300)
+
+
+class SoakMetrics:
+    """Counts finished runs."""
+
+    def __init__(self) -> None:
+        self.registry = own = CollectorRegistry()
+        self._runs = Counter("tracegen_runs", "Finished runs.", ("result",), registry=own)
+        self._scenarios = Counter("tracegen_scenario_runs", "Finished runs.", ("scenario", "result"), registry=own)
+        self._times = Histogram("tracegen_run_seconds", "Time to make and check a run.", buckets=BOUNDS_S, registry=own)
+        self._ended = Gauge("tracegen_last_run_time_seconds", "When the last run ended, since 1970.", registry=own)
+        self._ended.set_to_current_time()
+        for result in get_args(Result):
+            self._runs.labels(result)
+
+    def count(self, run: SoakResult) -> None:
+        """Record a finished run."""
+        self._runs.labels(run.result).inc()
+        self._scenarios.labels(run.scenario, run.result).inc()
+        self._times.observe(run.seconds)
+        self._ended.set_to_current_time()
+
+    @contextmanager
+    def served(self, address: str) -> Iterator[None]:
+        """Serve the metrics at HOST:PORT within this context. Raises HarnessError."""
+        host, _, port = address.rpartition(":")
+        try:
+            server, _ = start_http_server(int(port), host.strip("[]") or "127.0.0.1", self.registry)
+        except (ValueError, OverflowError, OSError) as error:
+            raise HarnessError(f"--metrics is {address!r}: {error}; use a free address, as 127.0.0.1:9464") from None
+        try:
+            yield
+        finally:
+            server.shutdown()
+            server.server_close()
