@@ -20,7 +20,10 @@ from checker.scope import Scope
 SCHEMA: Final = 1
 VERDICT_FILE: Final = "verdict.json"
 Status = Literal["accepted", "refused", "unchecked"]
-EXIT_CODES: Final[dict[Status, int]] = {"accepted": 0, "refused": 1, "unchecked": 2}
+ACCEPTED: Final = 0
+REFUSED: Final = 1
+UNCHECKED: Final = 2
+EXIT_CODES: Final[dict[Status, int]] = {"accepted": ACCEPTED, "refused": REFUSED, "unchecked": UNCHECKED}
 
 TRACE: Final = "trace"
 """The nodes' traces are behaviours of the spec."""

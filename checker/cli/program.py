@@ -10,7 +10,7 @@ import typer
 
 from checker.progress import Progress
 from checker.terminal import echo
-from checker.verdict import EXIT_CODES
+from checker.verdict import UNCHECKED
 
 Command = Callable[..., None]
 Groups = Mapping[str, Mapping[str, Command]]
@@ -61,7 +61,7 @@ def program(
                     command(**arguments)
             except expected as error:
                 echo(describe(error), err=True)
-                raise typer.Exit(EXIT_CODES["unchecked"]) from None
+                raise typer.Exit(UNCHECKED) from None
 
         return run
 

@@ -18,8 +18,7 @@ from typing import Final
 
 from checker.report import JUNIT_FILE, as_junit
 from checker.terminal import echo, printable
-from checker.verdict import Verdict, run_check
-from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
+from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict, run_check
 
 SUMMARY: Final = "summary.md"
 OUTPUT_CHARACTERS_MAX: Final = 100_000

@@ -11,13 +11,13 @@ from rich.table import Table
 
 from checker.progress import Progress
 from checker.terminal import Terminal, echo, echo_json
+from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.cli.options import CORES, RUNS, AsJson, Backend, Jobs, Runs, Seeds, parse_seeds, read_seeds
 from tracegen.core.errors import HarnessError
 from tracegen.mutants import catalogue
 from tracegen.mutants.catalogue import Mutant
 from tracegen.mutants.operators import GeneratedMutant, generate, waived
 from tracegen.runner.backends import check_backend
-from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.search.generated import GeneratedResult, MutantStatus, sample_of, search_generated
 from tracegen.search.mutants import (
     MutantRecord,

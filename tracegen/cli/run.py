@@ -15,7 +15,7 @@ from checker.history import read_history
 from checker.progress import Notify, Progress
 from checker.report import echo_verdict
 from checker.terminal import echo, echo_json
-from checker.verdict import Verdict
+from checker.verdict import ACCEPTED, REFUSED, UNCHECKED, Verdict
 from tracegen.cli.options import (
     RUNS,
     AsJson,
@@ -37,7 +37,6 @@ from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
 from tracegen.core.workload import Suite
 from tracegen.faults.registry import PRESETS
-from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.runner.report import describe_record, describe_run, describe_times, read_report
 from tracegen.runner.run import record, run
 from tracegen.systems.loading import TOY, default_scenario, load, load_scenario

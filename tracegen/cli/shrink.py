@@ -9,11 +9,11 @@ import typer
 from checker.progress import Progress
 from checker.report import as_text
 from checker.terminal import echo
-from checker.verdict import RUN
+from checker.verdict import ACCEPTED, RUN
 from tracegen.cli.options import Trusted
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
-from tracegen.runner.checking import ACCEPTED, verify
+from tracegen.runner.checking import verify
 from tracegen.search.shrink.recorded import require_trusted
 from tracegen.search.shrink.shrinking import BUDGET_S, Shrunk, shrink, write
 from tracegen.systems.amberio.system import execute_on

@@ -13,19 +13,9 @@ import typer
 
 from checker.progress import Progress
 from checker.terminal import echo, echo_json
-from tracegen.cli.options import (
-    RUNS,
-    AsJson,
-    Mutants,
-    Options,
-    Runs,
-    SystemBackend,
-    SystemName,
-    Trusted,
-    parse_options,
-)
+from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.cli.options import RUNS, AsJson, Mutants, Options, Runs, SystemBackend, SystemName, Trusted, parse_options
 from tracegen.runner.backends import check_backend
-from tracegen.runner.checking import ACCEPTED, REFUSED, UNCHECKED
 from tracegen.search.replay import check_again, run_again, runs_below, system_of
 from tracegen.search.shrink.recorded import require_trusted
 from tracegen.search.soak import SoakMetrics, SoakResult, soak

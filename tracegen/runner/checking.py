@@ -25,9 +25,6 @@ from tracegen.core.system import Generator, Node, System
 from tracegen.core.workload import Checker
 from tracegen.runner.report import read_report
 
-ACCEPTED: Final = 0
-REFUSED: Final = 1
-UNCHECKED: Final = 2
 TIMEOUT_S: Final = 900.0
 TLC_S: Final = 600
 """How long the checker waits for each TLC: less than we wait for the checker, so that it can say so itself."""

@@ -2,6 +2,6 @@
 
 See docs/verify/s3-conformance.md.
 
-calls.py has the format, and model.py runs the checks. replay.py asks TLC for a second opinion. No check may refuse a
-history unless every possible outcome of the unanswered requests breaks the promise.
+calls.py has the typed view, and model.py runs the checks. replay.py asks TLC for a second opinion. No check may refuse
+a history unless every possible outcome of the unanswered requests breaks the promise.
 """

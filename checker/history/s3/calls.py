@@ -105,7 +105,7 @@ class Request(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
         return bool(self.if_match) or self.if_none_match
 
 
-class Entry(msgspec.Struct, frozen=True, omit_defaults=True):
+class ListedItem(msgspec.Struct, frozen=True, omit_defaults=True):
     """A listed object, version or upload. `id` is the version id or the upload id."""
 
     key: str
@@ -131,14 +131,14 @@ class Reply(msgspec.Struct, frozen=True, omit_defaults=True):
     sha256: str = ""
     """The checksum that the store reports, in hex."""
     metadata: dict[str, str] = {}
-    entries: tuple[Entry, ...] = ()
+    entries: tuple[ListedItem, ...] = ()
     prefixes: tuple[str, ...] = ()
     is_truncated: bool = False
     next_after: str = ""
     next_token: str = ""
 
 
-class Call(msgspec.Struct, frozen=True, eq=False):
+class S3Exchange(msgspec.Struct, frozen=True, eq=False):
     """The typed view of an operation: a request and its reply. `url` is that of the bucket."""
 
     id: int | str
@@ -200,13 +200,15 @@ class Call(msgspec.Struct, frozen=True, eq=False):
         return "/".join((self.request.keys or (self.request.key,))[0].split("/")[:-1][:2])
 
     @staticmethod
-    def of(operation: Operation) -> "Call":
+    def of(operation: Operation) -> "S3Exchange":
         """The inverse of `as_operation`. Raises CannotCheck."""
         request = operation.decode(Request, operation.argument, {"action": operation.function, "key": operation.key})
         has_reply = operation.result is not None and operation.return_us is not None
         reply = operation.decode(Reply, operation.result) if has_reply else Reply(NO_REPLY)
         return_us = operation.return_us or operation.invoke_us
-        return Call(operation.id, operation.client, operation.node, request, reply, operation.invoke_us, return_us)
+        return S3Exchange(
+            operation.id, operation.client, operation.node, request, reply, operation.invoke_us, return_us
+        )
 
     def as_operation(self) -> Operation:
         """The line of the history."""
@@ -229,24 +231,24 @@ class Call(msgspec.Struct, frozen=True, eq=False):
     def __str__(self) -> str:
         return f"{_describe_request(self)} -> {_describe_reply(self)}"
 
-    def precedes(self, other: "Call") -> bool:
+    def precedes(self, other: "S3Exchange") -> bool:
         """Was it certainly over before the other was sent?"""
         return self.return_us < other.invoke_us and self.outcome != "unknown"
 
-    def overlaps(self, other: "Call") -> bool:
+    def overlaps(self, other: "S3Exchange") -> bool:
         """May the store have worked on both at the same time?"""
         return self is not other and not self.precedes(other) and not other.precedes(self)
 
 
-def grouped(calls: Iterable[Call], by: Callable[[Call], str]) -> dict[str, list[Call]]:
+def grouped(calls: Iterable[S3Exchange], by: Callable[[S3Exchange], str]) -> dict[str, list[S3Exchange]]:
     """The calls by some name, in their order."""
-    groups: dict[str, list[Call]] = defaultdict(list)
+    groups: dict[str, list[S3Exchange]] = defaultdict(list)
     for call in calls:
         groups[by(call)].append(call)
     return dict(groups)
 
 
-def _describe_request(call: Call) -> str:
+def _describe_request(call: S3Exchange) -> str:
     """For example: PutObject a, body000017, If-None-Match: *."""
     request = call.request
     details = (
@@ -262,7 +264,7 @@ def _describe_request(call: Call) -> str:
     return ", ".join(detail for detail in details if detail)
 
 
-def _describe_reply(call: Call) -> str:
+def _describe_reply(call: S3Exchange) -> str:
     """For example: 200, ETag 9b2c…, 100 bytes of body000017."""
     reply = call.reply
     names = [
@@ -283,5 +285,5 @@ def _describe_reply(call: Call) -> str:
     return ", ".join(detail for detail in details if detail)
 
 
-def _short(call: Call, key: str) -> str:
+def _short(call: S3Exchange, key: str) -> str:
     return key.removeprefix(f"{call.folder}/")

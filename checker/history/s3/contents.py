@@ -3,9 +3,9 @@
 import math
 from collections.abc import Mapping
 
-from checker.history.s3.calls import PUTS, READS, Call, body_digest, content, digest
-from checker.history.s3.findings import Findings
+from checker.history.s3.calls import PUTS, READS, S3Exchange, body_digest, content, digest
 from checker.history.s3.keys import KeyHistory
+from checker.history.s3.promises import Findings
 
 
 def check_contents(key: KeyHistory, keys: Mapping[str, KeyHistory], findings: Findings) -> None:
@@ -30,7 +30,7 @@ def check_contents(key: KeyHistory, keys: Mapping[str, KeyHistory], findings: Fi
             findings.held["refused-without-effect"] += first_refusal_us < call.invoke_us
 
 
-def check_etag(key: KeyHistory, call: Call, etag: str, findings: Findings) -> Call | None:
+def check_etag(key: KeyHistory, call: S3Exchange, etag: str, findings: Findings) -> S3Exchange | None:
     """Check an ETag that came without bytes. Returns its write, if that is known."""
     last = key.last_write(call)
     if last is not None and all(put.is_ok and put.reply.etag for put in key.puts.values()):
@@ -39,7 +39,7 @@ def check_etag(key: KeyHistory, call: Call, etag: str, findings: Findings) -> Ca
     return key.puts.get(key.with_etag(etag).value)
 
 
-def _check_body(key: KeyHistory, read: Call, findings: Findings) -> Call | None:
+def _check_body(key: KeyHistory, read: S3Exchange, findings: Findings) -> S3Exchange | None:
     put = key.puts.get(read.reply.digest)
     if put is None:
         promise, reason, causes = _explain_body(key, read)
@@ -52,14 +52,14 @@ def _check_body(key: KeyHistory, read: Call, findings: Findings) -> Call | None:
     return put
 
 
-def _body_promise(key: KeyHistory, put: Call) -> str:
+def _body_promise(key: KeyHistory, put: S3Exchange) -> str:
     if not put.request.upload:
         return "whole-copies" if put.request.source else "whole-bodies"
     is_copied = any(call.request.source and call.request.upload == put.request.upload for call in key.calls)
     return "part-copies" if is_copied else "atomic-uploads"
 
 
-def _explain_body(key: KeyHistory, read: Call) -> tuple[str, str, list[Call]]:
+def _explain_body(key: KeyHistory, read: S3Exchange) -> tuple[str, str, list[S3Exchange]]:
     """The promise, the reason and the writes behind bytes that no successful write has sent."""
     earlier = [call for call in key.calls if call.request.body and not read.precedes(call)]
     senders = [call for call in earlier if any(piece.label in read.reply.labels for piece in call.request.body)]
@@ -76,7 +76,7 @@ def _explain_body(key: KeyHistory, read: Call) -> tuple[str, str, list[Call]]:
     return promise, "the read returns bytes that are not those of any one write", senders
 
 
-def _check_range(key: KeyHistory, read: Call, findings: Findings) -> Call | None:
+def _check_range(key: KeyHistory, read: S3Exchange, findings: Findings) -> S3Exchange | None:
     named = key.by_etag.get(read.reply.etag, [])
     put = next((each for each in (*named, *key.puts.values()) if _is_range_of(each, read)), None)
     reason = "the status, Content-Range or bytes are not those of the requested range of any write"
@@ -85,7 +85,7 @@ def _check_range(key: KeyHistory, read: Call, findings: Findings) -> Call | None
     return put if put in named or all(each.is_ok for each in key.puts.values()) else None
 
 
-def _is_range_of(put: Call, read: Call) -> bool:
+def _is_range_of(put: S3Exchange, read: S3Exchange) -> bool:
     """RFC 9110, section 14.1.2. A range that covers the whole object may be answered with 200."""
     whole = content(put.request.body)
     first, _, last = read.request.range.partition("-")
@@ -96,7 +96,7 @@ def _is_range_of(put: Call, read: Call) -> bool:
     return is_described and read.reply.digest == digest(wanted)
 
 
-def _check_headers(put: Call, read: Call, findings: Findings) -> None:
+def _check_headers(put: S3Exchange, read: S3Exchange, findings: Findings) -> None:
     if put.is_ok and read.request.action == "GetObject":
         is_same = bool(read.reply.etag) and read.reply.etag == put.reply.etag
         reason = "the bytes come with another ETag than their write got" if put.reply.etag else "the write got no ETag"
@@ -106,7 +106,7 @@ def _check_headers(put: Call, read: Call, findings: Findings) -> None:
         findings.check("conditional-reads", is_wanted, "the read returns an object with another ETag", put, read)
 
 
-def _metadata_origin(key: KeyHistory, put: Call, keys: Mapping[str, KeyHistory]) -> Call | None:
+def _metadata_origin(key: KeyHistory, put: S3Exchange, keys: Mapping[str, KeyHistory]) -> S3Exchange | None:
     """The call that gave an object its metadata: the creation of its upload, the write of its source, or the put."""
     request = put.request
     if request.upload:
@@ -116,7 +116,7 @@ def _metadata_origin(key: KeyHistory, put: Call, keys: Mapping[str, KeyHistory])
     return put
 
 
-def _check_metadata(origin: Call | None, put: Call, read: Call, findings: Findings) -> None:
+def _check_metadata(origin: S3Exchange | None, put: S3Exchange, read: S3Exchange, findings: Findings) -> None:
     if origin is not None and origin.request.metadata:
         found = read.reply.metadata
         changed = [name for name, value in origin.request.metadata.items() if found.get(name) != value]
@@ -124,7 +124,7 @@ def _check_metadata(origin: Call | None, put: Call, read: Call, findings: Findin
         findings.check("kept-metadata", not changed, reason, origin, put, read)
 
 
-def _check_damaged(key: KeyHistory, put: Call, findings: Findings) -> None:
+def _check_damaged(key: KeyHistory, put: S3Exchange, findings: Findings) -> None:
     """A refusal counts only if the store accepts the same kind of checksum when it is right."""
     promise = "content-md5" if put.request.checksum == "md5" else "checksums"
     if not put.is_ok:

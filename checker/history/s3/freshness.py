@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
-from checker.history.s3.calls import NOT_SENT, READS, Call, grouped
-from checker.history.s3.findings import Findings
+from checker.history.s3.calls import NOT_SENT, READS, S3Exchange, grouped
 from checker.history.s3.keys import ABSENT, NOTHING, KeyHistory, Step
 from checker.history.s3.order import contradiction, has_order
+from checker.history.s3.promises import Findings
 
 SHRUNK_MAX: Final = 5
 """How many violations of a promise are reduced to a few calls. Further ones are only counted."""
@@ -30,7 +30,7 @@ def check_freshness(key: KeyHistory, findings: Findings, states_max: int) -> Non
         _check_order("linearizable-conditions", key, steps, findings, states_max)
 
 
-def condition_promise(*calls: Call) -> str:
+def condition_promise(*calls: S3Exchange) -> str:
     """The promise that is at stake when these conditional writes compete."""
     if any(call.request.upload for call in calls):
         return "one-completion"
@@ -51,7 +51,7 @@ def _check_reads(key: KeyHistory, findings: Findings) -> None:
             findings.held[promise] += 1
 
 
-def _read_promise(key: KeyHistory, read: Call, damaged: Sequence[Call]) -> tuple[str, list[Call]]:
+def _read_promise(key: KeyHistory, read: S3Exchange, damaged: Sequence[S3Exchange]) -> tuple[str, list[S3Exchange]]:
     """The promise that a read tests, by what happened last before it, and the call if that was no write."""
     last = key.last_write(read)
     if read.request.after_faults:
@@ -69,7 +69,7 @@ def _read_promise(key: KeyHistory, read: Call, damaged: Sequence[Call]) -> tuple
 def _check_monotonic(key: KeyHistory, findings: Findings) -> None:
     reads = [(step.call, key.puts[step.found.value]) for step in key.reads if step.found and step.found.value]
     unfinished = sorted(reads, key=lambda pair: -pair[0].return_us)
-    newest: tuple[Call, Call] | None = None
+    newest: tuple[S3Exchange, S3Exchange] | None = None
     for read, put in reads:
         while unfinished and unfinished[-1][0].precedes(read):
             finished = unfinished.pop()
@@ -97,7 +97,7 @@ def _check_winners(key: KeyHistory, findings: Findings) -> None:
                 findings.violate(condition_promise(*pair), "two writes succeed on the same condition", *origin, *pair)
 
 
-def _may_separate(call: Call, pair: Sequence[Call]) -> bool:
+def _may_separate(call: S3Exchange, pair: Sequence[S3Exchange]) -> bool:
     return not all(call.precedes(each) for each in pair) and not all(each.precedes(call) for each in pair)
 
 
@@ -117,7 +117,7 @@ def _check_losers(key: KeyHistory, findings: Findings) -> None:
                 findings.held[condition_promise(call)] += _has_winner(key, call)
 
 
-def _has_winner(key: KeyHistory, loser: Call) -> bool:
+def _has_winner(key: KeyHistory, loser: S3Exchange) -> bool:
     """A store that refuses every conditional write has not shown that it lets just one through."""
     return any(
         step.found and step.call.is_ok and step.call.request.if_match == loser.request.if_match for step in key.writes

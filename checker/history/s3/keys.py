@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 from checker.errors import CannotCheck
-from checker.history.s3.calls import DELETES, PUTS, READS, WRITES, Call, body_digest, grouped
+from checker.history.s3.calls import DELETES, PUTS, READS, WRITES, S3Exchange, body_digest, grouped
 
 ABSENT: Final = ""
 
@@ -31,7 +31,7 @@ SOMETHING: Final = ObservedValue(ABSENT, is_equal=False)
 class Step(NamedTuple):
     """A call as an atomic step, between its invocation and `latest_us`. An optional step may never have happened."""
 
-    call: Call
+    call: S3Exchange
     latest_us: float
     found: ObservedValue | None
     leaves: str | None = None
@@ -45,7 +45,7 @@ class KeyHistory:
     Raises CannotCheck if a body is written twice.
     """
 
-    def __init__(self, calls: Sequence[Call]) -> None:
+    def __init__(self, calls: Sequence[S3Exchange]) -> None:
         self.calls = calls
         removals = (call for call in calls if call.request.action in DELETES and call.request.version)
         self.end_us = min((call.invoke_us for call in removals), default=math.inf)
@@ -66,12 +66,12 @@ class KeyHistory:
         owners = self.by_etag.get(etag, ())
         return ObservedValue(body_digest(owners[0].request.body)) if len(owners) == 1 else SOMETHING
 
-    def last_write(self, call: Call) -> Call | None:
+    def last_write(self, call: S3Exchange) -> S3Exchange | None:
         """Of the writes that certainly took effect before the call, the one that was sent last."""
         earlier = (step for step in reversed(self.writes) if step.latest_us < call.invoke_us)
         return next((step.call for step in earlier if not step.is_optional), None)
 
-    def may_find(self, call: Call, found: ObservedValue) -> bool:
+    def may_find(self, call: S3Exchange, found: ObservedValue) -> bool:
         """Is there such a value that was not certainly replaced before the call? Spec: Fresh in S3Promises."""
         last = self.last_write(call)
         if call.return_us >= self.end_us or (last is None and found.admits(ABSENT)):
@@ -83,30 +83,30 @@ class KeyHistory:
             if step.latest_us >= since_us and step.call.invoke_us <= call.return_us
         )
 
-    def witness(self, call: Call, found: ObservedValue) -> list[Call]:
+    def witness(self, call: S3Exchange, found: ObservedValue) -> list[S3Exchange]:
         """The calls that show why `may_find` is false: the write that was found, the last write, and the call."""
         return [each for each in (self.puts.get(found.value), self.last_write(call), call) if each is not None]
 
-    def rivals(self, call: Call, among: Sequence[Call]) -> list[Call]:
+    def rivals(self, call: S3Exchange, among: Sequence[S3Exchange]) -> list[S3Exchange]:
         """The writes that may interfere with this one. For a completion, those since its upload was created."""
         upload = call.request.upload
         first = next((each for each in self.calls if each.reply.upload == upload), call) if upload else call
         writes = (each for each in among if each.request.action in WRITES and each is not call)
         return [each for each in writes if not each.precedes(first) and not call.precedes(each)]
 
-    def _write(self, call: Call, attempts: Sequence[Call]) -> Step:
+    def _write(self, call: S3Exchange, attempts: Sequence[S3Exchange]) -> Step:
         request = call.request
         leaves = ABSENT if request.action in DELETES else body_digest(request.body)
         # Spec: `superseded` in CompleteMultipartUpload.
         may_be_superseded = bool(request.upload and not request.is_conditional and self.rivals(call, attempts))
         return Step(call, call.latest_us, self._condition(call), leaves, not call.is_ok or may_be_superseded)
 
-    def _condition(self, call: Call) -> ObservedValue | None:
+    def _condition(self, call: S3Exchange) -> ObservedValue | None:
         if not call.request.is_conditional or call.return_us >= self.end_us:
             return None
         return NOTHING if call.request.if_none_match else self.with_etag(call.request.if_match)
 
-    def _read(self, call: Call) -> ObservedValue | None:
+    def _read(self, call: S3Exchange) -> ObservedValue | None:
         if call.request.action not in READS:
             return None
         if not call.is_ok:
@@ -115,16 +115,16 @@ class KeyHistory:
             return self.with_etag(call.reply.etag)
         return ObservedValue(call.reply.digest) if call.reply.digest in self.puts else None
 
-    def _refusal(self, call: Call) -> ObservedValue | None:
+    def _refusal(self, call: S3Exchange) -> ObservedValue | None:
         if not call.is_condition_false or (call.is_missing and call.request.action in READS):
             return None
         wanted = self._condition(call)
         return None if wanted is None or wanted == SOMETHING else ObservedValue(wanted.value, is_equal=False)
 
 
-def key_histories(calls: Sequence[Call]) -> dict[str, KeyHistory]:
+def key_histories(calls: Sequence[S3Exchange]) -> dict[str, KeyHistory]:
     """The history of each key that these calls name, other than as a prefix."""
-    by_key: dict[str, list[Call]] = defaultdict(list)
+    by_key: dict[str, list[S3Exchange]] = defaultdict(list)
     for call in calls:
         if not call.request.action.startswith("List"):
             for key in call.request.keys or (call.request.key,):

@@ -10,19 +10,19 @@ from itertools import pairwise
 
 from msgspec.structs import replace
 
-from checker.history.s3.calls import DELETES, LISTS, Call, Request
+from checker.history.s3.calls import DELETES, LISTS, Request, S3Exchange
 from checker.history.s3.contents import check_etag
-from checker.history.s3.findings import Findings
 from checker.history.s3.keys import NOTHING, SOMETHING, KeyHistory
+from checker.history.s3.promises import Findings
 
 Names = Mapping[str, Sequence[KeyHistory]]
 """Each key or common prefix that a listing may have, with the keys that it stands for."""
 
 
-def listings(pages: Iterable[Call]) -> list[list[Call]]:
+def listings(pages: Iterable[S3Exchange]) -> list[list[S3Exchange]]:
     """The successful pages, by listing. A page with a token continues its client's last listing."""
-    every: list[list[Call]] = []
-    last: dict[str, list[Call]] = {}
+    every: list[list[S3Exchange]] = []
+    last: dict[str, list[S3Exchange]] = {}
     for page in pages:
         if not page.is_ok:
             last.pop(page.client, None)
@@ -34,7 +34,7 @@ def listings(pages: Iterable[Call]) -> list[list[Call]]:
     return every
 
 
-def check_listings(calls: Sequence[Call], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
+def check_listings(calls: Sequence[S3Exchange], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
     """Check the lists of objects in one folder."""
     for pages in listings(call for call in calls if call.request.action in LISTS):
         request = pages[0].request
@@ -55,7 +55,7 @@ def _listed_as(key: str, request: Request) -> str:
     return key if at < 0 else key[: at + len(request.delimiter)]
 
 
-def _names(page: Call) -> list[str]:
+def _names(page: S3Exchange) -> list[str]:
     return [*(entry.key for entry in page.reply.entries), *page.reply.prefixes]
 
 
@@ -66,15 +66,15 @@ def _paging_promise(request: Request) -> str:
     return "paged-lists" if request.action == "ListObjectsV2" else "paged-lists-v1"
 
 
-def _freshness_promise(last: Call | None) -> str:
+def _freshness_promise(last: S3Exchange | None) -> str:
     if last is None or last.request.action not in DELETES:
         return "list-after-write"
     return "bulk-deletes" if last.request.keys else "list-after-delete"
 
 
-def _check_pages(pages: Sequence[Call], names: Names, findings: Findings) -> bool:
+def _check_pages(pages: Sequence[S3Exchange], names: Names, findings: Findings) -> bool:
     """Whether the pages are sound, whichever keys exist at the time."""
-    promise, seen = _paging_promise(pages[0].request), dict[str, Call]()
+    promise, seen = _paging_promise(pages[0].request), dict[str, S3Exchange]()
     for page in pages:
         if flaw := _flaw(page, names):
             findings.violate(promise, flaw, page)
@@ -88,7 +88,7 @@ def _check_pages(pages: Sequence[Call], names: Names, findings: Findings) -> boo
     return True
 
 
-def _flaw(page: Call, names: Names) -> str:
+def _flaw(page: S3Exchange, names: Names) -> str:
     request, reply = page.request, page.reply
     if request.limit and len(_names(page)) > request.limit:
         return f"the page has more entries than max-keys={request.limit} allows"
@@ -99,7 +99,7 @@ def _flaw(page: Call, names: Names) -> str:
     return ""
 
 
-def _check_sorted(pages: Sequence[Call], findings: Findings) -> None:
+def _check_sorted(pages: Sequence[S3Exchange], findings: Findings) -> None:
     start = [(pages[0].request.after, pages[0])] if pages[0].request.after else []
     keys = [(entry.key, page) for page in pages for entry in page.reply.entries]
     prefixes = [(prefix, page) for page in pages for prefix in page.reply.prefixes]
@@ -107,7 +107,7 @@ def _check_sorted(pages: Sequence[Call], findings: Findings) -> None:
         findings.check("sorted-lists", before < name, f"{name!r} is listed after {before!r}", first, second)
 
 
-def _check_present(page: Call, names: Names, findings: Findings) -> None:
+def _check_present(page: S3Exchange, names: Names, findings: Findings) -> None:
     etags = {entry.key: entry.etag for entry in page.reply.entries}
     for name in _names(page):
         key = names[name][0]
@@ -119,7 +119,7 @@ def _check_present(page: Call, names: Names, findings: Findings) -> None:
         findings.check(_freshness_promise(key.last_write(page)), is_fresh, reason, *key.witness(page, found))
 
 
-def _check_absent(pages: Sequence[Call], names: Names, findings: Findings) -> None:
+def _check_absent(pages: Sequence[S3Exchange], names: Names, findings: Findings) -> None:
     request, whole = pages[0].request, replace(pages[0], return_us=pages[-1].return_us)
     listed = {name for page in pages for name in _names(page)}
     is_plain = len(pages) == 1 and not (request.after or request.limit or request.delimiter)

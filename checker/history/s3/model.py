@@ -5,13 +5,13 @@ from typing import ClassVar, Final, get_args
 
 from checker.errors import CannotCheck
 from checker.history.model import Model, Signature
-from checker.history.s3.calls import LISTS, PIECE_BYTES_MAX, PUTS, READS, Action, Call, grouped
+from checker.history.s3.calls import LISTS, PIECE_BYTES_MAX, PUTS, READS, Action, S3Exchange, grouped
 from checker.history.s3.contents import check_contents
-from checker.history.s3.findings import Findings
 from checker.history.s3.freshness import check_freshness, condition_promise
 from checker.history.s3.keys import key_histories
 from checker.history.s3.listings import check_listings
 from checker.history.s3.order import STATES_MAX
+from checker.history.s3.promises import Findings
 from checker.history.s3.uploads import check_uploads
 from checker.history.s3.versions import check_versions
 from checker.operations import Operation
@@ -34,7 +34,7 @@ _NEEDED_FOR: Final = {
 }
 
 
-def folders_of(calls: Sequence[Call]) -> dict[str, list[Call]]:
+def folders_of(calls: Sequence[S3Exchange]) -> dict[str, list[S3Exchange]]:
     """The calls of each folder that can be trusted, by the time of their invocation."""
     # A reply to HEAD has no error code. If a proxy or a starting store has sent a 404, those to HEAD may be such, too.
     if any(call.reply.status == 404 and call.outcome == "unknown" and not call.is_missing for call in calls):
@@ -42,7 +42,7 @@ def folders_of(calls: Sequence[Call]) -> dict[str, list[Call]]:
     return grouped(sorted(calls, key=lambda call: call.invoke_us), lambda call: call.folder)
 
 
-def check_calls(calls: Sequence[Call], findings: Findings, states_max: int = STATES_MAX) -> None:
+def check_calls(calls: Sequence[S3Exchange], findings: Findings, states_max: int = STATES_MAX) -> None:
     """Add to the findings what these calls show. They must be all the calls of their folders. Raises CannotCheck."""
     for own in folders_of(calls).values():
         keys = key_histories(own)
@@ -58,7 +58,7 @@ def check_calls(calls: Sequence[Call], findings: Findings, states_max: int = STA
                 findings.not_offered.update(dict.fromkeys(_needed_for(call), reason))
 
 
-def _needed_for(call: Call) -> tuple[str, ...]:
+def _needed_for(call: S3Exchange) -> tuple[str, ...]:
     """The promises that a store cannot keep without supporting this request."""
     request = call.request
     if request.is_conditional:
@@ -93,20 +93,22 @@ class S3Bucket(Model):
         raise CannotCheck("; ".join(findings.undecided.values()))
 
     def describe(self, operation: Operation) -> str:
-        return str(Call.of(operation))
+        return str(S3Exchange.of(operation))
 
     def is_evidence(self, operation: Operation) -> bool:
-        return operation.function in READS or (operation.function in LISTS and bool(Call.of(operation).reply.entries))
+        return operation.function in READS or (
+            operation.function in LISTS and bool(S3Exchange.of(operation).reply.entries)
+        )
 
 
-def _checked_call(operation: Operation) -> Call:
-    call = Call.of(operation)
+def _checked_call(operation: Operation) -> S3Exchange:
+    call = S3Exchange.of(operation)
     if sum(piece.size_bytes for piece in call.request.body) > PIECE_BYTES_MAX:
         raise CannotCheck(f"operation {operation.id}: its body has more than {PIECE_BYTES_MAX:,} bytes")
     return call
 
 
-def _require_separate_folders(calls: Sequence[Call]) -> None:
+def _require_separate_folders(calls: Sequence[S3Exchange]) -> None:
     for call in calls:
         names = call.request.keys or (call.request.key,)
         is_inside = all(name.count("/") >= 2 and name.startswith(f"{call.folder}/") for name in names)

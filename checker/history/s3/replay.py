@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from checker.errors import CannotCheck
-from checker.history.s3.calls import DELETES, LISTS, PUTS, READS, WRITES, Body, Call, Entry, body_digest
+from checker.history.s3.calls import DELETES, LISTS, PUTS, READS, WRITES, Body, ListedItem, S3Exchange, body_digest
 from checker.history.s3.model import folders_of
 from checker.resources import specs
 from checker.tla import tlc
@@ -27,7 +27,7 @@ _CONFIG: Final = "INIT TraceInit NEXT TraceNext VIEW TraceView CONSTANTS Id = {}
 _UNWRITTEN: Final = "<<-1>>"
 
 
-def replay(calls: Sequence[Call], tool: tlc.Tool, timeout_s: float) -> dict[str, Status]:
+def replay(calls: Sequence[S3Exchange], tool: tlc.Tool, timeout_s: float) -> dict[str, Status]:
     """TLC's verdict on each folder. Those that it has not accepted in time are unchecked. Raises CannotCheck."""
     folders = {name: _Folder(own) for name, own in folders_of(calls).items() if name}
     chosen = {name: folder for name, folder in folders.items() if folder.is_replayable()}
@@ -66,7 +66,7 @@ def _set(items: Iterable[object]) -> str:
 class _Folder:
     """Translates the calls of one folder into TLA+."""
 
-    def __init__(self, calls: Sequence[Call]) -> None:
+    def __init__(self, calls: Sequence[S3Exchange]) -> None:
         self._calls = calls
         named = (call.request for call in calls if not call.request.action.startswith("List"))
         names = sorted({name for request in named for name in (request.key, request.source, *request.keys) if name})
@@ -109,7 +109,7 @@ class _Folder:
         order = _tuple(event for _, _, event in sorted(events))
         return f'[state |-> "{state}", calls |-> {_tuple(pairs)},\n events |-> {order}]'
 
-    def _is_replayed(self, call: Call) -> bool:
+    def _is_replayed(self, call: S3Exchange) -> bool:
         request = call.request
         if call.outcome == "unknown":
             return request.action in WRITES or request.action == "AbortMultipartUpload"
@@ -128,7 +128,7 @@ class _Folder:
     def _etag(self, etag: str) -> str:
         return self._body(self._by_etag.get(etag))
 
-    def _request(self, call: Call, key: int) -> str:
+    def _request(self, call: S3Exchange, key: int) -> str:
         request = call.request
         text = self._list_request(call) if request.action.startswith("List") else self._key_request(call, key)
         if request.version:
@@ -139,7 +139,7 @@ class _Folder:
             return f"IfMatch({self._etag(request.if_match)},{text})"
         return f"IfNoneMatch({text})" if request.if_none_match else text
 
-    def _key_request(self, call: Call, key: int) -> str:
+    def _key_request(self, call: S3Exchange, key: int) -> str:
         request, upload = call.request, self._number(call.request.upload)
         match request.action:
             case "GetObject" if not request.range:
@@ -163,7 +163,7 @@ class _Folder:
             case _:
                 return f"Delete({key})"
 
-    def _list_request(self, call: Call) -> str:
+    def _list_request(self, call: S3Exchange) -> str:
         request = call.request
         prefix = _set(number for name, number in self.keys.items() if name.startswith(request.key))
         if request.action == "ListObjectVersions":
@@ -172,7 +172,7 @@ class _Folder:
             return f"ListUploads({prefix})"
         return f"List({prefix},{sum(name <= request.after for name in self.keys)},{request.limit or len(self.keys)})"
 
-    def _reply(self, call: Call) -> str:
+    def _reply(self, call: S3Exchange) -> str:
         request, reply = call.request, call.reply
         if call.outcome == "unknown":
             return "Code(0)"
@@ -189,7 +189,7 @@ class _Folder:
             return f"Tagged({self._body(request.body) if request.part else self._etag(reply.etag)})"
         return f"[status |-> 200, {self._fields(call)}]"
 
-    def _fields(self, call: Call) -> str:
+    def _fields(self, call: S3Exchange) -> str:
         entries = call.reply.entries
         if call.request.action == "CreateMultipartUpload":
             return f"upload |-> {self._number(call.reply.upload)}"
@@ -203,11 +203,11 @@ class _Folder:
         latest = self._number(next((entry.id for entry in entries if entry.is_latest), ""))
         return f"versions |-> {versions}, markers |-> {markers}, latest |-> {latest}"
 
-    def _version(self, entry: Entry) -> str:
+    def _version(self, entry: ListedItem) -> str:
         return f"[id |-> {self._number(entry.id)}, body |-> {'<<0>>' if entry.is_marker else self._etag(entry.etag)}]"
 
 
-def _objects_seen(call: Call) -> Sequence[Entry]:
+def _objects_seen(call: S3Exchange) -> Sequence[ListedItem]:
     if call.request.action in LISTS:
         return call.reply.entries
-    return [Entry(call.request.key, call.reply.etag)] if call.request.action in READS and call.is_ok else []
+    return [ListedItem(call.request.key, call.reply.etag)] if call.request.action in READS and call.is_ok else []

@@ -5,11 +5,11 @@ Amazon documents that requests in flight during an abort may succeed, so only th
 
 from collections.abc import Sequence
 
-from checker.history.s3.calls import Call, grouped
-from checker.history.s3.findings import Findings
+from checker.history.s3.calls import S3Exchange, grouped
+from checker.history.s3.promises import Findings
 
 
-def check_uploads(calls: Sequence[Call], findings: Findings) -> None:
+def check_uploads(calls: Sequence[S3Exchange], findings: Findings) -> None:
     """Check the uploads of one folder."""
     by_upload = grouped(calls, lambda call: call.request.upload)
     lists = [call for call in calls if call.request.action == "ListMultipartUploads" and call.is_ok]
@@ -21,7 +21,7 @@ def check_uploads(calls: Sequence[Call], findings: Findings) -> None:
                 _check_listed(created, own, page, findings)
 
 
-def _check_aborted(created: Call, own: Sequence[Call], findings: Findings) -> None:
+def _check_aborted(created: S3Exchange, own: Sequence[S3Exchange], findings: Findings) -> None:
     abort = next((call for call in own if call.request.action == "AbortMultipartUpload" and call.is_ok), None)
     if abort is None or any(call.overlaps(abort) or (call.request.parts and call.precedes(abort)) for call in own):
         return
@@ -31,7 +31,7 @@ def _check_aborted(created: Call, own: Sequence[Call], findings: Findings) -> No
             findings.check("aborted-uploads", not call.is_ok, reason, created, abort, call)
 
 
-def _check_listed(created: Call, own: Sequence[Call], page: Call, findings: Findings) -> None:
+def _check_listed(created: S3Exchange, own: Sequence[S3Exchange], page: S3Exchange, findings: Findings) -> None:
     if not created.precedes(page) or not created.request.key.startswith(page.request.key):
         return
     is_listed = any(entry.id == created.reply.upload for entry in page.reply.entries)

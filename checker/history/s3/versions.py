@@ -6,16 +6,16 @@ Only requests that overlap no write of their key are checked: for those it is ce
 from collections.abc import Mapping, Sequence
 from itertools import combinations
 
-from checker.history.s3.calls import DELETES, READS, WRITES, Call, Entry, body_digest, grouped
-from checker.history.s3.findings import Findings
+from checker.history.s3.calls import DELETES, READS, WRITES, ListedItem, S3Exchange, body_digest, grouped
 from checker.history.s3.keys import KeyHistory
 from checker.history.s3.listings import listings
+from checker.history.s3.promises import Findings
 
-Versions = Mapping[str, Call]
+Versions = Mapping[str, S3Exchange]
 """The write that made each version or delete marker, by version id."""
 
 
-def check_versions(calls: Sequence[Call], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
+def check_versions(calls: Sequence[S3Exchange], keys: Mapping[str, KeyHistory], findings: Findings) -> None:
     """Check those keys of a folder whose versions were listed, with the key as the prefix."""
     pages = (call for call in calls if call.request.action == "ListObjectVersions" and call.request.key in keys)
     for name, own in grouped(pages, lambda call: call.request.key).items():
@@ -33,11 +33,11 @@ def check_versions(calls: Sequence[Call], keys: Mapping[str, KeyHistory], findin
                 _check_read(read, writes, quiet, findings)
 
 
-def _promise(*writes: Call) -> str:
+def _promise(*writes: S3Exchange) -> str:
     return "delete-markers" if any(write.request.action in DELETES for write in writes) else "version-order"
 
 
-def _check_ids(writes: Sequence[Call], findings: Findings) -> bool:
+def _check_ids(writes: Sequence[S3Exchange], findings: Findings) -> bool:
     """Whether each write has a version id of its own. Puts may lack one while versioning is being enabled."""
     made = grouped((call for call in writes if call.is_ok and not call.request.version), lambda c: c.reply.version)
     if unnamed := made.get(""):
@@ -50,11 +50,11 @@ def _check_ids(writes: Sequence[Call], findings: Findings) -> bool:
     return not shared
 
 
-def _is_quiet(writes: Sequence[Call], first: Call, last: Call) -> bool:
+def _is_quiet(writes: Sequence[S3Exchange], first: S3Exchange, last: S3Exchange) -> bool:
     return all(write.precedes(first) or last.precedes(write) for write in writes)
 
 
-def _existing(writes: Sequence[Call], at: Call) -> Versions:
+def _existing(writes: Sequence[S3Exchange], at: S3Exchange) -> Versions:
     earlier = [write for write in writes if write.precedes(at)]
     removed = {write.request.version for write in earlier}
     return {
@@ -62,11 +62,11 @@ def _existing(writes: Sequence[Call], at: Call) -> Versions:
     }
 
 
-def _entries(pages: Sequence[Call]) -> list[Entry]:
+def _entries(pages: Sequence[S3Exchange]) -> list[ListedItem]:
     return [entry for page in pages for entry in page.reply.entries if entry.key == page.request.key]
 
 
-def _check_listing(pages: Sequence[Call], writes: Sequence[Call], findings: Findings) -> None:
+def _check_listing(pages: Sequence[S3Exchange], writes: Sequence[S3Exchange], findings: Findings) -> None:
     existing, entries = _existing(writes, pages[0]), _entries(pages)
     listed = [entry.id for entry in entries]
     for version in sorted({*existing, *listed}):
@@ -79,7 +79,7 @@ def _check_listing(pages: Sequence[Call], writes: Sequence[Call], findings: Find
     _check_order(pages, existing, findings)
 
 
-def _check_order(pages: Sequence[Call], existing: Versions, findings: Findings) -> None:
+def _check_order(pages: Sequence[S3Exchange], existing: Versions, findings: Findings) -> None:
     entries = _entries(pages)
     for entry in entries:
         if entry.is_marker != (existing[entry.id].request.action in DELETES):
@@ -96,7 +96,9 @@ def _check_order(pages: Sequence[Call], existing: Versions, findings: Findings) 
         findings.violate(_promise(*latest, newer[0]), "the older version is the latest", *latest, newer[0], *pages)
 
 
-def _check_read(read: Call, writes: Sequence[Call], quiet: Sequence[Sequence[Call]], findings: Findings) -> None:
+def _check_read(
+    read: S3Exchange, writes: Sequence[S3Exchange], quiet: Sequence[Sequence[S3Exchange]], findings: Findings
+) -> None:
     existing = _existing(writes, read)
     if made := existing.get(read.request.version):
         reason = "the version is not read as it was written"
@@ -111,7 +113,7 @@ def _check_read(read: Call, writes: Sequence[Call], quiet: Sequence[Sequence[Cal
             findings.check(_promise(last), _returns(read, latest[0], writes), reason, *latest, last, *pages, read)
 
 
-def _returns(read: Call, write: Call, writes: Sequence[Call]) -> bool:
+def _returns(read: S3Exchange, write: S3Exchange, writes: Sequence[S3Exchange]) -> bool:
     if write.request.action in DELETES:
         return read.is_missing
     if read.request.action == "HeadObject" or read.request.range:

@@ -11,12 +11,11 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from checker.history import History, Operation, check_history, find_model
-from checker.history.s3.calls import Body, Call, Entry, Piece, Reply, Request, body_digest
-from checker.history.s3.findings import Findings
+from checker.history.s3.calls import Body, ListedItem, Piece, Reply, Request, S3Exchange, body_digest
 from checker.history.s3.keys import ABSENT, ObservedValue, Step
 from checker.history.s3.model import check_calls
 from checker.history.s3.order import STATES_MAX, contradiction, has_order
-from checker.history.s3.promises import PROMISES
+from checker.history.s3.promises import PROMISES, Findings
 from checker.history.s3.replay import SPEC, replay
 from checker.modelcheck import model
 from checker.tla import tlc
@@ -33,28 +32,28 @@ def body(label: str) -> Body:
     return (Piece(label, 10),)
 
 
-def call(start: int, end: int, request: Request, reply: Reply) -> Call:
-    return Call(start, "client", "", request, reply, start, end)
+def call(start: int, end: int, request: Request, reply: Reply) -> S3Exchange:
+    return S3Exchange(start, "client", "", request, reply, start, end)
 
 
-def put(start: int, end: int, label: str, reply: Reply | None = None, **more: Any) -> Call:
+def put(start: int, end: int, label: str, reply: Reply | None = None, **more: Any) -> S3Exchange:
     return call(start, end, Request("PutObject", KEY, body(label), **more), reply or Reply(200, etag=label))
 
 
-def create(start: int, end: int, label: str, reply: Reply | None = None) -> Call:
+def create(start: int, end: int, label: str, reply: Reply | None = None) -> S3Exchange:
     return put(start, end, label, reply, if_none_match=True)
 
 
-def get(start: int, end: int, label: str) -> Call:
+def get(start: int, end: int, label: str) -> S3Exchange:
     reply = Reply(200, etag=label, digest=body_digest(body(label))) if label else MISSING
     return call(start, end, Request("GetObject", KEY), reply)
 
 
-def delete(start: int, end: int, reply: Reply | None = None) -> Call:
+def delete(start: int, end: int, reply: Reply | None = None) -> S3Exchange:
     return call(start, end, Request("DeleteObject", KEY), reply or Reply(204))
 
 
-def page(start: int, *entries: Entry, is_truncated: bool = False) -> Call:
+def page(start: int, *entries: ListedItem, is_truncated: bool = False) -> S3Exchange:
     return call(start, start, Request("ListObjects", KEY), Reply(200, entries=entries, is_truncated=is_truncated))
 
 
@@ -63,7 +62,7 @@ UPLOAD: Final = (
     call(3, 4, Request("UploadPart", KEY, body("a"), upload="u", part=1), Reply(200, etag="p")),
     call(7, 8, Request("CompleteMultipartUpload", KEY, body("a"), upload="u", parts=("p",)), Reply(200, etag="a")),
 )
-CASES: Final[dict[str, tuple[list[Call], set[str]]]] = {
+CASES: Final[dict[str, tuple[list[S3Exchange], set[str]]]] = {
     "a lost write lands after a later one": ([put(1, 2, "a", LOST), put(3, 4, "b"), get(5, 6, "a")], set()),
     "a lost write may be the winner": ([create(1, 2, "a", LOST), create(3, 4, "b", FALSE)], set()),
     "a lost delete lets a second creator in": ([delete(1, 2, LOST), create(3, 6, "a"), create(4, 7, "b")], set()),
@@ -92,9 +91,9 @@ CASES: Final[dict[str, tuple[list[Call], set[str]]]] = {
 }
 
 
-def broken_by(calls: Sequence[Call]) -> set[str]:
+def broken_by(calls: Sequence[S3Exchange]) -> set[str]:
     findings = Findings()
-    check_calls([Call.of(each.as_operation()) for each in calls], findings)
+    check_calls([S3Exchange.of(each.as_operation()) for each in calls], findings)
     return set(findings.smallest)
 
 
@@ -105,7 +104,7 @@ def test_a_trace_breaks_exactly_its_promises(case: str) -> None:
 
 
 @st.composite
-def histories(draw: st.DrawFn) -> list[Call]:
+def histories(draw: st.DrawFn) -> list[S3Exchange]:
     """A few calls of one key with arbitrary replies, after one write."""
     calls, acknowledged, labels = [put(0, draw(st.integers(0, 3)), "0")], ["0"], ["", "0"]
     for start in range(1, draw(st.integers(2, 7))):
@@ -128,7 +127,7 @@ def test_tlc_and_the_check_refuse_the_same_histories() -> None:
 
     @settings(max_examples=200, derandomize=True, database=None)
     @given(histories())
-    def collect(calls: list[Call]) -> None:
+    def collect(calls: list[S3Exchange]) -> None:
         drawn.append(calls)
 
     collect()

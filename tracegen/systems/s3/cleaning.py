@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 from urllib.parse import unquote
 
-from checker.history.s3.calls import NO_REPLY, PUTS, WRITES, Action, Call, Entry, Request
+from checker.history.s3.calls import NO_REPLY, PUTS, WRITES, Action, ListedItem, Request, S3Exchange
 from tracegen.core.calling import together
 from tracegen.systems.s3.session import BACKOFF_S, S3Session
 
@@ -22,12 +22,12 @@ async def clean(session: S3Session) -> list[str]:
     return await _Cleaning(session).run()
 
 
-def written_keys(calls: Iterable[Call]) -> list[str]:
+def written_keys(calls: Iterable[S3Exchange]) -> list[str]:
     """The keys that any request has tried to write."""
     return sorted({call.request.key for call in calls if call.request.action in PUTS or call.request.part})
 
 
-def is_transient(call: Call) -> bool:
+def is_transient(call: S3Exchange) -> bool:
     """Whether the same request may succeed later."""
     return call.reply.status in (NO_REPLY, 408, 429) or (call.reply.status >= 500 and not call.is_unsupported)
 
@@ -42,10 +42,10 @@ class _Cleaning:
         calls = self._session.calls
         completed = {call.request.upload for call in calls if call.request.parts and call.is_ok}
         created = [call for call in calls if call.reply.upload and call.reply.upload not in completed]
-        await self._delete("ListMultipartUploads", {Entry(c.request.key, id=c.reply.upload) for c in created})
-        await self._delete("ListObjectsV2", {Entry(key) for key in written_keys(calls)})
+        await self._delete("ListMultipartUploads", {ListedItem(c.request.key, id=c.reply.upload) for c in created})
+        await self._delete("ListObjectsV2", {ListedItem(key) for key in written_keys(calls)})
         made = [call for call in calls if call.request.action in WRITES and call.reply.version]
-        await self._delete("ListObjectVersions", {Entry(c.request.key, id=c.reply.version) for c in made})
+        await self._delete("ListObjectVersions", {ListedItem(c.request.key, id=c.reply.version) for c in made})
         if self._session.target.bucket is None:
             call = await self._insist(0, Request("DeleteBucket"))
             if call is not None and (call.is_ok or call.reply.code == "NoSuchBucket"):
@@ -53,9 +53,9 @@ class _Cleaning:
             self._left.add(f"the bucket {self._session.bucket}")
         return sorted(self._left)
 
-    async def _delete(self, listing: Action, entries: set[Entry]) -> None:
+    async def _delete(self, listing: Action, entries: set[ListedItem]) -> None:
         """Delete these entries, and then the first page of the list until it has nothing new."""
-        prefix, swept = self._session.prefix, set[Entry]()
+        prefix, swept = self._session.prefix, set[ListedItem]()
         requests = len(self._session.calls)
         while len(swept) <= requests:  # a store that lists more has invented them
             await self._remove_all(_removal(listing, entry) for entry in entries if self._is_ours(entry))
@@ -70,7 +70,7 @@ class _Cleaning:
                 return
         self._left.add(f"anything below {prefix}")
 
-    def _is_ours(self, entry: Entry) -> bool:
+    def _is_ours(self, entry: ListedItem) -> bool:
         """A proxy, or a store on a file system, may resolve "..". No key of ours has it."""
         return entry.key.startswith(self._session.prefix) and ".." not in unquote(entry.key)
 
@@ -90,7 +90,7 @@ class _Cleaning:
         ):
             self._left.add(request.key)
 
-    async def _insist(self, client: int, request: Request) -> Call | None:
+    async def _insist(self, client: int, request: Request) -> S3Exchange | None:
         """Try one address after the other until there is a definite reply; None if the time runs out."""
         while time.monotonic() < self._end_s:
             call = await self._session.attempt(client, request)
@@ -102,7 +102,7 @@ class _Cleaning:
         return None
 
 
-def _removal(listing: Action, entry: Entry) -> Request:
+def _removal(listing: Action, entry: ListedItem) -> Request:
     if listing == "ListMultipartUploads":
         return Request("AbortMultipartUpload", entry.key, upload=entry.id)
     return Request("DeleteObject", entry.key, version=entry.id)

@@ -17,9 +17,9 @@ from typing import Final
 
 from botocore.credentials import Credentials
 
-from checker.history.s3.calls import NOT_SENT, Call, Request
-from checker.history.s3.findings import Findings
+from checker.history.s3.calls import NOT_SENT, Request, S3Exchange
 from checker.history.s3.model import check_calls
+from checker.history.s3.promises import Findings
 from checker.history.s3.replay import replay
 from checker.scope import Scope
 from checker.tla import tlc
@@ -95,7 +95,7 @@ class Conformance:
     def suite(self) -> Suite:
         return Suite(self._workloads, [self._verdict])
 
-    def submit(self, calls: Sequence[Call]) -> None:
+    def submit(self, calls: Sequence[S3Exchange]) -> None:
         """Begin to check those of the run's calls that are new. No folder of theirs may be used again."""
         self._checking.append(self._thread.submit(self._check, calls[self._submitted :]))
         self._submitted = len(calls)
@@ -110,7 +110,7 @@ class Conformance:
         self._workload: _S3Workload = kind(self, context)
         return [self._workload]
 
-    def _check(self, calls: Sequence[Call]) -> None:
+    def _check(self, calls: Sequence[S3Exchange]) -> None:
         check_calls(calls, self._findings)
         if self.tool is not None and calls:
             self._replayed |= replay(calls, self.tool, REPLAY_S)
@@ -200,14 +200,14 @@ class _S3Workload(Workload):
             for _ in range(math.ceil(self._test.operations / REQUESTS_PER_VERSIONS_PROBE)):
                 await probes.versions(self.session)
 
-    async def _repeat(self, request: Request) -> Call:
+    async def _repeat(self, request: Request) -> S3Exchange:
         for _ in range(FIRST_ATTEMPTS):
             call = await self.session.send(0, request)
             if not is_transient(call):
                 break
         return call
 
-    def _require(self, call: Call) -> None:
+    def _require(self, call: S3Exchange) -> None:
         if call.reply.code == NOT_SENT:
             url = call.url.rpartition("/")[0]
             raise HarnessError(f"cannot connect to {url}: {self.session.connection_error}; check --endpoint")
@@ -306,5 +306,5 @@ class _UnderFaults(_S3Workload):
                     raise HarnessError(f"{key} cannot be read {READ_BACK_S:g} s after the faults; see the nodes' logs")
 
 
-def _error(call: Call) -> str:
+def _error(call: S3Exchange) -> str:
     return f"{call.reply.status or ''} {call.reply.code}".strip()

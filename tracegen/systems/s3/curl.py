@@ -2,12 +2,12 @@
 
 import shlex
 
-from checker.history.s3.calls import Call
+from checker.history.s3.calls import S3Exchange
 from tracegen.systems.s3 import wire
 from tracegen.systems.s3.session import S3Target
 
 
-def curl_line(call: Call, target: S3Target) -> str:
+def curl_line(call: S3Exchange, target: S3Target) -> str:
     """The command. It takes credentials from the environment, so a report has no secret."""
     url, _, bucket = call.url.rpartition("/")
     request, message = call.request, wire.encode(call.request, bucket, target.region)

@@ -2,22 +2,24 @@
 
 from collections.abc import Sequence
 
-from checker.history.s3.calls import Call, Request
+from checker.history.s3.calls import Request, S3Exchange
 from tracegen.systems.s3.session import SMALL_BYTES, S3Session
 
 
-async def create(session: S3Session, client: int, key: str) -> Call:
+async def create(session: S3Session, client: int, key: str) -> S3Exchange:
     """Create an upload."""
     return await session.send(client, Request("CreateMultipartUpload", key))
 
 
-async def add_part(session: S3Session, client: int, created: Call, number: int, size_bytes: int = SMALL_BYTES) -> Call:
+async def add_part(
+    session: S3Session, client: int, created: S3Exchange, number: int, size_bytes: int = SMALL_BYTES
+) -> S3Exchange:
     """Send a new body as a part of an upload that was created successfully."""
     body, upload = session.body(size_bytes), created.reply.upload
     return await session.send(client, Request("UploadPart", created.request.key, body, upload=upload, part=number))
 
 
-def completion(parts: Sequence[Call]) -> Request:
+def completion(parts: Sequence[S3Exchange]) -> Request:
     """The request that completes an upload with these parts, which must have succeeded."""
     first, body = parts[0].request, tuple(piece for part in parts for piece in part.request.body)
     etags = tuple(part.reply.etag for part in parts)

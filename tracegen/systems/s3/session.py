@@ -18,7 +18,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from msgspec.structs import replace
 
-from checker.history.s3.calls import NO_REPLY, NOT_SENT, PUTS, Body, Call, Piece, Reply, Request
+from checker.history.s3.calls import NO_REPLY, NOT_SENT, PUTS, Body, Piece, Reply, Request, S3Exchange
 from tracegen.clients.http import HttpConnection
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.history import Recorder, RunClock
@@ -58,7 +58,7 @@ class S3Session:
         self.prefix = f"{name}/"
         self.recorder = recorder
         self._now_us = (recorder.clock if recorder else RunClock()).now_us
-        self.calls: list[Call] = []
+        self.calls: list[S3Exchange] = []
         self.servers: set[str] = set()
         """The values of the Server header."""
         self.connection_error = ""
@@ -76,7 +76,7 @@ class S3Session:
         """A body unlike any other."""
         return (Piece(wire.label(next(self._labels)), size_bytes),)
 
-    async def send(self, client: int, request: Request) -> Call:
+    async def send(self, client: int, request: Request) -> S3Exchange:
         """Send a request, and back off if the store is unavailable. Raises HarnessError after OUTAGE_S of that."""
         call, url = await self.attempt(client, request), self._url(client)
         if not is_unanswered(call):
@@ -88,7 +88,7 @@ class S3Session:
         await asyncio.sleep(BACKOFF_S)
         return call
 
-    async def attempt(self, client: int, request: Request) -> Call:
+    async def attempt(self, client: int, request: Request) -> S3Exchange:
         """Send a request. It is recorded even if the task is cancelled."""
         url = self._url(client)
         message = self._signed(url, wire.encode(request, self.bucket, self.target.region))
@@ -96,7 +96,7 @@ class S3Session:
         try:
             reply = await self._exchange(url, request, message)
         finally:
-            call = Call(
+            call = S3Exchange(
                 len(self.calls), f"c{client}", f"{url}/{self.bucket}", request, reply, invoke_us, self._now_us()
             )
             self.calls.append(call)
@@ -104,17 +104,17 @@ class S3Session:
                 self.recorder.record(call.as_operation(), is_write=request.action in PUTS)
         return call
 
-    async def put(self, client: int, key: str, size_bytes: int = SMALL_BYTES) -> Call:
+    async def put(self, client: int, key: str, size_bytes: int = SMALL_BYTES) -> S3Exchange:
         """Write a new body without a condition."""
         return await self.send(client, Request("PutObject", key, self.body(size_bytes)))
 
-    async def get(self, client: int, key: str) -> Call:
+    async def get(self, client: int, key: str) -> S3Exchange:
         """Read the whole current object."""
         return await self.send(client, Request("GetObject", key))
 
-    async def pages(self, client: int, request: Request) -> list[Call]:
+    async def pages(self, client: int, request: Request) -> list[S3Exchange]:
         """Follow a list to its end, or until a page fails or leads back to an earlier one."""
-        pages: list[Call] = []
+        pages: list[S3Exchange] = []
         while len(pages) < PAGES_MAX and all(request != page.request for page in pages):
             pages.append(await self.send(client, request))
             reply = pages[-1].reply
@@ -175,7 +175,7 @@ class _Signer(S3SigV4Auth):  # type: ignore[misc]
         return wire.UNSIGNED_PAYLOAD
 
 
-def is_unanswered(call: Call) -> bool:
+def is_unanswered(call: S3Exchange) -> bool:
     """Whether the store failed to say what became of a request, although the client waited for it."""
     is_open = call.outcome == "unknown" or call.reply.code == NOT_SENT
     return is_open and call.request.delivery not in ("cut", "unheard")

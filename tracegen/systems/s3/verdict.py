@@ -4,9 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from checker.history.s3.findings import Findings, Violation
 from checker.history.s3.model import S3Bucket
-from checker.history.s3.promises import PROMISES
+from checker.history.s3.promises import PROMISES, Findings, Violation
 from checker.terminal import one_line
 from checker.verdict import Anomaly, Check, Status
 from tracegen.systems.s3.curl import curl_line

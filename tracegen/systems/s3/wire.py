@@ -12,7 +12,7 @@ from xml.sax.saxutils import escape
 from defusedxml.ElementTree import fromstring
 from msgspec.structs import replace
 
-from checker.history.s3.calls import LISTS, READS, Entry, Reply, Request, content, digest
+from checker.history.s3.calls import LISTS, READS, ListedItem, Reply, Request, content, digest
 from tracegen.core.cluster import Response
 
 DEFAULT_REGION: Final = "us-east-1"
@@ -192,7 +192,7 @@ def _with_document(request: Request, reply: Reply, root: Element | None) -> Repl
 def _page(root: Element) -> Reply:
     name: Callable[[str], str] = unquote_plus if _text(root, "EncodingType") == "url" else str
     entries = tuple(
-        Entry(
+        ListedItem(
             key=name(_text(each, "Key")),
             etag=_text(each, "ETag").strip('"'),
             id=_text(each, "VersionId") or _text(each, "UploadId"),

@@ -16,7 +16,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from checker.history import check_history, find_model, read_history
-from checker.history.s3.calls import Call
+from checker.history.s3.calls import S3Exchange
 from checker.history.s3.promises import PROMISES
 from checker.history.s3.replay import replay
 from checker.tla import tlc
@@ -128,15 +128,15 @@ def test_two_addresses_that_do_not_share_their_writes_are_found_out() -> None:
     assert {"read-after-write", "list-after-write", "one-creator"} <= set(verdict.refused_by)
 
 
-def witnessed_history(flaw: str) -> list[Call]:
+def witnessed_history(flaw: str) -> list[S3Exchange]:
     """Certify a flawed store, and return the calls of the folder that shows the flaw."""
     with serving(flaw) as server:
         verdict = check_store(server)
     assert set(verdict.refused_by) - (CONSEQUENCES.get(flaw, set()) - {flaw}) == {flaw}
     assert 1 <= len(verdict.check(flaw).anomalies[0].witness) <= 4, flaw
     assert server.bucket.is_empty, flaw
-    calls = [Call.of(operation) for operation in read_history(Path(verdict.run)).operations]
-    return [call for call in calls if call.folder == Call.of(verdict.check(flaw).anomalies[0].witness[0]).folder]
+    calls = [S3Exchange.of(operation) for operation in read_history(Path(verdict.run)).operations]
+    return [call for call in calls if call.folder == S3Exchange.of(verdict.check(flaw).anomalies[0].witness[0]).folder]
 
 
 @pytest.mark.parametrize("flaw", QUICK)
