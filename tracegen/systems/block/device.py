@@ -24,7 +24,7 @@ SERVER: Final = "server"
 CONNECTIONS_MAX: Final = 4
 RETRY_S: Final = 0.05
 PAUSE_S: Final = 0.002
-"""Between a client's requests during the fault, which may take a while."""
+"""Between a client's requests once the fault has taken as long as a round. Until then they keep the queue full."""
 
 
 class DeviceConnection(Device, Protocol):
@@ -174,9 +174,9 @@ class _Rounds(Workload):
             if len(self._load.history) >= enough:
                 is_due.set()
             is_done = await self._load.perform(device, self._load.draw(self._rng, self._session, device.abilities))
-            if is_due.is_set():
-                if not is_done:
-                    return
+            if is_due.is_set() and not is_done:
+                return
+            if len(self._load.history) >= enough + self._plan.requests:
                 await asyncio.sleep(PAUSE_S)
 
     async def _end_session(self) -> None:

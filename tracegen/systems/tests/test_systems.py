@@ -99,13 +99,13 @@ class Sloppy(ToySystem):
 """)
     arguments = ("--clients", "1", "--faults", "pause", "--seconds", "0", "--fault-seconds", "0.1")
     summary = tracegen("run", "--system", "sloppy.py", *arguments).stdout
-    for line in ("3  unknown: KeyError: 'k2' (sloppy.py:", "1  refused: HTTP 503", "1  refused: HTTP 507"):
+    for line in ("3  unknown: KeyError: 'k2' (sloppy.py:", "1  failed: HTTP 503", "1  failed: HTTP 507"):
         assert line in summary
 
 
 def test_a_partition_that_the_nodes_bypass_gives_no_verdict() -> None:
     Path("direct.toml").write_text(TOY_TOML.replace("n1.advertised", "n1.listen"))
-    (reason,) = verdict_on("direct.toml", 2, "--faults", "partition", "--fault-seconds", "0.1")["reasons"]
+    (reason,) = verdict_on("direct.toml", 2, "--faults", "partition", "--fault-seconds", "0.1")["checks"][-1]["reasons"]
     assert reason.startswith("partition never took effect: no node has used these links")
 
 
@@ -116,7 +116,7 @@ class Once(ToySystem):
     def command(self, node):
         return ["sh", "-c", "echo corrupt; exit 3"] if node.log.exists() else super().command(node)
 """)
-    reason = verdict_on("once.py", 2, "--faults", "kill")["reasons"][0]
+    reason = verdict_on("once.py", 2, "--faults", "kill")["checks"][-1]["reasons"][0]
     assert "kill-1 could not be healed" in reason and "exit code 3" in reason and "corrupt" in reason
 
 
