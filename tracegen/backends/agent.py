@@ -6,6 +6,7 @@ this file needs only Python's standard library. Each command is a line of JSON, 
 """
 
 import asyncio
+import errno
 import filecmp
 import json
 import os
@@ -51,9 +52,15 @@ def dropped_packets(peer: str) -> int:
 def fill(disk: str, free_bytes: int) -> int:
     """Fill the disk until this much space is free. Returns the free space in bytes."""
     with _filler(disk).open("ab") as filler:
-        wanted = filler.tell() + _free_bytes(disk) - free_bytes
-        if wanted > filler.tell():
-            os.posix_fallocate(filler.fileno(), 0, wanted)
+        size_bytes = filler.tell()
+        while (excess := _free_bytes(disk) - free_bytes) > 0:
+            step = (excess + 1) // 2  # the node writes meanwhile, so all of it may no longer fit
+            try:
+                os.posix_fallocate(filler.fileno(), size_bytes, step)
+                size_bytes += step
+            except OSError as error:
+                if error.errno != errno.ENOSPC:
+                    raise
     return _free_bytes(disk)
 
 
