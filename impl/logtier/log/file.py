@@ -146,7 +146,7 @@ class LogContents:
 
 
 class FileLog:
-    """See `interface.Log`. Only one process may use the files. After a disk error, the next call reads it anew."""
+    """See `OrderedLog`. Only one process may use the files. After a disk error, the next call reads it anew."""
 
     def __init__(self, files: LogFiles, clock: Clock, segment_bytes: int = SEGMENT_BYTES) -> None:
         self._files = files

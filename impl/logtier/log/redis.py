@@ -80,7 +80,7 @@ _DURABLE: Final = {"appendonly": "yes", "appendfsync": "always", "maxmemory-poli
 
 
 class RedisLog:
-    """See `interface.Log`. Its keys begin with `{name}:`. It needs Redis 6.2 or later."""
+    """See `interface.OrderedLog`. Its keys begin with `{name}:`. It needs Redis 6.2 or later."""
 
     def __init__(self, url: str, password: str, name: str, timeout_s: float) -> None:
         self._client = redis.asyncio.Redis.from_url(

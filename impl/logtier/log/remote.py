@@ -94,7 +94,7 @@ class LogServer:
 
 
 class RemoteLog:
-    """See `interface.Log`. It keeps as many connections as it had calls at once."""
+    """See `interface.OrderedLog`. It keeps as many connections as it had calls at once."""
 
     def __init__(self, host: str, port: int, secret: str, timeout_s: float) -> None:
         self._host = host

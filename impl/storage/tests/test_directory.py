@@ -16,7 +16,9 @@ from impl.storage.tests.rig import only_disk, store_on
 
 def test_a_second_process_is_refused_with_the_pid_of_the_first(tmp_path: Path) -> None:
     lock = DirectoryLock(tmp_path)
-    attempt = "import sys, pathlib\nfrom impl.storage.layout import Lock\nLock(pathlib.Path(sys.argv[1]))"
+    attempt = (
+        "import sys, pathlib\nfrom impl.storage.layout import DirectoryLock\nDirectoryLock(pathlib.Path(sys.argv[1]))"
+    )
     refused = subprocess.run(
         [sys.executable, "-c", attempt, str(tmp_path)], capture_output=True, text=True, check=False
     )
@@ -27,7 +29,10 @@ def test_a_second_process_is_refused_with_the_pid_of_the_first(tmp_path: Path) -
 
 
 def test_a_lock_ends_with_its_process_however_that_ends(tmp_path: Path) -> None:
-    attempt = "import os, sys, pathlib\nfrom impl.storage.layout import Lock\nlock = Lock(pathlib.Path(sys.argv[1]))\n"
+    attempt = (
+        "import os, sys, pathlib\nfrom impl.storage.layout import DirectoryLock\n"
+        "lock = DirectoryLock(pathlib.Path(sys.argv[1]))\n"
+    )
     attempt += "os.abort()"
     ended = subprocess.run([sys.executable, "-c", attempt, str(tmp_path)], capture_output=True, check=False)
     assert ended.returncode < 0

@@ -21,7 +21,7 @@ from tracegen.systems.amberio.sim.recorder import (
 
 
 class MemoryFiles:
-    """Implements `impl.storage.log.files.Files`, beginning with these durable contents.
+    """Implements `impl.storage.log.files.LogFiles`, beginning with these durable contents.
 
     Each operation is followed by a mark with `responses`, so that `states.crashes` tries a crash after every one. While
     the disk `is_full`, a write fails after some of its bytes.

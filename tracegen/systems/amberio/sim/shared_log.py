@@ -79,7 +79,7 @@ class SharedLog:
 
 
 class SimLogClient:
-    """The log as one node reaches it; see `impl.logtier.log.interface.Log`."""
+    """The log as one node reaches it; see `impl.logtier.log.interface.OrderedLog`."""
 
     def __init__(self, shared: SharedLog, node: str) -> None:
         self._shared = shared
