@@ -166,7 +166,7 @@ def test_a_spec_mutant_is_refuted_by_the_invariant_that_it_names_alone(counter: 
         (MUTANT.replace('"small"', '"big"'), "there is no model 'big'; there are small"),
         (MUTANT.replace('"Small"', '"Large"'), "the model 'small' does not check 'Large'"),
         (MUTANT.replace("why = ", "because = "), "because"),
-        ("[[spec mutant", "counter.toml"),
+        ("[[mutant", "mutants.toml"),
     ],
 )
 def test_a_spec_mutant_that_cannot_be_made_exits_with_2_and_says_why(
