@@ -160,8 +160,8 @@ def test_a_spec_mutant_is_refuted_by_the_invariant_that_it_names_alone(counter: 
 @pytest.mark.parametrize(
     ("mutants", "expected"),
     [
-        (MUTANT.replace("'x < 3'", "'x < 9'"), "must stand exactly once, on one line, in Counter.tla; found 0"),
-        (MUTANT.replace("'x < 3'", "'x'"), "must stand exactly once, on one line, in Counter.tla; found 8"),
+        (MUTANT.replace("'x < 3'", "'x < 9'"), "must occur once, on one line, in Counter.tla; found 0"),
+        (MUTANT.replace("'x < 3'", "'x'"), "must occur once, on one line, in Counter.tla; found 8"),
         (MUTANT.replace('"Counter"', '"Other"'), "Other.tla"),
         (MUTANT.replace('"small"', '"big"'), "there is no model 'big'; there are small"),
         (MUTANT.replace('"Small"', '"Large"'), "the model 'small' does not check 'Large'"),
