@@ -76,7 +76,7 @@ ReplyAfter(n) ==
 
 GivesRepliesOfS3 ==
     [][\A o \in DOMAIN responded' \ DOMAIN responded :
-           ReplyAfter(Len(responded'[o])) \in S3!Replies(o)]_answered
+           ReplyAfter(Len(responded'[o])) \in S3!Replies(o)]_responded
 
 THEOREM ARegisterIsAKeyOfABucket == Stuttering => TakesStepsOfS3 /\ GivesRepliesOfS3
 =============================================================================
