@@ -171,7 +171,7 @@ def test_a_renewed_certificate_is_shown_after_sighup_and_a_wrong_one_is_not(
     install(renewed)
 
 
-def test_nodes_do_not_meet_by_tls(nodes: TlsNodes) -> None:
+def test_the_tls_port_for_clients_refuses_peer_links(nodes: TlsNodes) -> None:
     context = ssl.create_default_context(cafile=nodes.files["certificate_file"])
     with (
         socket.create_connection(("127.0.0.1", nodes.tls_port), timeout=10) as plain,
@@ -179,7 +179,7 @@ def test_nodes_do_not_meet_by_tls(nodes: TlsNodes) -> None:
     ):
         client.sendall(b"GET /internal/v1/rpc HTTP/1.1\r\nHost: h\r\nConnection: Upgrade\r\nUpgrade: amberio\r\n\r\n")
         response = client.recv(65536)
-        assert response.startswith(b"HTTP/1.1 400 ") and b"nodes do not meet by TLS" in response
+        assert response.startswith(b"HTTP/1.1 400 ") and b"TLS for clients only" in response
 
 
 def test_without_tls_the_tls_port_answers_nothing(nodes: TlsNodes) -> None:
