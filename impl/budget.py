@@ -109,7 +109,7 @@ class Budget:
             self._grant()
         if not waiter.granted.done():
             raise Overloaded(
-                f"{self.held_bytes} of the {self._bytes_max} {self._what} are in use, and none came free for this "
+                f"{self.held_bytes} of the {self._bytes_max} {self._what} are in use, and none became free for this "
                 f"client in {wait_s:g} s; slow down"
             )
 

@@ -63,7 +63,7 @@ class MalformedRequest(AmberioError):
     """The request is not HTTP/1.x."""
 
     code, status = "MalformedRequest", 400
-    remedy = "Check the client, and any proxy before the node."
+    remedy = "Check the client, and any proxy in front of the node."
 
 
 class Unauthorised(AmberioError):
@@ -119,7 +119,7 @@ class Conflict(AmberioError):
     """The expected generation is not the current one."""
 
     code, status = "GenerationConflict", 409
-    remedy = "Read the object again, then decide anew."
+    remedy = "Read the object again, then decide whether to retry."
 
 
 class WriteIdReused(AmberioError):
@@ -140,7 +140,7 @@ class PreconditionFailed(AmberioError):
     """A condition of the request does not hold."""
 
     code, status = "PreconditionFailed", 412
-    remedy = "Read the object again, then decide anew."
+    remedy = "Read the object again, then decide whether to retry."
 
 
 class TooLarge(AmberioError):
@@ -175,7 +175,7 @@ class RangeNotSatisfiable(AmberioError):
     """The object does not have these bytes."""
 
     code, status = "InvalidRange", 416
-    remedy = "Ask for bytes that it has."
+    remedy = "Request a range within the object."
 
 
 class HeaderTooLarge(AmberioError):
@@ -189,7 +189,7 @@ class InternalError(AmberioError):
     """An unexpected error. Its text goes to the log, and not to the client."""
 
     code, status = "InternalError", 500
-    remedy = "Look into the log of the node, and report what it says."
+    remedy = "Check the node's log, and report the error."
 
 
 def as_ours(error: Exception) -> "AmberioError":
@@ -237,14 +237,14 @@ class LogUnavailable(NotReady):
     """The ordered log cannot be reached, or cannot be used; nothing was done."""
 
     code = "LogUnavailable"
-    remedy = "Try again; and see that the log runs ([log tier](log-tier.md))."
+    remedy = "Check that the log is running, then retry ([log tier](log-tier.md))."
 
 
 class LogGap(NotReady):
     """The log, the archive and this node do not form one history without a gap; nothing was done."""
 
     code = "LogGap"
-    remedy = "Put back what was lost, or continue from the archive ([log tier](log-tier.md#when-something-is-lost))."
+    remedy = "Restore what was lost, or continue from the archive ([log tier](log-tier.md#when-something-is-lost))."
 
 
 class HistoryExpired(InvalidArgument):
@@ -313,7 +313,7 @@ class ChecksumMismatch(AmberioError):
     """No replica has an intact copy of a part; corrupt bytes are never served."""
 
     code, status = "DataCorrupted", 500
-    remedy = "Put the object back from a copy of yours, or from a backup ([backup](backup.md))."
+    remedy = "Restore the object from your own copy, or from a backup ([backup](backup.md))."
 
 
 class KeyUnavailable(AmberioError):
@@ -425,7 +425,7 @@ class ArchiveCorrupted(ArchiveError):
     """Bytes do not match their digest: an upload was not stored, or a download must not be served."""
 
     code, status = "ArchiveCorrupted", 500
-    remedy = "Try again; if it stays so, write the object anew."
+    remedy = "Try again; if the error persists, rewrite the object."
 
 
 class ArchiveRefused(ArchiveError):
@@ -435,7 +435,7 @@ class ArchiveRefused(ArchiveError):
     """
 
     code, status = "ArchiveRefused", 502
-    remedy = "Check the archive's settings, and the rights of its keys."
+    remedy = "Check the archive's settings, and its keys' permissions."
 
 
 class ObjectRefused(ArchiveRefused):

@@ -101,7 +101,7 @@ class Histogram(Family, frozen=True, kw_only=True):
 
 HTTP_REQUEST_SECONDS: Final = Histogram(
     "amberio_http_request_seconds",
-    "Time from a request to its answer.",
+    "Time from a request to its response.",
     ("operation", "status"),
     bounds=(0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0),
 )
@@ -131,9 +131,9 @@ UPLOAD_SECONDS: Final = Histogram(
 )
 RATE_LIMITED: Final = Counter("amberio_rate_limited", "Requests refused by the rate limit of a key or an account.")
 AUDIT_EVENTS: Final = Counter("amberio_audit_events", "Events recorded in the audit log.", ("kind",))
-AUDIT_LOST: Final = Counter("amberio_audit_lost", "Audit events dropped, as too many waited for the disk.")
-HTTP_IN_FLIGHT: Final = Gauge("amberio_http_in_flight", "Requests that are being answered.")
-HTTP_UNREAD_BYTES: Final = Gauge("amberio_http_unread_bytes", "Memory for bodies that have arrived and wait.")
+AUDIT_LOST: Final = Counter("amberio_audit_lost", "Audit events dropped because the write queue was full.")
+HTTP_IN_FLIGHT: Final = Gauge("amberio_http_in_flight", "Requests in progress.")
+HTTP_UNREAD_BYTES: Final = Gauge("amberio_http_unread_bytes", "Memory for buffered request bodies.")
 DOCUMENT_BYTES: Final = Gauge("amberio_document_bytes", "Memory that requests have reserved for documents.")
 WORKERS_BUSY: Final = Gauge("amberio_workers_busy", "Worker processes that are running a job.")
 HTTP_CONNECTIONS: Final = Gauge("amberio_http_connections", "Open client connections.")
@@ -143,13 +143,13 @@ GRPC_CALL_SECONDS: Final = Histogram(
     ("method", "code"),
     bounds=HTTP_REQUEST_SECONDS.bounds,
 )
-GRPC_IN_FLIGHT: Final = Gauge("amberio_grpc_in_flight", "gRPC calls that are being answered.")
+GRPC_IN_FLIGHT: Final = Gauge("amberio_grpc_in_flight", "gRPC calls in progress.")
 GRPC_CONNECTIONS: Final = Gauge("amberio_grpc_connections", "Open client connections that speak gRPC.")
 
 # -- the process
 
 RESIDENT_BYTES: Final = Gauge("process_resident_memory_bytes", "Memory in use.")
-RESIDENT_PEAK_BYTES: Final = Gauge("process_resident_memory_peak_bytes", "Most memory ever in use.")
+RESIDENT_PEAK_BYTES: Final = Gauge("process_resident_memory_peak_bytes", "Peak memory use.")
 CPU_SECONDS: Final = Counter("process_cpu_seconds", "CPU time of the process, user and system.")
 START_TIME_SECONDS: Final = Gauge("process_start_time_seconds", "When the node began to serve, since 1970.")
 OPEN_FDS: Final = Gauge("process_open_fds", "Open files and sockets.")
@@ -160,7 +160,7 @@ LOOP_DELAY_SECONDS: Final = Histogram(
     "How late the event loop runs a timer; each step of a request waits as long.",
     bounds=(0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0),
 )
-CHECK_FAILING: Final = Gauge("amberio_check_failing", "1 if this check of `/_ready` finds a fault, else 0.", ("check",))
+CHECK_FAILING: Final = Gauge("amberio_check_failing", "1 if this check of `/_ready` fails, else 0.", ("check",))
 RELOADS: Final = Counter("amberio_reloads", "Reloads of a part of the configuration.", ("part", "result"))
 BACKGROUND_PASSES: Final = Counter("amberio_background_passes", "Finished passes of each background task.", ("task",))
 BACKGROUND_ERRORS: Final = Counter("amberio_background_errors", "Failed passes of each background task.", ("task",))
@@ -173,7 +173,7 @@ COMMIT_SECONDS: Final = Histogram(
     bounds=(0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 1.0),
 )
 STEPS: Final = Counter("amberio_steps", "Register steps that were committed; many share a commit.")
-STEPS_QUEUED: Final = Gauge("amberio_steps_queued", "Register steps that wait for the disk.")
+STEPS_QUEUED: Final = Gauge("amberio_steps_queued", "Register steps queued for the disk.")
 STEPS_QUEUED_BYTES: Final = Gauge("amberio_steps_queued_bytes", "Bytes of the bodies in these steps.")
 CACHE_REGISTERS: Final = Gauge("amberio_cache_registers", "Registers in memory.")
 CACHE_BYTES: Final = Gauge("amberio_cache_bytes", "Size of the registers in memory, estimated.")
@@ -190,8 +190,8 @@ DISK_FREE_BYTES: Final = Gauge("amberio_disk_free_bytes", "Free space on the dis
 DISK_SLOTS: Final = Gauge("amberio_disk_slots", "Slots whose data the disk holds.", ("disk",))
 PARTS_STORED: Final = Counter("amberio_parts_stored", "Parts written.")
 PARTS_STORED_BYTES: Final = Counter("amberio_parts_stored_bytes", "Bytes of parts written.")
-PARTS_READ: Final = Counter("amberio_parts_read", "Parts read whose digest was right.")
-PARTS_CORRUPT: Final = Counter("amberio_parts_corrupt", "Parts read whose digest was wrong.")
+PARTS_READ: Final = Counter("amberio_parts_read", "Parts read with a valid digest.")
+PARTS_CORRUPT: Final = Counter("amberio_parts_corrupt", "Parts read with a digest mismatch.")
 PARTS_COLLECTED: Final = Counter("amberio_parts_collected", "Parts deleted because no head names them.")
 PARTS_COLLECTED_BYTES: Final = Counter("amberio_parts_collected_bytes", "Bytes of parts deleted for that reason.")
 GC_PASSES: Final = Counter("amberio_gc_passes", "Finished passes over all parts of this node.")
@@ -214,7 +214,7 @@ SLOTS_WITHOUT_QUORUM: Final = Gauge(
     "Slots that this node cannot serve, as it reaches no write quorum for them.",
 )
 QUORUM_ROUNDS: Final = Counter("amberio_quorum_rounds", "Prepare and Accept rounds of this coordinator.", ("phase",))
-QUORUM_LOST: Final = Counter("amberio_quorum_lost", "Attempts that got no quorum: outbid, or replicas were away.")
+QUORUM_LOST: Final = Counter("amberio_quorum_lost", "Attempts that got no quorum: preempted, or replicas were down.")
 PATH_WAITS: Final = Counter("amberio_path_waits", "Operations that queued behind another one on the same path.")
 CLOCK_BEHIND: Final = Gauge(
     "amberio_clock_behind_seconds",
@@ -235,7 +235,7 @@ HEALING_BEHIND: Final = Counter("amberio_healing_behind", "Paths on which anothe
 HEALING_HEALED: Final = Counter("amberio_healing_healed", "Such paths that have caught up.")
 HEALING_ERRORS: Final = Counter("amberio_healing_errors", "Such paths that could not catch up; they are tried again.")
 READ_REPAIR_FOUND: Final = Counter("amberio_read_repair_found", "Stale replicas noticed by this node's reads.")
-READ_REPAIR_NOTICES: Final = Counter("amberio_read_repair_notices", "Notices of that sent to other nodes.")
+READ_REPAIR_NOTICES: Final = Counter("amberio_read_repair_notices", "Stale-replica notices sent to other nodes.")
 READ_REPAIR_STALE: Final = Counter("amberio_read_repair_stale_paths", "Paths of this node found stale by a read.")
 READ_REPAIR_DROPPED: Final = Counter(
     "amberio_read_repair_dropped", "Notices dropped because too many were under way; healing finds these paths, too."
@@ -243,12 +243,12 @@ READ_REPAIR_DROPPED: Final = Counter(
 TOMBSTONES_WATCHED: Final = Gauge("amberio_tombstones_watched", "Tombstones of this node.")
 TOMBSTONES_COLLECTED: Final = Counter("amberio_tombstones_collected", "Tombstones forgotten, as all replicas had them.")
 TOMBSTONES_KEPT: Final = Counter(
-    "amberio_tombstones_kept", "Attempts to forget one that failed, as a replica was away or had something else."
+    "amberio_tombstones_kept", "Attempts to forget one that failed, as a replica was down or had another value."
 )
 REJOIN_SLOTS_BEHIND: Final = Gauge(
     "amberio_rejoin_slots_behind", "Slots lost with a disk and not caught up yet; the node does not vote there."
 )
-REJOIN_PATHS: Final = Counter("amberio_rejoin_paths", "Paths taken over from other replicas after a lost disk.")
+REJOIN_PATHS: Final = Counter("amberio_rejoin_paths", "Paths recovered from other replicas after a lost disk.")
 MEMBERSHIP_EPOCH: Final = Gauge("amberio_membership_epoch", "The node's epoch; each change of membership raises it.")
 SLOTS_MOVING: Final = Gauge("amberio_slots_moving", "Slots that are moving to other replicas.")
 OBJECTS_SHORT: Final = Gauge(
@@ -264,15 +264,15 @@ STRIPES: Final = Counter(
     ("what",),
 )
 STRIPES_DAMAGED: Final = Gauge(
-    "amberio_stripes_damaged", "Stripes that are not whole at their homes, of the slots that this node repairs."
+    "amberio_stripes_damaged", "Stripes with missing or misplaced shards, in slots that this node repairs."
 )
 STRIPES_UNCHECKED: Final = Gauge(
-    "amberio_stripes_unchecked", "1 from when a node comes or goes until this one has gone through its stripes."
+    "amberio_stripes_unchecked", "1 from when a node goes up or down until this one has checked its stripes."
 )
 REPAIR_READ_BYTES: Final = Counter("amberio_repair_read_bytes", "Bytes of shards fetched to rebuild or move others.")
 REPAIR_WRITTEN_BYTES: Final = Counter("amberio_repair_written_bytes", "Bytes of shards that were rebuilt or moved.")
 SCRUB_PASSES: Final = Counter("amberio_scrub_passes", "Finished scrubs of all parts of this node.")
-SCRUB_POSITION: Final = Gauge("amberio_scrub_position", "Slots that the present scrub of parts has finished.")
+SCRUB_POSITION: Final = Gauge("amberio_scrub_position", "Slots that the current scrub of parts has finished.")
 SCRUB_PARTS: Final = Counter("amberio_scrub_parts", "Parts scrubbed: read and compared with their digest.")
 SCRUB_BYTES: Final = Counter("amberio_scrub_bytes", "Bytes of parts scrubbed.")
 SCRUB_CORRUPT: Final = Counter("amberio_scrub_corrupt", "Corrupt parts found by scrubs.")
@@ -283,11 +283,11 @@ SCRUB_CORRUPT_ROWS: Final = Counter("amberio_scrub_corrupt_rows", "Corrupt rows 
 
 # -- the rules of buckets
 
-LIFECYCLE_STEPS: Final = Counter("amberio_lifecycle_steps", "What lifecycle rules have done.", ("action",))
-LIFECYCLE_ERRORS: Final = Counter("amberio_lifecycle_errors", "Keys and buckets that were put off to the next pass.")
+LIFECYCLE_STEPS: Final = Counter("amberio_lifecycle_steps", "Actions taken by lifecycle rules.", ("action",))
+LIFECYCLE_ERRORS: Final = Counter("amberio_lifecycle_errors", "Keys and buckets that were deferred to the next pass.")
 DELIVERIES: Final = Counter(
     "amberio_deliveries",
-    "Notifications and replicated changes: `delivered`, `retried`, `refused` for good, or `dropped` with their rule.",
+    "Notifications and replicated changes: `delivered`, `retried`, `refused` permanently, or `dropped` with their rule.",
     ("target", "outcome"),
 )
 UNDELIVERED: Final = Gauge("amberio_undelivered", "Changes pending for a target, in the whole cluster.", ("target",))
@@ -302,9 +302,9 @@ ACCESS_LOG_RECORDS: Final = Counter(
 # -- the archive
 
 ARCHIVE_UP: Final = Gauge("amberio_archive_up", "1 if the archive answers, else 0.")
-UNSHIPPED: Final = Gauge("amberio_unshipped", "Changes that wait for the archive.")
-UNSHIPPED_BYTES: Final = Gauge("amberio_unshipped_bytes", "Bytes of bodies that wait for the archive.")
-UNSHIPPED_OLDEST_SECONDS: Final = Gauge("amberio_unshipped_oldest_seconds", "For how long the oldest has waited.")
+UNSHIPPED: Final = Gauge("amberio_unshipped", "Changes waiting to be archived.")
+UNSHIPPED_BYTES: Final = Gauge("amberio_unshipped_bytes", "Bytes of bodies waiting to be archived.")
+UNSHIPPED_OLDEST_SECONDS: Final = Gauge("amberio_unshipped_oldest_seconds", "Age of the oldest waiting change.")
 QUARANTINED: Final = Gauge("amberio_quarantined", "Objects that the archive refuses, or that an operator has dropped.")
 SHIPPED: Final = Counter("amberio_shipped", "Objects shipped to the archive by this node.")
 SHIPPED_BYTES: Final = Counter("amberio_shipped_bytes", "Bytes of objects shipped.")
@@ -328,15 +328,15 @@ ARCHIVE_SECONDS: Final = Histogram(
     ("operation",),
     bounds=(0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0),
 )
-ARCHIVE_RETRIES: Final = Counter("amberio_archive_retries", "Requests to the archive sent again.", ("operation",))
+ARCHIVE_RETRIES: Final = Counter("amberio_archive_retries", "Archive requests retried.", ("operation",))
 ARCHIVE_SENT_BYTES: Final = Counter("amberio_archive_sent_bytes", "Bytes of bodies sent to the archive.")
 ARCHIVE_RECEIVED_BYTES: Final = Counter("amberio_archive_received_bytes", "Bytes of bodies received from the archive.")
 ARCHIVE_CORRUPTED: Final = Counter("amberio_archive_corrupted", "Bodies whose digest was wrong, in either direction.")
 ARCHIVE_UPLOADS_LEFT: Final = Counter("amberio_archive_uploads_left", "Multipart uploads that could not be aborted.")
-ARCHIVE_IN_FLIGHT: Final = Gauge("amberio_archive_in_flight", "Requests to the archive under way.")
-ARCHIVE_WAITING: Final = Gauge("amberio_archive_waiting", "Requests to the archive that wait to be sent.")
+ARCHIVE_IN_FLIGHT: Final = Gauge("amberio_archive_in_flight", "Archive requests in flight.")
+ARCHIVE_WAITING: Final = Gauge("amberio_archive_waiting", "Archive requests queued.")
 ARCHIVE_RETRIES_LEFT: Final = Gauge("amberio_archive_retries_left", "Retries that the retry budget allows.")
-ARCHIVE_CIRCUIT: Final = Gauge("amberio_archive_circuit", "1 for the present state of the circuit breaker.", ("state",))
+ARCHIVE_CIRCUIT: Final = Gauge("amberio_archive_circuit", "1 for the current state of the circuit breaker.", ("state",))
 ARCHIVE_CIRCUIT_OPENED: Final = Counter(
     "amberio_archive_circuit_opened", "How often the circuit breaker opened: the archive had stopped answering."
 )
@@ -346,9 +346,9 @@ ICEBERG_CHANGES: Final = Counter(
     "Attempts to change the catalog: committed, refused, retried, replayed or aborted.",
     ("outcome",),
 )
-ICEBERG_DECISIONS: Final = Counter("amberio_iceberg_decisions", "Checks of rights in the catalog.", ("decision",))
+ICEBERG_DECISIONS: Final = Counter("amberio_iceberg_decisions", "Permission checks in the catalog.", ("decision",))
 ICEBERG_MAINTENANCE: Final = Counter(
-    "amberio_iceberg_maintenance", "What the maintenance of tables has done, and scheduled runs that failed.", ("what",)
+    "amberio_iceberg_maintenance", "Table maintenance actions, and scheduled runs that failed.", ("what",)
 )
 ICEBERG_REPORTS: Final = Counter("amberio_iceberg_reports", "Scans and commits that engines have reported.", ("type",))
 ICEBERG_TABLE_SIZE: Final = Gauge(
@@ -361,7 +361,7 @@ SHARED_BYTES: Final = Counter("amberio_shared_bytes", "Bytes of files that recip
 MASTER_KEYS_MISSING: Final = Gauge(
     "amberio_master_keys_missing", "Master keys that the cluster uses and this node lacked at its start or last reload."
 )
-RESEALED: Final = Counter("amberio_resealed", "Versions, uploads and accounts that key rotation has sealed anew.")
+RESEALED: Final = Counter("amberio_resealed", "Versions, uploads and accounts that key rotation has resealed.")
 
 # -- block volumes
 
@@ -399,7 +399,7 @@ LOG_APPENDS: Final = Counter(
 )
 LOG_READS: Final = Counter(
     "amberio_storage_log_reads",
-    "Reads of a key in the log tier, by where the answer was: `hot` or `archive`.",
+    "Reads of a key in the log tier, by source: `hot` or `archive`.",
     ("tier",),
 )
 LOG_LAG_BYTES: Final = Gauge("amberio_storage_s3_shipping_lag_bytes", "Applied entries that the archive lacks.")
@@ -416,7 +416,7 @@ LOG_COMPACTIONS: Final = Counter(
     "amberio_storage_compactions", "Merges of runs in the archive, and expiries of its history."
 )
 LOG_REHYDRATED_BYTES: Final = Counter(
-    "amberio_storage_rehydrated_bytes", "Bytes taken back from the archive into the hot tier."
+    "amberio_storage_rehydrated_bytes", "Bytes rehydrated from the archive into the hot tier."
 )
 LOG_REBUILDS: Final = Counter(
     "amberio_storage_hot_tier_rebuilds",

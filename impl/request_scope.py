@@ -57,7 +57,7 @@ class DocumentBudget(CappedBudget):
 
     def __init__(self, bytes_max: int, wait_s: float, waiting_max: int = WAITING_MAX) -> None:
         super().__init__(bytes_max, bytes_max // SHARES, "bytes for documents", waiting_max)
-        self.parsing = CappedBudget(PARSING_MAX, 1, "places at the parser")
+        self.parsing = CappedBudget(PARSING_MAX, 1, "parser slots")
         self.wait_s = wait_s
 
 

@@ -393,7 +393,7 @@ class OwnershipControlsNotFound(S3Error, status=404, code="OwnershipControlsNotF
 
 class PreconditionFailed(S3Error, status=412):
     message = "At least one of the pre-conditions you specified did not hold"
-    remedy = "Read the object again, then decide anew."
+    remedy = "Read the object again, then decide whether to retry."
 
 
 class ReplicationConfigurationNotFound(S3Error, status=404, code="ReplicationConfigurationNotFoundError"):

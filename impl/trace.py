@@ -207,7 +207,9 @@ class _Lines:
                 view = view[self._out.write(view) :]
         except OSError as error:
             # nothing may proceed before its event is written; the next start completes the trace
-            log.critical("the trace cannot be written; this process ends", file=str(self._file), error=error.strerror)
+            log.critical(
+                "the trace cannot be written; this process is exiting", file=str(self._file), error=error.strerror
+            )
             os._exit(1)
         return True
 

@@ -35,7 +35,7 @@ FILE_BYTES_MAX: Final = 8 * 1024 * 1024
 _NAME_CHARACTERS: Final = "letters, digits or any of _.+@-, a letter or digit first"
 ACCESS_KEY_ID: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{2,127}", f"use 3 to 128 {_NAME_CHARACTERS}")
 NAME: Final = Match(r"[A-Za-z0-9][A-Za-z0-9_.+@-]{0,127}", f"use 1 to 128 {_NAME_CHARACTERS}")
-SECRET: Final = Match(r"[!-~]{8,256}", "use 8 to 256 printable ASCII characters without spaces, better 40 random ones")
+SECRET: Final = Match(r"[!-~]{8,256}", "use 8 to 256 printable ASCII characters without spaces, ideally 40 random ones")
 TOKEN: Final = Match(r"[A-Za-z0-9._~+/-]{20,256}=*", "use 20 to 256 random letters, digits or any of ._~+/-")
 """A b64token of RFC 6750. The token alone grants access, so it must be hard to guess."""
 
@@ -197,7 +197,7 @@ def _refuse_exposed(file: Path) -> None:
 def _parse(file: Path) -> dict[object, object]:
     try:
         if file.stat().st_size > FILE_BYTES_MAX:
-            raise ConfigError(f"{file}: more than {FILE_BYTES_MAX} bytes; this is no credentials file")
+            raise ConfigError(f"{file}: more than {FILE_BYTES_MAX} bytes; this is not a credentials file")
         tree = read_yaml(file.read_text(encoding="utf-8"))
     except FileNotFoundError:
         raise ConfigError(f"{file}: no such file; give the path of a credentials file") from None
@@ -218,7 +218,7 @@ def _refuse_repeated(root: Source, credentials: list[Credential]) -> None:
         earlier = first.setdefault(credential.identity.access_key_id, position)
         if earlier != position and credential.identity.access_key_id:
             root.error(
-                f"keys[{position}].access_key_id", HIDDEN, f"it is already that of keys[{earlier}]; give another"
+                f"keys[{position}].access_key_id", HIDDEN, f"it is already used by keys[{earlier}]; give another"
             )
     tokens: dict[str, int] = {}
     for position, credential in enumerate(credentials):

@@ -131,7 +131,7 @@ def _of_response(response: Mapping[str, Any], what: str, operation: str) -> Ambe
         after = metadata.get("HTTPHeaders", {}).get("retry-after", "")
         return ArchiveThrottled(text, float(after) if after.isdecimal() else None)
     if kind is ObjectRefused:
-        return ObjectRefused(f"{text}; the archive takes others")
+        return ObjectRefused(f"{text}; the archive accepts other objects")
     if kind is ArchiveRefused:
-        return ArchiveRefused(f"{text}; check the archive's settings, and the rights of its keys")
+        return ArchiveRefused(f"{text}; check the archive's settings, and its keys' permissions")
     return kind(text)

@@ -198,7 +198,7 @@ def check_headers(headers: Mapping[str, str]) -> None:
         if not value or not _VALUE.fullmatch(value):
             raise InvalidArgument(f"the header {name} has the value {value!r}; use printable ASCII, trimmed")
         if name == "expires" and not _is_http_date(value):
-            raise InvalidArgument(f"the header expires has the value {value!r}; use a date as HTTP has it")
+            raise InvalidArgument(f"the header expires has the value {value!r}; use an HTTP date")
     size_bytes = sum(len(name) + len(value) for name, value in headers.items())
     if size_bytes > HEADERS_BYTES_MAX:
         raise InvalidArgument(f"the headers have {size_bytes} bytes; at most {HEADERS_BYTES_MAX} are allowed")

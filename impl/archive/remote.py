@@ -288,9 +288,9 @@ class _Reading:
     def mismatch(self) -> str | None:
         """What is wrong with the whole body, or None."""
         if self.is_of_another_size:
-            return f"it has {self.size_bytes} bytes, and {self._wanted_bytes} were promised"
+            return f"it has {self.size_bytes} bytes, but {self._wanted_bytes} were declared"
         if self.sha256 is not None and self._digest.hexdigest() != self.sha256:
-            return f"it has the SHA-256 {self._digest.hexdigest()}, and {self.sha256} was promised"
+            return f"it has the SHA-256 {self._digest.hexdigest()}, but {self.sha256} was declared"
         return None
 
 

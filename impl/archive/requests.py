@@ -109,7 +109,9 @@ class ArchiveRequests:
 
     async def _in_turn(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
         if self._limit.locked() and self.waiting >= self._limits.waiting_max:
-            raise _NotSent(ArchiveThrottled(f"{self.waiting} requests wait for the archive already; ask again later"))
+            raise _NotSent(
+                ArchiveThrottled(f"{self.waiting} requests are already queued for the archive; try again later")
+            )
         self.waiting += 1
         try:
             await self._limit.acquire()
@@ -127,7 +129,7 @@ class ArchiveRequests:
         permit = self._breaker.admit(began_s)
         if permit is None:
             wait_s = self._breaker.wait_s(began_s)
-            raise _NotSent(ArchiveUnavailable(f"{self._last_failure}; the archive is asked again in {wait_s:.1f} s"))
+            raise _NotSent(ArchiveUnavailable(f"{self._last_failure}; the archive will be retried in {wait_s:.1f} s"))
         outcome = CANCELLED
         is_alive: bool | None = None
         try:

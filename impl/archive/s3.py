@@ -124,7 +124,7 @@ class S3Bucket:
                 raise
             about = await self.head_object(key)
             if about.size_bytes:
-                raise ArchiveUnavailable(f"get_object {key}: it changes; ask again") from None
+                raise ArchiveUnavailable(f"get_object {key}: it changes; try again") from None
             return about, b""
 
     async def head_object(self, key: str) -> ArchivedObject:
@@ -151,7 +151,7 @@ class S3Bucket:
         if not response["IsTruncated"]:
             return ArchivePage(objects, None)
         if not objects:
-            raise ArchiveUnavailable("list_objects: an empty page that is not the last; ask again")
+            raise ArchiveUnavailable("list_objects: an empty page that is not the last; try again")
         return ArchivePage(objects, objects[-1].key)
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
@@ -224,11 +224,11 @@ class S3Bucket:
                 for chunk in body.iter_chunks(READ_BYTES):
                     piece += chunk
                     if self._clock.monotonic_s() > end_s:
-                        raise ArchiveUnavailable(f"get_object {key}: it came too slowly")
+                        raise ArchiveUnavailable(f"get_object {key}: the transfer was too slow")
         except BotoCoreError as error:
             raise as_archive_error(error, f"get_object {key}") from error
         if len(piece) != min(stop, about.size_bytes) - start:
-            raise ArchiveUnavailable(f"get_object {key}: {len(piece)} bytes came of {given['Range']}")
+            raise ArchiveUnavailable(f"get_object {key}: {len(piece)} bytes received out of {given['Range']}")
         return about, bytes(piece)
 
 

@@ -137,7 +137,9 @@ class ArchiveTree:
             raise ArchiveUnavailable(f"the archive that was in {self._root} is not there; mount it again")
         strange = sorted(name for name in names if name.partition(".")[0] not in ours)
         if strange:
-            raise ArchiveRefused(f"{self._root} is no archive: it has {strange[0]!r}; give it an empty directory")
+            raise ArchiveRefused(
+                f"{self._root} is not an archive: it contains {strange[0]!r}; give it an empty directory"
+            )
         with contextlib.suppress(FileNotFoundError):
             found = (self._root / "format").read_bytes()
             if found != FORMAT:
@@ -359,7 +361,7 @@ class ArchiveTree:
         except FileNotFoundError:
             return None
         if check.decode("latin-1") != xxhash.xxh3_64_hexdigest(encoded):
-            raise ArchiveCorrupted(f"what the archive keeps about {key} is corrupt; write it again")
+            raise ArchiveCorrupted(f"the archive's metadata for {key} is corrupt; write it again")
         return msgspec.json.decode(encoded, type=ObjectMetadata)
 
     def _found_or_corrupt(self, key: str) -> ObjectMetadata | None:

@@ -107,7 +107,7 @@ def rebuilt(sources: Collection[Shard], wanted: Collection[int]) -> list[Shard]:
     stripe, _, digests, _ = next(iter(sources))
     known = {shard.number: shard.content for shard in sources}
     if any(shard.digests != digests for shard in sources):
-        raise ChecksumMismatch(f"the shards {sorted(known)} of {stripe_name(stripe)} are not of one writing")
+        raise ChecksumMismatch(f"the shards {sorted(known)} of {stripe_name(stripe)} come from different writes")
     if known.keys() >= set(wanted):
         return [Shard(stripe, at, digests, known[at]) for at in wanted]
     shards = [Shard(stripe, at, digests, each) for at, each in codec.rebuild(code_of(stripe), known, wanted).items()]

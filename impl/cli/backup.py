@@ -40,8 +40,8 @@ def back_up_node(
     own = settings.node(node)
     if node_backup.has_stripes(own) and not all_stopped:
         raise CommandError(
-            "this cluster uses erasure coding, so copies that are made one after the other would not fit together; "
-            "stop all nodes until each is copied, and say so with --all-stopped"
+            "this cluster uses erasure coding, so copies taken at different times would be inconsistent; "
+            "stop all nodes until each is copied, and confirm with --all-stopped"
         )
     _copy(node_backup.back_up, own, file, as_json)
     if settings.log.backend != "none":
@@ -85,7 +85,7 @@ def restore_configuration(
         list[str] | None,
         typer.Option(metavar="BUCKET", help="Confirm that it has had no other owner since the backup."),
     ] = None,
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would be done.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
 ) -> None:
     """Create what the backup has and the cluster lacks. Needs a root key. Exits with 1 if something still differs."""
     try:
@@ -118,7 +118,7 @@ def restore_bucket(
     bucket: str,
     at: Annotated[int, typer.Option(min=0, metavar="SEQ", help="A sequence number, as in the header x-amberio-seq.")],
     prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only say what would be done.")] = False,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
 ) -> None:
     """Put the objects of a logged bucket back as they were at a sequence number, by new writes.
 

@@ -43,7 +43,7 @@ def delete(session: Session, bucket: Name) -> None:
 
 @command(app, "buckets usage", "buckets usage photos")
 def usage(
-    session: Session, buckets: Annotated[list[str] | None, typer.Argument(help="By default all that you see.")] = None
+    session: Session, buckets: Annotated[list[str] | None, typer.Argument(help="Default: all visible buckets.")] = None
 ) -> None:
     """Count objects and bytes, before replication. The size includes old versions and unfinished uploads."""
     found, rows = {}, []

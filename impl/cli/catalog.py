@@ -163,7 +163,7 @@ def delete_namespace(session: Session, name: Level) -> None:
 def limits(
     session: Session,
     name: Level,
-    tables: Annotated[int | None, typer.Option(min=0, help="The most tables and views.")] = None,
+    tables: Annotated[int | None, typer.Option(min=0, help="Maximum tables and views.")] = None,
     prefix: Annotated[str | None, typer.Option(help="Where new tables must be.")] = None,
     removes: Removes = False,
 ) -> None:
@@ -225,7 +225,7 @@ def maintain(
     expire: Annotated[int | None, _duration("Expire older snapshots.")] = None,
     keep: Annotated[int, typer.Option(min=1, help="But keep this many of each branch.")] = 1,
     orphans: Annotated[int | None, _duration("Delete older unused files. Must exceed the longest write.")] = None,
-    every: Annotated[int | None, _duration("Do so regularly, with this key, instead of now.")] = None,
+    every: Annotated[int | None, _duration("Run at this interval, with this key, not now.")] = None,
 ) -> None:
     """Compact files, expire snapshots and remove orphans. Without options, show the table's size and schedule."""
     named = table_named(session, name)

@@ -65,7 +65,7 @@ def restart(
     if found.health != "healthy":
         raise CommandError(f"the cluster is {found.health}, so nothing was restarted: {'; '.join(found.problems)}")
     if not found.can_spare_a_node:
-        raise CommandError("this cluster has no quorum while a node is away; use `amberio nodes restart` for each")
+        raise CommandError("this cluster has no quorum while a node is down; use `amberio nodes restart` for each")
     nodes = [each.node for each in found.nodes]
     for node in nodes:
         restart_and_wait(session, node, wait)

@@ -88,7 +88,7 @@ def _verdict(one: ObjectDurability) -> str:
     if exit_code(one.kinds) == 2:
         return "its durability is unknown"
     if one.copies is None or one.survives is None:
-        return "its log is damaged" if exit_code(one.kinds) else "its log is verified, and it survives what that does"
+        return "its log is damaged" if exit_code(one.kinds) else "its log is verified, and it is as durable as the log"
     if one.survives.nodes < 0:
         return "cannot be read from the disks of the nodes that answer"
     but = ", but not that of the archive" if one.copies.archive and one.copies.archive.is_needed else ""

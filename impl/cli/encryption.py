@@ -36,7 +36,7 @@ def rotate(
             time.sleep(POLL_S)
             before, listed = listed, session.admin("GET", "/encryption/keys")
             if listed["resealed"] != before["resealed"]:
-                shown.update(f"{listed['resealed']} data keys sealed anew")
+                shown.update(f"{listed['resealed']} data keys resealed")
     _show(session, listed)
 
 

@@ -15,12 +15,12 @@ from impl.cli.iam_client import Force, ForGroup, ForRole, ForUser, Iam, Tenant, 
 from impl.cli.session import Session
 
 app = group("Users, keys, groups, policies, roles and tenants.")
-users_app = subgroup(app, "users", "Users: people and programs with keys and rights of their own.")
+users_app = subgroup(app, "users", "Users: people and programs with their own keys and permissions.")
 keys_app = subgroup(app, "keys", "Access keys of users and tenants.")
 Owner = Annotated[str | None, typer.Argument(help="By default yourself, or the tenant.")]
 groups_app = subgroup(app, "groups", "Groups: users who share policies.")
 policies_app = subgroup(app, "policies", "Managed policies, and who has them.")
-roles_app = subgroup(app, "roles", "Roles: rights that trusted callers take on for a while.")
+roles_app = subgroup(app, "roles", "Roles: permissions that trusted callers assume temporarily.")
 tenants_app = subgroup(app, "tenants", "Tenants: accounts with their own buckets, users and policies.")
 
 
@@ -94,11 +94,11 @@ def list_users(session: Session, tenant: Tenant = None) -> None:
 def create_user(
     session: Session,
     name: str,
-    boundary: Annotated[str | None, typer.Option(metavar="POLICY", help="The most that it can be allowed.")] = None,
+    boundary: Annotated[str | None, typer.Option(metavar="POLICY", help="Its permissions boundary.")] = None,
     tenant: Tenant = None,
 ) -> None:
-    """Create a user, without keys and without rights."""
-    iam, done = Iam(session, tenant), f"Created the user {name}, without keys and without rights."
+    """Create a user, with no keys or permissions."""
+    iam, done = Iam(session, tenant), f"Created the user {name}, with no keys or permissions."
     iam.change("CreateUser", done, UserName=name, PermissionsBoundary=boundary and iam.policy_arn(boundary))
 
 

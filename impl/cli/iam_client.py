@@ -13,7 +13,7 @@ from impl.cli.output import table
 from impl.cli.session import Session
 
 Tenant = Annotated[str | None, typer.Option(metavar="NAME", help="Act in this tenant's account; for operators.")]
-Force = Annotated[bool, typer.Option("--force", help="First remove all that belongs to it.")]
+Force = Annotated[bool, typer.Option("--force", help="First remove everything it owns.")]
 ForUser = Annotated[str | None, typer.Option(metavar="NAME", help="A user.")]
 ForGroup = Annotated[str | None, typer.Option(metavar="NAME", help="A group.")]
 ForRole = Annotated[str | None, typer.Option(metavar="NAME", help="A role.")]

@@ -20,7 +20,7 @@ def _finite(weight: float | None) -> float | None:
     return weight
 
 
-DryRun = Annotated[bool, typer.Option("--dry-run", help="Only say what would move.")]
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Only show what would move.")]
 Address = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its advertise_addr; a new node needs one.")]
 PeerAddress = Annotated[str | None, typer.Option(metavar="HOST:PORT", help="Its port for nodes, if it has one.")]
 Rack = Annotated[str | None, typer.Option(help="Its failure domain; a new node has its own.")]
@@ -74,7 +74,7 @@ def wait(
     def is_finalized() -> bool:
         found = membership(session)
         if any(each.member.node == found.seen_from and each.member.state in _OUT for each in found.members):
-            raise CommandError(f"{found.seen_from} is not a member any more, and learns of no change; ask another node")
+            raise CommandError(f"{found.seen_from} is no longer a member, and receives no updates; use another node")
         return found.is_current and found.is_finalized
 
     wait_until("all slots have moved", is_finalized, timeout)
@@ -117,12 +117,12 @@ def replace(
     *,
     address: Address = None,
     peer_address: PeerAddress = None,
-    is_dead: Annotated[bool, typer.Option("--dead", help="The old node does not come back.")] = False,
+    is_dead: Annotated[bool, typer.Option("--dead", help="The old node is permanently lost.")] = False,
     dry_run: DryRun = False,
 ) -> None:
     """Remove a node, and add one with its rack, weight and slots, in one change."""
     if new == node:
-        raise CommandError(f"to keep the name {node}, start the node on an empty disk; it takes over what it had")
+        raise CommandError(f"to keep the name {node}, start the node on an empty disk; it recovers its data")
     old = next((each.member for each in membership(session).members if each.member.node == node), None)
     added = {"node": new, "state": "active", "address": address, "peer_address": peer_address}
     alike = {"rack": old.rack, "weight": old.weight, "replaces": node} if old else {}
@@ -141,7 +141,7 @@ def set_node(
 def factor(
     session: Session,
     replicas: Annotated[int, typer.Argument(help="Copies of each object.")],
-    write_quorum: Annotated[int | None, typer.Option(help="Copies before a write is answered; a majority.")] = None,
+    write_quorum: Annotated[int | None, typer.Option(help="Copies per acknowledged write; a majority.")] = None,
     dry_run: DryRun = False,
 ) -> None:
     """Change the replication factor, or the write quorum."""
@@ -151,7 +151,7 @@ def factor(
 
 
 @command(app, "members limit 20M")
-def limit(session: Session, rate: Annotated[str, typer.Argument(help="Bytes a second, such as 20M.")]) -> None:
+def limit(session: Session, rate: Annotated[str, typer.Argument(help="Bytes per second, such as 20M.")]) -> None:
     """Limit how fast each node copies and verifies."""
     _pace(session, f"each node copies up to {size(parse_size(rate))}/s", bytes_per_s=parse_size(rate))
 

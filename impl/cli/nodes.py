@@ -94,7 +94,7 @@ def drain(session: Session, node: NodeId, wait: Wait = 30.0) -> None:
     """
     session.admin("PUT", f"/nodes/{node}/drain", draining=True)
     wait_until(f"{node} has finished its requests", lambda: not report_of(session, node).requests, wait)
-    session.show(report_of(session, node), f"{node} drains, and has no request in progress")
+    session.show(report_of(session, node), f"{node} is draining, with no request in progress")
 
 
 @command(app, "nodes undrain n2")

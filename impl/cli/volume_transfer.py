@@ -120,13 +120,13 @@ class Backups:
     def __init__(self, session: Session, url: str, profile: str | None) -> None:
         self._bucket, _, self._prefix = url.removeprefix("s3://").rstrip("/").partition("/")
         if not url.startswith("s3://") or not self._prefix:
-            raise CommandError(f"the place of the backups is {url!r}; use s3://BUCKET/PREFIX")
+            raise CommandError(f"the backup location is {url!r}; use s3://BUCKET/PREFIX")
         self._s3 = (session if profile is None else Session(None, profile, session.as_json)).client("s3")
 
     def store(self, snapshot: Any, since: Any | None, deltas: Iterable[Pieces]) -> int:
         """Back a snapshot up, as the admin API describes it. Returns the number of bytes stored."""
         if since is not None and self._manifest(since["name"]).created_ms != since["created_ms"]:
-            raise CommandError(f"the backup {since['name']} is of another snapshot with that name; leave --since out")
+            raise CommandError(f"the backup {since['name']} is of another snapshot with that name; omit --since")
         if since is not None:
             self._require_complete(since["name"])
         digests, stored_bytes = [], 0
@@ -152,7 +152,7 @@ class Backups:
                 try:
                     self._s3.head_object(**place)
                 except self._s3.exceptions.ClientError as error:
-                    raise CommandError(f"the backup {name} needs {place['Key']}: {error}; leave --since out") from None
+                    raise CommandError(f"the backup {name} needs {place['Key']}: {error}; omit --since") from None
 
     def _chain(self, name: str) -> dict[str, Manifest]:
         """The manifests of a backup and of those that it builds on, newest first."""

@@ -98,7 +98,7 @@ def qos(
     bandwidth: Annotated[
         int | None, typer.Option(parser=parse_size, metavar="SIZE", help="Bytes a second; 0: no limit.")
     ] = None,
-    burst: Annotated[float | None, typer.Option(min=0, help="Seconds of each that an idle volume saves up.")] = None,
+    burst: Annotated[float | None, typer.Option(min=0, help="Seconds of burst credit for an idle volume.")] = None,
 ) -> None:
     """Limit a volume, at once. What you leave out stays as it is."""
     given = {"iops": iops, "bytes_per_s": bandwidth, "burst_s": burst}
@@ -112,7 +112,7 @@ def allow(
     session: Session,
     volume: Name,
     hosts: Annotated[list[str] | None, typer.Argument(help="tls:COMMON_NAME, chap:USER or nvme:HOST_NQN.")] = None,
-    everybody: Annotated[bool, typer.Option("--all", help="Every client that the node lets in.")] = False,
+    everybody: Annotated[bool, typer.Option("--all", help="Every client that the node admits.")] = False,
 ) -> None:
     """Replace the list of clients that may use a volume and its snapshots. Others are shut out at once."""
     if bool(hosts) == everybody:
@@ -124,7 +124,7 @@ def allow(
 def set_options(
     session: Session,
     volume: Name,
-    write_through: Annotated[bool | None, typer.Option(help="Answer each write only once it is durable.")] = None,
+    write_through: Annotated[bool | None, typer.Option(help="Acknowledge only durable writes.")] = None,
     resizable: Annotated[bool | None, typer.Option(help="Let clients grow the volume.")] = None,
 ) -> None:
     """Change how a volume is served by NBD."""
@@ -152,7 +152,7 @@ def stats(session: Session, volume: Name) -> None:
         for node in sorted(found)
         for kind, of in found[node]["operations"].items()
     ]
-    throttled = f"held back by its limits for {sum(each['throttled_s'] for each in found.values()):.1f} s"
+    throttled = f"throttled for {sum(each['throttled_s'] for each in found.values()):.1f} s"
     session.show(found, table(("node", "operation", "requests", "bytes", "mean", "errors"), rows), throttled)
 
 

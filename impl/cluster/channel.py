@@ -55,7 +55,7 @@ class Channel:
             on_response(PeerError(f"{self._node} cannot be reached at {self._address[0]}:{self._address[1]}"))
             return None
         if len(self._pending) >= self._endpoint.advanced.peer_queue_max:
-            on_response(Overloaded(f"{len(self._pending)} questions to {self._node} wait for an answer already"))
+            on_response(Overloaded(f"{len(self._pending)} requests to {self._node} are already outstanding"))
             return None
         request_id = self._next_id()
         self._pending[request_id] = (deadline_s, on_response)
@@ -266,7 +266,7 @@ class Channel:
         try:
             on_response(response)
         except Exception:
-            log.exception("an answer could not be processed", peer=self._node, channel=self._name)
+            log.exception("a response could not be processed", peer=self._node, channel=self._name)
 
     def _next_id(self) -> int:
         while True:
@@ -311,7 +311,7 @@ class Dialled(asyncio.Protocol):
         head, end, leftover = self.leftover.partition(b"\r\n\r\n")
         if not end:
             if len(self.leftover) > RESPONSE_BYTES_MAX:
-                self.done.set_exception(PeerError(f"its answer has no end after {RESPONSE_BYTES_MAX} bytes"))
+                self.done.set_exception(PeerError(f"its response is incomplete after {RESPONSE_BYTES_MAX} bytes"))
             return
         self.leftover = leftover
         try:

@@ -146,7 +146,7 @@ def greet(
         )
     key, received = secret.link_key, headers.get(HELLO, b"")
     if not _is_right(headers, _proof(key, b"dialler", received)):
-        raise LinkRefused("secret", f"the caller's cluster_secret is not that of {own.node_id}; give both the same")
+        raise LinkRefused("secret", f"the caller's cluster_secret differs from that of {own.node_id}; use the same")
     hello = _decoded(received)
     # a node from a later epoch may have been added since
     _check(hello, own, (hello.sender,) if hello.epoch > epoch else members)
@@ -185,7 +185,7 @@ def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
     if hello.cluster != own.cluster_id:
         raise LinkRefused(
             "cluster",
-            f"{node_id} is of cluster {own.cluster_id}, the caller of {hello.cluster[:40]!r}; check addresses",
+            f"{node_id} is in cluster {own.cluster_id}, the caller in {hello.cluster[:40]!r}; check addresses",
         )
     if hello.receiver != node_id:
         raise LinkRefused(
@@ -196,7 +196,7 @@ def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
         named = ", ".join(members)
         raise LinkRefused("name", f"{hello.sender[:40]!r} is not one of the other nodes that {node_id} knows: {named}")
     if differing := differences(hello.settings, f"on {hello.sender}", own.settings, f"on {node_id}"):
-        text = f"{hello.sender} and {node_id} differ in {', '.join(differing)}; give all nodes the same"
+        text = f"{hello.sender} and {node_id} differ in {', '.join(differing)}; use the same on all nodes"
         raise LinkRefused("settings", text, "; ".join(differing.values()))
     if len(hello.nonce) != NONCE_CHARS or not 0 <= hello.disk_generation <= DISK_GENERATION_MAX:
         raise LinkRefused(
@@ -251,7 +251,7 @@ def _refusal(status: str, headers: Mapping[bytes, bytes]) -> LinkRefused:
     for reason in REASONS:
         if reason == named:
             return LinkRefused(reason, f"it refuses the link: {text}", _printable(headers.get(DETAIL, b"")))
-    return LinkRefused("version", f"it answers with HTTP status {status[:20]!r}, so it does not speak {PROTOCOL}")
+    return LinkRefused("version", f"it returned HTTP status {status[:20]!r}, so it does not speak {PROTOCOL}")
 
 
 def _printable(value: bytes) -> str:

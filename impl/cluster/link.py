@@ -95,7 +95,7 @@ class Link(asyncio.Protocol):
             except asyncio.CancelledError:
                 # the other side waits for the rest of the part, so this link is unusable
                 self._out.clear()
-                self.close("a part was given up half way")
+                self.close("a part transfer was aborted")
                 raise
             finally:
                 self._is_in_part = False
@@ -154,7 +154,7 @@ class Link(asyncio.Protocol):
         self._written_bytes += len(joined)
         self._transport.write(joined)
         if self._transport.get_write_buffer_size() > QUEUE_BYTES_MAX:
-            self.close("the other side does not read")
+            self.close("the peer is not reading")
 
     def data_received(self, data: bytes) -> None:
         self._counters.received_bytes += len(data)

@@ -163,7 +163,7 @@ class PeerListener:
             self._disk_generations.admit(dialler.node, dialler.disk_generation)
         except TimeoutError:
             silence = LinkRefused(
-                "silence", f"it greeted as {dialler.node} and did not show that it has the session's key"
+                "silence", f"it claimed to be {dialler.node} but did not prove that it has the session's key"
             )
             self._refusals.add("refused a link", _address(transport), silence)
         except LinkRefused as refused:
@@ -185,7 +185,7 @@ class PeerListener:
         # a node keeps one connection for each channel, so an earlier one is half open, and nothing else would close it
         for earlier, kept in tuple(self._links.items()):
             if (kept.node, kept.channel) == (dialler.node, dialler.channel):
-                earlier.close("the node has dialled again")
+                earlier.close("the node has reconnected")
         self._links[link] = dialler
         transport.set_protocol(link)
         link.opened(transport, confirming.leftover)
@@ -218,7 +218,7 @@ class _Confirming(asyncio.Protocol):
             self.done.set_result(None)
         else:
             self.done.set_exception(
-                LinkRefused("forged", "it does not have the session's key: its greeting was recorded")
+                LinkRefused("forged", "it does not have the session's key: its greeting was replayed")
             )
 
     def connection_lost(self, error: Exception | None) -> None:

@@ -144,7 +144,7 @@ class Peers:
         return await (self._control if is_brief else self._bulk)[node].call(FrameKind.SHARDS, payload, bytes, timeout_s)
 
     def distrust(self, node: str, reason: str) -> None:
-        """Hang up after a part did not match its digest: nodes verify what they send, so it was altered on the way."""
+        """Disconnect after a digest mismatch: nodes verify what they send, so it was corrupted in transit."""
         self._bulk[node].distrust(reason)
 
     async def scan(self, node: str, scan: wire.Scan, timeout_s: float) -> Rows:
@@ -313,5 +313,5 @@ def _replied(on_reply: OnReply, node: str, received: Frame | AmberioError) -> No
     try:
         reply = received if isinstance(received, AmberioError) else wire.decode_response(received[2])
     except msgspec.DecodeError as error:
-        reply = PeerError(f"{node} answered what cannot be read: {error}")
+        reply = PeerError(f"{node} sent an invalid response: {error}")
     on_reply(node, reply)

@@ -51,5 +51,5 @@ class Secret:
             )
         expected = self.proof(method, target, challenge, digest)
         if not hmac.compare_digest(expected.encode(), proof.encode()):
-            raise Unauthorised("the proof does not fit the request; check that both sides have one cluster_secret")
+            raise Unauthorised("the proof does not match the request; both sides need the same cluster_secret")
         return digest

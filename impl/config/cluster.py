@@ -69,7 +69,7 @@ class NodeSettings(Section, frozen=True):
 
     def validated(self, source: Source) -> Self:
         if len(self.disks) > DISKS_MAX:
-            source.error("disks", f"a list of {len(self.disks)}", f"at most {DISKS_MAX} disks make a node")
+            source.error("disks", f"a list of {len(self.disks)}", f"a node has at most {DISKS_MAX} disks")
         paths = [disk.path for disk in self.disks]
         for index, path in enumerate(paths):
             if path in paths[:index]:
@@ -88,7 +88,7 @@ def check_nodes(cluster: Source, nodes: Sequence[NodeSettings]) -> None:
     if nodes and all(node.is_added for node in nodes):
         cluster.error("nodes", "a list of added nodes", "keep those that the cluster was initialised with, too")
     if sum(not node.is_added for node in nodes) > NODES_MAX:
-        cluster.error("nodes", f"a list of {len(nodes)}", f"at most {NODES_MAX} nodes make a cluster")
+        cluster.error("nodes", f"a list of {len(nodes)}", f"a cluster has at most {NODES_MAX} nodes")
     owners: dict[str, str] = {}
     for index, node in enumerate(nodes):
         if not node.disks:
@@ -103,7 +103,7 @@ def check_nodes(cluster: Source, nodes: Sequence[NodeSettings]) -> None:
         for key, value in unique[:1] if node.is_added else unique:  # it may be where a removed node was
             resource = f"{key} {value} {node.advertise_addr.host if key == 'disks' else ''}"
             if value and resource in owners:
-                cluster.error(f"nodes[{index}].{key}", value, f"it is already that of {owners[resource]}; give another")
+                cluster.error(f"nodes[{index}].{key}", value, f"it is already used by {owners[resource]}; give another")
             owners.setdefault(resource, f"nodes[{index}]")
 
 
@@ -138,7 +138,7 @@ class Replication(Section, frozen=True):
 class AuthSettings(Section, frozen=True):
     """How nodes authenticate to each other."""
 
-    cluster_secret: Annotated[str, Match(".{8,}", "it is too short; use 8 characters or more, better 32 random ones")]
+    cluster_secret: Annotated[str, Match(".{8,}", "it is too short; use 8 characters or more, ideally 32 random ones")]
     """The same on all nodes; 8 characters or more."""
 
 
@@ -152,7 +152,7 @@ class _RegistryLogin(Section, frozen=True, kw_only=True):
 
     def validated(self, source: Source) -> Self:
         if self.username and not self.password:
-            source.error("password", "missing", "there is a username; give its password, best as ${NAME}")
+            source.error("password", "missing", "there is a username; give its password, ideally as ${NAME}")
         return self
 
 
@@ -230,6 +230,6 @@ def _check_url(source: Source, url: str, example: str) -> None:
         source.reject("not a URL", f"use one such as {example}")
         return
     if parts.username is not None or parts.password is not None:
-        source.reject("a URL with a user or password in it", "give them as username and password beside it")
+        source.reject("a URL with a user or password in it", "use the username and password settings")
     elif not is_valid:
         source.reject(url, f"use a URL such as {example}, or {scheme}s:// for TLS")

@@ -194,7 +194,7 @@ class LogSettings(Section, frozen=True):
     backend: Annotated[Literal["none", "file", "server", "redis"], Key(alias="/log_backend"), Agreed()] = "none"
     """The ordered log. `file` is in the node itself, for a cluster of one; `server` is `amberio log serve`."""
     buckets: Annotated[tuple[str, ...], Key(alias="/log_buckets"), Agreed(lambda names: sorted(set(names)))] = ()
-    """The buckets that the log decides, or `*` for all. Name a bucket before you create it."""
+    """The buckets that use the log, or `*` for all. Name a bucket before you create it."""
     directory: Annotated[Path | None, Key(alias="/log_directory")] = None
     """For `file` and `server`: where the log is stored."""
     address: Annotated[Address | None, Key(alias="/log_address"), Agreed(str)] = None
@@ -244,13 +244,13 @@ class LogSettings(Section, frozen=True):
             if self.buckets:
                 source.error("backend", "none", "buckets need a log; use file, server or redis")
         elif not self.buckets or any("/" in name for name in self.buckets):
-            source.error("buckets", list(self.buckets), 'name the buckets that the log decides, or use ["*"] for all')
+            source.error("buckets", list(self.buckets), 'name the buckets that use the log, or use ["*"] for all')
         if self.backend in ("file", "server") and self.directory is None:
-            source.error("directory", "missing", "give a directory for the log, best on a disk of its own")
+            source.error("directory", "missing", "give a directory for the log, ideally on a dedicated disk")
         if self.backend == "server" and self.address is None:
             source.error("address", "missing or wrong", "give host:port of `amberio log serve`, such as 127.0.0.1:7400")
         if self.backend == "redis" and not self.url.startswith(("redis://", "rediss://")):
-            source.error("url", "missing or wrong", "give that of Redis, such as redis://127.0.0.1:6379")
+            source.error("url", "missing or wrong", "give the Redis URL, such as redis://127.0.0.1:6379")
         return self
 
     def check_cluster(self, source: Source, archive: ArchiveSettings, nodes: Sequence[str]) -> None:

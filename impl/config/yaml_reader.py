@@ -48,12 +48,12 @@ def _check(text: str) -> None:
                 sizes[anchor] = values - before
         elif isinstance(event, yaml.AliasEvent):
             if any(anchor == event.anchor for anchor, _ in open_at):
-                raise BadYaml(f"line {line} has an alias to what it is in itself; write the value out")
+                raise BadYaml(f"line {line} has a recursive alias; write the value out")
             size = sizes.get(event.anchor, 1)
             values += size
             aliased += size
             if aliased > ALIASED_MAX:
-                raise BadYaml(f"the aliases up to line {line} stand for over {ALIASED_MAX} values; write them out")
+                raise BadYaml(f"the aliases up to line {line} expand to over {ALIASED_MAX} values; write them out")
         elif isinstance(event, yaml.NodeEvent):
             values += 1
             if isinstance(event, yaml.CollectionStartEvent):

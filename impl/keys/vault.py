@@ -49,7 +49,7 @@ class Vault:
         """A new data key, and the same wrapped by the key `name`. Only derived keys bind it to `context`."""
         key = await self._ask(f"datakey/plaintext/{name}", {}, context)
         if not key.ciphertext:
-            raise KeyUnavailable("Vault answered without a wrapped key; is encryption.vault.mount a Transit engine?")
+            raise KeyUnavailable("Vault returned no wrapped key; is encryption.vault.mount a Transit engine?")
         return key.plaintext, key.ciphertext
 
     async def open(self, name: str, wrapped: str, context: str) -> bytes:
@@ -63,7 +63,9 @@ class Vault:
                 loop = asyncio.get_running_loop()
                 status, response = await loop.run_in_executor(self._threads, self._post, target, fields)
         except self._failures as error:  # only its type: its text may quote the token
-            raise KeyUnavailable(f"Vault cannot be asked ({type(error).__name__}); check encryption.vault") from None
+            raise KeyUnavailable(
+                f"the request to Vault failed ({type(error).__name__}); check encryption.vault"
+            ) from None
         if status == 200 and len(response.key.plaintext) == _KEY_BYTES:
             return response.key
         text = f"Vault answered {target} with {status}: {' '.join(' '.join(response.errors).split())[:200]}"

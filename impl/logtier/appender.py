@@ -53,7 +53,7 @@ class Appender:
                 while self._waiting:  # or each batch would wait for a timeout of its own
                     _fail(self._take(), LogUnavailable(str(error)))
             finally:
-                _fail(batch, OutcomeUnknown("the append was broken off"))
+                _fail(batch, OutcomeUnknown("the append was interrupted"))
 
     def _take(self) -> list[_Waiting]:
         batch: list[_Waiting] = []

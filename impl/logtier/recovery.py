@@ -57,7 +57,7 @@ class RestoreDrill:
                 f"the archive's manifest went back from version {known}": manifest.version < known,
                 f"the archive ends at {hwm}, above the log's low-water mark {marks.lwm}": hwm > marks.lwm,
                 f"the log ends at {marks.last}, but this node has applied {applied}": applied > marks.last,
-                f"the log has another entry {hwm} than the archive": (
+                f"the log and the archive differ at entry {hwm}": (
                     marks.trimmed <= hwm <= marks.last and fetched.previous != manifest.token
                 ),
             }
@@ -85,7 +85,7 @@ class RestoreDrill:
         for run in manifest.runs:
             try:
                 if (size_bytes := (await cold.archive.head(cold.prefix + run.name)).size_bytes) != run.size_bytes:
-                    raise ArchiveCorrupted(f"it has {size_bytes} bytes in place of {run.size_bytes}")
+                    raise ArchiveCorrupted(f"it has {size_bytes} bytes instead of {run.size_bytes}")
                 if run not in self._proved:
                     self._proved[run] = await _read(cold, run, is_whole=run.last > manifest.floor)
             except (NotInArchive, ArchiveCorrupted) as error:
@@ -114,7 +114,7 @@ async def _read(cold: ColdTier, run: SortedRun, is_whole: bool) -> tuple[set[str
             has.add(row.key)
     expected = run.last - run.first + 1 - run.skipped if is_whole else run.rows
     if len(seen) != expected:
-        raise ArchiveCorrupted(f"it has {len(seen)} entries in place of {expected}")
+        raise ArchiveCorrupted(f"it has {len(seen)} entries instead of {expected}")
     return has, needs - has
 
 

@@ -109,7 +109,7 @@ class NodeContext:
         missing = [node for node in self.topology.others if node not in self.fence.confirmations]
         if not self.store.disks.behind or not missing:
             return None
-        return f"it lost its disk, and {', '.join(missing)} must learn of that first; start what is down"
+        return f"it lost its disk, and {', '.join(missing)} must learn of that first; start the stopped nodes"
 
     def knows_its_claims(self) -> bool:
         """Has this node a record of every path that it ever claimed? Not on a disk that was replaced or rolled back."""

@@ -104,9 +104,9 @@ class Node:
     def not_ready(self) -> str | None:
         """Why clients should use another node; None if they need not. A draining node still serves requests."""
         if self._context.liveness.draining:
-            return "draining: an operator wants this node to get no new work"
+            return "draining: an operator has taken this node out of service"
         if self.node_id in self.membership().nodes("leaving"):
-            return "leaving: its slots are moving to other nodes, and then it serves no more"
+            return "leaving: its slots are moving to other nodes, after which it stops serving"
         return self._context.liveness.clocks.error() or self._context.not_ready() or status.catching_up(self._context)
 
     def no_quorum(self) -> str | None:

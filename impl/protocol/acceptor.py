@@ -174,7 +174,7 @@ def on_read(register: Register, request: Read) -> events.Report:
 
 def _taken(before: Register, after: Register, event: events.TraceEvent) -> Step:
     """A step that changes the register, checked before it can reach the disk."""
-    assert after.promised >= before.promised, "a promise is never taken back"
+    assert after.promised >= before.promised, "a promise is never revoked"
     assert after.accepted <= after.promised, "accepting a ballot also promises it"
     assert after.accepted == before.accepted or after.accepted >= before.promised, "nothing is accepted below a promise"
     return Step(after, True, event)

@@ -1,4 +1,4 @@
-"""What a node with an empty disk may conclude, and how it takes over what the others have. Pure; spec: Rejoin.
+"""What a node with an empty disk may conclude, and how it recovers from the other nodes. Pure; spec: Rejoin.
 
 Its promises and accepted heads are gone. So it must not vote before it has caught up with enough others, backed by
 their promises, to share a node with each quorum that it was in. `impl/node/membership/rejoiner.py` decides when to ask

@@ -180,7 +180,9 @@ class Reloads(Job):
             self._results[part.name, "refused"] += 1
             reasons = str(error).splitlines() if isinstance(error, AmberioError) else [repr(error)]
             for reason in reasons:
-                self._log.error("reload refused", part=part.name, reason=reason, action="kept what was loaded before")
+                self._log.error(
+                    "reload refused", part=part.name, reason=reason, action="kept the previous configuration"
+                )
             self.refusals[part.name] = "; ".join(reasons)
             return False
         self.refusals.pop(part.name, None)

@@ -59,7 +59,7 @@ logging: {{level: warning}}
 trace: {{enabled: {trace}, directory: {traces}}}
 """
 KEYS: Final = """\
-# Made by quickstart. A key is added or taken away here, while the server runs, too.
+# Made by quickstart. Keys can be added or removed here while the server runs.
 keys:
   - {{access_key_id: {key_id}, secret: {secret}, token: {token}, name: root, root: true}}
 """
@@ -194,7 +194,7 @@ def _ports(host: str, count: int, first: int | None) -> list[int]:
     if first is None:
         raise ConfigError(f"no {count} ports in a row are free from {PORT} on; choose the first one with --port")
     span = f"{first} is" if count == 1 else f"one of {first} to {first + count - 1} is"
-    raise ConfigError(f"--port is {first}: {span} in use; use another port, or leave the option out")
+    raise ConfigError(f"--port is {first}: {span} in use; use another port, or omit the option")
 
 
 def _is_free(host: str, port: int) -> bool:
@@ -220,7 +220,7 @@ def _compare(file: Path, settings: Settings, options: QuickstartOptions) -> None
     ):
         if given is not None and given != there:
             raise ConfigError(
-                f"--{option} is {given}, but {file} says {there}; leave the option out, or use another directory"
+                f"--{option} is {given}, but {file} says {there}; omit the option, or use another directory"
             )
 
 
@@ -326,7 +326,7 @@ def outlook(running: int, nodes: int, replication: Replication) -> str:
     replicas = replication.factor - (nodes - running)
     missing = replication.min_write_replicas - replicas
     if missing <= 0:
-        return "the others go on"
+        return "the others keep running"
     can_read = replicas > replication.factor - replication.min_write_replicas
     what = "written" if can_read else "read or written"
     some = "nothing can" if nodes == replication.factor else "some objects cannot"

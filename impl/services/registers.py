@@ -111,7 +111,7 @@ class PathQueues:
         """Wait for exclusive access to a path on this node. Yields True if others were first. Raises Overloaded."""
         queue = self._queues.setdefault(path, _Queue())
         if queue.length >= WAITING_MAX:
-            raise Overloaded(f"{queue.length} changes of {path!r} wait already; slow down")
+            raise Overloaded(f"{queue.length} changes to {path!r} are already queued; slow down")
         has_waited = queue.length > 0
         queue.length += 1
         try:

@@ -141,7 +141,7 @@ class DataDisk:
     async def close(self) -> None:
         """Wait for the threads, then close the engine."""
         # a closed engine would fail a late step, and that would count as a failure of the disk
-        self.refusal = self.refusal or NotReady("the node is stopping; ask another node")
+        self.refusal = self.refusal or NotReady("the node is stopping; use another node")
         self._is_closed = True
         self._cancel_checkpoint()
         await self.in_writer(lambda: None)

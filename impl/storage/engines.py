@@ -71,7 +71,7 @@ def open_engine(name: str, directory: Path, opening: EngineOptions) -> Engine:
         if other != name and kind.is_durable and _exists(directory / kind.place, opening.disk):
             raise ConfigError(
                 f"{directory}: holds data of the engine {other}, but storage.engine is {name}; set it back, or empty "
-                "the directory, and the node takes over what the others have (docs/internals/engines.md)"
+                "the directory, and the node recovers from the other nodes (docs/internals/engines.md)"
             )
     return ENGINES[name].open(directory / ENGINES[name].place, opening)
 

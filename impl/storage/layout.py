@@ -38,7 +38,7 @@ def replacement(*directories: Path) -> str:
     """The advice to an operator whose data directories are damaged."""
     named = " and ".join(str(directory) for directory in directories)
     return (
-        f"move {named} aside and start the node again: it then takes over what the other nodes have "
+        f"move {named} aside and start the node again: it then recovers its data from the other nodes "
         "(a cluster of one node has only its backup)"
     )
 

@@ -199,7 +199,7 @@ class Registers(Collector):
             cold[path].append(found)
             return
         if len(cold) >= self._advanced.read_queue_max:
-            found(Overloaded(f"{len(cold)} reads wait for the disk already; slow down"))
+            found(Overloaded(f"{len(cold)} reads are already queued for the disk; slow down"))
             return
         cold[path] = [found]
         if disk not in self._to_fetch:
@@ -261,7 +261,7 @@ class Registers(Collector):
             done(disk.refusal)
             return
         if self._commits[disk].is_full:
-            done(Overloaded(f"{self._commits[disk].jobs} writes wait for the disk already; slow down"))
+            done(Overloaded(f"{self._commits[disk].jobs} writes are already queued for the disk; slow down"))
             return
         flight = self._in_flight.get(path)
         if flight is None:

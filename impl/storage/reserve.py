@@ -164,7 +164,7 @@ class FreeSpace(Collector):
         """Check which disks are full now, and log changes."""
         full = await asyncio.to_thread(self._full_disks)
         if full != self.full:
-            change = "disks are full: they can be read, and take no writes" if full else "disks have space again"
+            change = "disks are full: they are read-only" if full else "disks have space again"
             log.warning(change, disks=sorted(full or self.full))
         self.full = full
 

@@ -20,7 +20,7 @@ from integration.support.packages import ROOT
 OPEN = set(product(("GET", "HEAD"), ("/_/api/v1/healthz", "/_health", "/_ready")))
 """Requests that need no credentials."""
 OF_ANY_KEY = {("GET", "/_admin/v1/identity"), ("GET", "/"), ("PUT", f"/{BUCKET}")}
-"""Any key may ask who it is, list its buckets, and create one; this one exists already, and has another owner."""
+"""Any key may ask who it is, list its buckets, and create one; this one already exists, and has another owner."""
 FORM = ("POST", f"/{BUCKET}")
 """A form names its sender in its body, and there is none here: integration/s3/test_forms.py covers them."""
 

@@ -78,7 +78,9 @@ def test_three_nodes_report_one_that_dies_and_end_together(tmp_path: Path, shell
         os.kill(nodes[2], signal.SIGKILL)
         cluster.wait_until_printed("n3 was killed by signal 9")
         assert "make_bucket: photos" in cluster.paste(shell), "two of three are a quorum"
-        assert "the others go on" in cluster.printed and "n3.log:" not in cluster.printed, "old lines explain no kill"
+        assert "the others keep running" in cluster.printed and "n3.log:" not in cluster.printed, (
+            "old lines explain no kill"
+        )
         os.kill(nodes[1], signal.SIGKILL)
         cluster.wait_until_printed("no quorum is left: nothing can be read or written until one is started again")
         read = re.findall("^  (curl.*)$", cluster.printed, re.MULTILINE)[1]

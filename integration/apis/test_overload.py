@@ -230,7 +230,7 @@ def test_a_crowd_of_the_largest_grpc_messages(node: Node, who: str) -> None:
         put = connections.enter_context(channel_to(node.ports["n1"])).unary_unary("/mems3.v1.ObjectStore/PutObject")
         calls = [put.future(encoded, 120, proof) for _ in range(100)]
         assert {each.code().name for each in calls} - {"RESOURCE_EXHAUSTED"} == {"INVALID_ARGUMENT"}
-        assert any("beside data" in each.details() for each in calls)
+        assert any("other than data" in each.details() for each in calls)
 
 
 @pytest.mark.parametrize("way", ["chunked", "form"])

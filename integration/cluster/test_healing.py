@@ -54,7 +54,7 @@ def repair(nodes: Nodes, node: str, slot: int, **options: object) -> Reply:
 
 
 def change_without(nodes: Nodes, away: str, prefix: str, count: int) -> list[str]:
-    """Write, overwrite, delete and version objects while a node is away; return their paths."""
+    """Write, overwrite, delete and version objects while a node is down; return their paths."""
     others = itertools.cycle(name for name in nodes.names if name != away)
     paths = [f"{prefix}/{number}" for number in range(count)]
     for path in paths:

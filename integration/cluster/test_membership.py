@@ -61,7 +61,7 @@ def test_all_nodes_are_replaced_under_load_and_no_request_fails(tmp_path: Path) 
             nodes.json("members", "resume")
             nodes.wait_until_moved()
         wait_until(lambda: b"not a member" in nodes.put("n3", "late", b"").body)
-        assert "ask another node" in str(nodes.amberio("members", "wait", at="n3"))
+        assert "use another node" in str(nodes.amberio("members", "wait", at="n3"))
         assert nodes.amberio("members", "status", at="n3").code == 1, "it cannot know of later epochs"
         nodes.kill("n3")
 

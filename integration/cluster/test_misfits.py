@@ -38,7 +38,7 @@ def test_a_node_with_another_secret_is_not_healthy_and_says_why(nodes: Nodes) ->
         time.sleep(0.05)
     assert (health.status, health.code) == (503, "NoQuorum")
     message = health.json["error"]["message"]
-    assert "n1: it refuses the link: the caller's cluster_secret is not that of n1; give both the same" in message
+    assert "n1: it refuses the link: the caller's cluster_secret differs from that of n1; use the same" in message
     assert nodes.put("n3", "a", b"x").status == 503
     assert nodes.ask("n1", "GET", HEALTH).status == 200, "the others have a quorum without it"
     assert nodes.put("n1", "a", b"x").status in (200, 201)
@@ -48,7 +48,7 @@ def test_both_ends_log_each_refusal_and_not_every_attempt(nodes: Nodes) -> None:
     wait_until(lambda: all(refusals(nodes, node) for node in nodes.names))
     for node in nodes.names:
         logged = refusals(nodes, node)
-        assert all(line["reason"] == "secret" and "give both the same" in line["text"] for line in logged)
+        assert all(line["reason"] == "secret" and "use the same" in line["text"] for line in logged)
         peers = [(line["event"], line["peer"]) for line in logged]
         # once while it asks about its disk and once while it serves, though nodes dial about once a second
         assert len(peers) <= 2 * len(set(peers)), logged

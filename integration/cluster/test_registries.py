@@ -176,7 +176,7 @@ def test_redis_by_tls_with_a_password(tmp_path: Path) -> None:
         assert _create(RegistrySettings("redis", redis=right)) == (b"ours", True)
         for wrong in (trusting, msgspec.structs.replace(trusting, password="let-me-in")):
             with pytest.raises(
-                ConfigError, match=r"redis at .* refuses us: .*; check registry.redis.username"
+                ConfigError, match=r"redis at .* denied access: .*; check registry.redis.username"
             ) as error:
                 _create(RegistrySettings("redis", redis=wrong))
             assert "let-me-in" not in str(error.value)
@@ -190,7 +190,9 @@ def test_etcd_with_a_password(tmp_path: Path) -> None:
         right = msgspec.structs.replace(settings, username=USER, password=PASSWORD)
         assert _create(RegistrySettings("etcd", etcd=right)) == (b"ours", True)
         for wrong in (settings, msgspec.structs.replace(right, password="let-me-in")):
-            with pytest.raises(ConfigError, match=r"etcd at .* refuses us: .*; check registry.etcd.username") as error:
+            with pytest.raises(
+                ConfigError, match=r"etcd at .* denied access: .*; check registry.etcd.username"
+            ) as error:
                 _create(RegistrySettings("etcd", etcd=wrong))
             assert "let-me-in" not in str(error.value)
 

@@ -30,7 +30,7 @@ async def test_each_refusal_has_its_status_and_message(lake: Lake) -> None:
         ("GET namespaces?parent=no", None, 404, "Namespace does not exist: no"),
         ("GET namespaces/no/tables", None, 404, "Namespace does not exist: no"),
         ("POST namespaces/no/tables", new("t"), 404, "Namespace does not exist: no"),
-        ("POST namespaces/db/properties", {"updates": {"a": ""}, "removals": ["a"]}, 422, "at once"),
+        ("POST namespaces/db/properties", {"updates": {"a": ""}, "removals": ["a"]}, 422, "both set"),
         (f"POST {TABLES}", new("t"), 409, "Table already exists: db.t"),
         (f"POST {TABLES}", new("v"), 409, "View with same name already exists: db.v"),
         (f"POST {VIEWS}", view("t"), 409, "Table with same name already exists: db.t"),

@@ -173,7 +173,7 @@ def test_the_server_refuses_a_client_with_another_secret(tmp_path: Path) -> None
         async with opened("server", tmp_path, "guessed") as log:
             await log.fetch(0, BYTES_MAX)
 
-    with pytest.raises(LogUnavailable, match="another secret"):
+    with pytest.raises(LogUnavailable, match="different secret"):
         asyncio.run(scenario())
 
 

@@ -169,10 +169,12 @@ class ChunkChain:
         """Raises SignatureDoesNotMatch unless `signature` is that of a chunk with this digest after `previous`."""
         text = f"{ALGORITHM}-PAYLOAD\n{self.timestamp}\n{self.scope.text}\n{previous}\n{_EMPTY_SHA256}\n{sha256}"
         if not fits(self.key, text.encode(), signature):
-            raise SignatureDoesNotMatch("the signature of a chunk does not fit its bytes and the chunk before it")
+            raise SignatureDoesNotMatch("the signature of a chunk does not match its data and the previous chunk")
 
     def check_trailer(self, previous: str, sha256: str, signature: str) -> None:
         """Raises SignatureDoesNotMatch unless `signature` is that of trailing headers with this digest."""
         text = f"{ALGORITHM}-TRAILER\n{self.timestamp}\n{self.scope.text}\n{previous}\n{sha256}"
         if not fits(self.key, text.encode(), signature):
-            raise SignatureDoesNotMatch("x-amz-trailer-signature does not fit the trailing headers and the last chunk")
+            raise SignatureDoesNotMatch(
+                "x-amz-trailer-signature does not match the trailing headers and the last chunk"
+            )

@@ -331,7 +331,7 @@ class Verifier:
     def _bearer(self, authorization: bytes) -> Identity:
         credential = self.keys.keys.find_token(authorization[len(BEARER) :].strip().decode("latin-1"))
         if credential is None:
-            raise AccessDenied("the bearer token is not that of any access key here")
+            raise AccessDenied("the bearer token does not belong to any access key")
         return credential.identity
 
     async def _simple(self, headers: Mapping[bytes, bytes]) -> Identity:

@@ -81,7 +81,7 @@ class AccountStore:
             empty = Account(name, {}, bytes.fromhex(self._random.token() + self._random.token()))
             return Revision(empty, 0, "", empty, None, {})
         if revision.account.name != name:
-            raise InvalidInput(f"The id {account_id(name)} of {name} is that of another account; use another name.")
+            raise InvalidInput(f"The id {account_id(name)} of {name} belongs to another account; use another name.")
         return revision
 
     async def commit(self, found: Revision, changes: Changes) -> bool:

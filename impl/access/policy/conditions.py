@@ -68,7 +68,7 @@ class PolicyCondition(msgspec.Struct, frozen=True, eq=False):
         test = _OPERATORS[self.operator]
         if len(value) > VALUE_CHARS_MAX and test is not operator.eq:
             raise InvalidRequest(
-                f"A policy looks at a value of this request that has {len(value)} characters, such as a header; up to "
+                f"A policy tests a value of this request that has {len(value)} characters, such as a header; up to "
                 f"{VALUE_CHARS_MAX} are read"
             )
         if not self.has_variables:

@@ -189,7 +189,7 @@ def _once_each(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Refuse repeated names, as parsers differ in which value they use."""
     members = dict(pairs)
     if len(members) < len(pairs):
-        raise ValueError("a name comes twice")
+        raise ValueError("a name is repeated")
     return members
 
 
@@ -254,7 +254,9 @@ def _strings(name: str, value: _Strings) -> tuple[str, ...]:
 def _principals(parsed: _Statement, kinds: frozenset[str]) -> Principals:
     value, is_negated = _one_of("Principal", parsed.principal, parsed.not_principal)
     if is_negated and parsed.effect == "Allow":
-        raise MalformedPolicy("Allow with NotPrincipal is not supported: it would let in everybody else, known or not")
+        raise MalformedPolicy(
+            "Allow with NotPrincipal is not supported: it would admit everyone else, even anonymously"
+        )
     groups = {"AWS": "*"} if value == "*" else value if isinstance(value, dict) and value.keys() <= kinds else {}
     names = [
         normalised(name) if kind in _CALLERS else f"{kind} {normalised(name)}"  # no account has a space in its name

@@ -109,7 +109,7 @@ def test_a_file_that_is_not_there_or_much_too_long_is_refused(tmp_path: Path) ->
         load(tmp_path / "nowhere.yaml")
     with pytest.raises(ConfigError, match="cannot be read"):
         load(tmp_path)
-    with pytest.raises(ConfigError, match="no credentials file"):
+    with pytest.raises(ConfigError, match="not a credentials file"):
         read(tmp_path, "#" * (FILE_BYTES_MAX + 1))
 
 

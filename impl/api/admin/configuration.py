@@ -155,7 +155,7 @@ class ConfigurationAdmin:
     def _check(self, backup: Backup) -> None:
         for path, saved in backup.registers.items():
             if not path.startswith(STARTS):
-                raise InvalidArgument(f"{path[:100]!r} is no part of a configuration; nothing was restored")
+                raise InvalidArgument(f"{path[:100]!r} is not part of a configuration; nothing was restored")
             if path.startswith(BUCKETS_START):
                 _bucket_in(path, saved)
             needed = {key_id for pair in saved.attributes for key_id in key_ids_in(*pair)}

@@ -92,7 +92,7 @@ class LimitsAdmin(Job):
             if written.outcome != "refused":
                 await self._relay.call_all(self.of_node, OfNode)
                 return limits
-        raise Conflict(f"the rate limits were changed {TRIES_MAX} times meanwhile; try again")
+        raise Conflict(f"the rate limits were changed {TRIES_MAX} times concurrently; try again")
 
     @endpoint("GET", "/nodes/{node}/limits", "ListNodeRateLimits", needs=("admin:ListRateLimits",))
     async def of_node(self, params: OfNode) -> dict[str, RateLimit]:

@@ -78,7 +78,7 @@ class Relay:
                 raise (PeerError if reply.status >= 500 else InvalidArgument)(reply.message)
             return cast(Result, msgspec.convert(reply.result, declared.types["return"], str_keys=True))
         except msgspec.DecodeError as error:
-            raise PeerError(f"the answer of {params.node} cannot be read: {error}; check its version") from None
+            raise PeerError(f"the response from {params.node} is invalid: {error}; check its version") from None
 
     async def call_all(
         self, operation: Callable[[Params], Awaitable[Result]], params_of: Callable[[str], Params]

@@ -166,7 +166,7 @@ class Figures:
         if damaged := self.total(metrics.STRIPES_DAMAGED):
             yield f"{damaged} stripes lack shards"
         elif self.total(metrics.STRIPES_UNCHECKED):
-            yield "a node has come or gone, and the stripes are not checked yet"
+            yield "a node went up or down, and the stripes are not checked yet"
         if lag is not None and lag.trouble is not None:
             yield f"the archive does not answer: {lag.trouble}"
 

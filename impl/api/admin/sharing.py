@@ -133,7 +133,7 @@ class SharingAdmin:
 
         def added(share: Share) -> Share:
             if params.key in share.tables:
-                raise AlreadyExists(f"{share.name} has a table {params.key} already")
+                raise AlreadyExists(f"{share.name} already has a table {params.key}")
             return replace(share, tables=share.tables | {params.key: table})
 
         return _share(await self._registry.shares.edit(params.share, added))

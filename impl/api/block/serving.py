@@ -210,7 +210,7 @@ class Port:
 
     def _logged_in(self, login: _Login) -> None:
         if len(self._sessions) >= CONNECTIONS_MAX:
-            raise Overloaded(f"this port has {CONNECTIONS_MAX} sessions already")
+            raise Overloaded(f"this port already has {CONNECTIONS_MAX} sessions")
         self._logins.leave(login)
         self._sessions.add(login)
 

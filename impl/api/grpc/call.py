@@ -69,7 +69,7 @@ class Call:
         self.relay.count_calls(1)
         self._in_progress.begin(self)
         if not self._in_progress.has_space_for(self):
-            raise Overloaded("too many gRPC calls at once at this node; try again, or use another one")
+            raise Overloaded("too many concurrent gRPC calls on this node; try again, or use another one")
 
     def leave(self) -> None:
         """Give the place back, if that has not happened yet."""
@@ -109,13 +109,13 @@ class Call:
         async with self._waiting(self._frontend.limits.body_stall_s):
             encoded = await self._context.read()
         if not self.scope.keep_only(0 if encoded is grpc.aio.EOF else 2 * len(encoded)):  # the message, and its data
-            raise Overloaded("too many large messages at once at this node; try again")
+            raise Overloaded("too many concurrent large messages on this node; try again")
         if encoded is grpc.aio.EOF:
             return None
         try:
             bytes_max = self._frontend.limits.header_bytes_max
             if len(encoded) > bytes_max and size_beside_data(self._method.input_type, encoded) > bytes_max:
-                raise InvalidArgument(f"the fields beside data have more than {bytes_max} bytes")
+                raise InvalidArgument(f"the fields other than data have more than {bytes_max} bytes")
             return GetMessageClass(self._method.input_type).FromString(encoded)
         except DecodeError:
             raise InvalidArgument(f"the message is not a {self._method.input_type.full_name}") from None
@@ -142,7 +142,7 @@ class Call:
                 yield
         except TimeoutError:
             if self._is_displaced:
-                raise Overloaded("too many gRPC calls at once at this node, and this one is slow") from None
+                raise Overloaded("too many concurrent gRPC calls on this node, and this one is slow") from None
             raise RequestTimeout(f"a message took more than {limit_s:g} s; send smaller ones") from None
         except grpc.aio.BaseError:
             self.is_cancelled = True

@@ -123,7 +123,7 @@ class Gateway:
         query = urlencode({name: value for name, value in wanted.arguments.items() if value}, quote_via=quote)
         if len(query) + sum(map(len, (*encoded, *encoded.values()))) > self._frontend.limits.header_bytes_max:
             raise InvalidArgument(
-                f"the fields beside data have more than {self._frontend.limits.header_bytes_max} bytes"
+                f"the fields other than data have more than {self._frontend.limits.header_bytes_max} bytes"
             )
         request = Request(wanted.method, path, query, encoded, call.request_id)
         request.body, request.source_ip, request.is_tls = wanted.body, call.relay.source_ip, call.relay.is_tls
@@ -173,7 +173,7 @@ class StreamedBody(BodyStream):
 def _forwarded(call: Call) -> dict[str, str]:
     for name in call.metadata:
         if name.startswith(_REFUSED):
-            raise InvalidArgument(f"the metadata {name[:80]} is not offered by gRPC; leave it out")
+            raise InvalidArgument(f"the metadata {name[:80]} is not supported by gRPC; omit it")
     return {name: value for name, value in call.metadata.items() if name.startswith(_FORWARDED)}
 
 

@@ -26,7 +26,7 @@ def object_store() -> Any:
         compiled = Path(directory, "descriptors")
         includes = (f"-I{PROTO.parent}", f"-I{resources.files('grpc_tools') / '_proto'}")
         if protoc.main(["protoc", *includes, f"--descriptor_set_out={compiled}", PROTO.name]):
-            raise InternalError(f"{PROTO} does not compile; install the server again")
+            raise InternalError(f"{PROTO} does not compile; reinstall the server")
         (file,) = descriptor_pb2.FileDescriptorSet.FromString(compiled.read_bytes()).file
     pool = descriptor_pool.Default()
     pool.AddSerializedFile(file.SerializeToString())

@@ -42,7 +42,7 @@ class Health:
         call.leave()  # it lasts as long as its connection, and needs no more memory
         address = call.client.address
         if self._watches[address] >= WATCHES_PER_ADDRESS_MAX or self._watches.total() >= WATCHES_MAX:
-            raise Overloaded("too many calls of Watch at this node; use Check")
+            raise Overloaded("too many Watch calls on this node; use Check")
         self._watches[address] += 1
         try:
             await self._report_changes(call, is_known)

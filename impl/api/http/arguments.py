@@ -148,7 +148,7 @@ def span(start: str | None, end: str | None, size_bytes: int) -> tuple[int, int]
     first, last = _offset("start", start or "0"), size_bytes if end is None else _offset("end", end)
     if first >= last or first >= size_bytes:
         raise RangeNotSatisfiable(
-            f"start {first} and end {last} name no byte of the {size_bytes}; ask for some of them"
+            f"start {first} and end {last} select none of the {size_bytes} bytes; use a valid range"
         )
     return first, min(last, size_bytes)
 
@@ -172,9 +172,9 @@ def decode_cursor(cursor: str | None) -> str | None:
         raw = base64.b64decode(cursor + "=" * (-len(cursor) % 4), altchars=b"-_", validate=True)
         after = raw.decode()
     except (binascii.Error, ValueError):
-        raise InvalidArgument(f"the cursor {cursor[:80]!r} was not given out by a listing; start without one") from None
+        raise InvalidArgument(f"the cursor {cursor[:80]!r} was not returned by a listing; start without one") from None
     if not after or len(raw) > RAW_PATH_BYTES_MAX:
-        raise InvalidArgument(f"the cursor {cursor[:80]!r} was not given out by a listing; start without one")
+        raise InvalidArgument(f"the cursor {cursor[:80]!r} was not returned by a listing; start without one")
     return after
 
 

@@ -39,7 +39,7 @@ class _Required(NamedTuple):
 def check_digest(found: str, expected: str, header: str) -> None:
     """Raises DigestMismatch unless the digest is the one that the header gives."""
     if found != expected:
-        raise DigestMismatch(f"the body is not the one that {header} is about; nothing was done")
+        raise DigestMismatch(f"the body does not match {header}; nothing was done")
 
 
 def require_digest(body: "bytes | BodyStream", algorithm: str, expected: str, header: str) -> None:

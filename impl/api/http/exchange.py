@@ -248,7 +248,7 @@ async def respond_to(request: Request, operation: Operation) -> Response:
         return error_response(error, request.request_id)
     except Exception:
         log.exception("request failed", operation=operation.name, path=request.path, request_id=request.request_id)
-        return error_response(InternalError("an unexpected error; the log has its trace"), request.request_id)
+        return error_response(InternalError("an unexpected error; see the log for the traceback"), request.request_id)
     finally:
         arrival.at_ms = 0
         if named is not None:

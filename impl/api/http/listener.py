@@ -122,7 +122,10 @@ def _allow_files(wanted: int) -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
     if allowed < wanted:
         log.warning(
-            "few files may be open", allowed=hard, wanted=wanted, hint="raise ulimit -n or lower limits.connections_max"
+            "the open file limit is low",
+            allowed=hard,
+            wanted=wanted,
+            hint="raise ulimit -n or lower limits.connections_max",
         )
 
 
@@ -139,7 +142,7 @@ async def _open(name: str, host: str, port: int) -> list[socket.socket]:
         elif error.errno == errno.EACCES:
             hint = "may not be opened by this user; use a port above 1023"
         elif error.errno == errno.EADDRNOTAVAIL:
-            hint = "is no address of this machine; use one that is, or 0.0.0.0"
+            hint = "is not an address of this machine; use one that is, or 0.0.0.0"
         else:
             hint = f"cannot be opened: {error.strerror}"
         raise ConfigError(f"{name} {host}:{port} {hint}") from None

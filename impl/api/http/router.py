@@ -252,7 +252,7 @@ class Exchange(HTTPMessageDelegate):
     def give_way(self) -> None:
         """End this request, which waits for its client, because others need its resources."""
         if self.stream is not None and self.stream.waited_for:
-            self.fail_body(Overloaded("too many requests at once at this node, and this one is slow"))
+            self.fail_body(Overloaded("too many concurrent requests on this node, and this one is slow"))
         else:
             self._socket.abort()
 
@@ -274,9 +274,9 @@ class Exchange(HTTPMessageDelegate):
         if self._pace is None or not stream.waited_for:
             self._pace = Pace(now_s, stream.received_bytes)
         if stream.waited_for and now_s - self._progress_s > stall_s:
-            stream.fail(RequestTimeout(f"no byte of the body came for {stall_s:g} s"))
+            stream.fail(RequestTimeout(f"no body data arrived for {stall_s:g} s"))
         elif self._pace.is_slow(now_s, stream.received_bytes, bytes_min, stall_s):
-            stream.fail(RequestTimeout(f"fewer than {bytes_min} bytes of the body came in {stall_s:g} s"))
+            stream.fail(RequestTimeout(f"fewer than {bytes_min} bytes of the body arrived in {stall_s:g} s"))
 
     # -- the request
 
@@ -331,7 +331,7 @@ class Exchange(HTTPMessageDelegate):
             request.refusal = Overloaded("too many connections to this node; try again, or use another one")
             request.keep_alive = False
         elif not frontend.requests.has_space_for(self):
-            request.refusal = Overloaded("too many requests at once at this node; try again, or use another one")
+            request.refusal = Overloaded("too many concurrent requests on this node; try again, or use another one")
 
     async def _serve(self) -> None:
         router, request = self._router, self.request

@@ -33,7 +33,7 @@ def add(call: IamCall, user: User | None, policy: str = "") -> IamResult:
     """Create a key, and describe it with its secret, which is never shown again."""
     key_id = new_key_id("AKIA", call.account.name, call.random.token())
     if call.account.find(AccessKey, key_id) is not None:
-        raise Overloaded("the id that was drawn for the key is taken; try again")
+        raise Overloaded("the generated key id is already in use; try again")
     owner = "" if user is None else user.name
     key = AccessKey(name=key_id, created_s=call.now_s, user=owner, salt=call.random.token(), policy=policy)
     check_quota("AccessKeysPerUser", [*keys_of(call, user), key], KEYS_PER_USER_MAX)

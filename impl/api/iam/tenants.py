@@ -32,7 +32,7 @@ class Tenants:
         """CreateTenant, with its first key."""
         name, file = call.account.name, self._directory.ring.keys
         if call.account.find(Tenant, name) or file.find(name) or file.account_with_id(account_id(name)):
-            raise EntityAlreadyExists(f"There is an account or a key named {name} already.")
+            raise EntityAlreadyExists(f"An account or key named {name} already exists.")
         if call.account.find(DeletedTenant, name):
             raise EntityAlreadyExists(
                 f"A deleted tenant was named {name}, and grants may still name it; use another name."
@@ -80,7 +80,7 @@ class Tenants:
             name = path.removeprefix(buckets.START)
             if buckets.of_head(name, head).owner == tenant.name:
                 hidden = ", which log.buckets hides" if is_hidden(self._node, holder, path) else ""
-                raise DeleteConflict(f"The tenant still owns the bucket {name}{hidden}; delete that, or give it away.")
+                raise DeleteConflict(f"The tenant still owns the bucket {name}{hidden}; delete or transfer it.")
 
     async def _reference_to(self, account: str) -> str | None:
         """A bucket or role that names an account. One that was removed from the keys file leaves no other trace."""

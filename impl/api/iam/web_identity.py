@@ -107,7 +107,7 @@ def _fetch_keys(url: str) -> dict[str | None, jwt.PyJWK]:
 def _fetch(url: str) -> dict[str, Any]:
     with urllib3.request("GET", url, timeout=FETCH_S_MAX, retries=False, preload_content=False) as response:
         if response.status != 200:
-            raise IDPCommunicationError(f"{url} answered with status {response.status}.")
+            raise IDPCommunicationError(f"{url} returned status {response.status}.")
         return msgspec.json.decode(response.read(DOCUMENT_BYTES_MAX), type=dict[str, Any])
 
 

@@ -76,13 +76,13 @@ class NodesOnly:
         text, _, mac = challenge.rpartition(".")
         now_s = self._clock.monotonic_s()
         if not hmac.compare_digest(mac.encode(), self._mac(text).encode()):
-            raise Unauthorised("the challenge is not of this node, or of before it started; take the one given here")
+            raise Unauthorised("the challenge was not issued by this node since it started; use the enclosed one")
         if now_s - int(text.partition(".")[0]) / 1000 > GOOD_S or challenge in self._spent:
-            raise Unauthorised("the challenge was used before or is too old; take the one given here")
+            raise Unauthorised("the challenge was used before or is too old; use the enclosed one")
         while self._spent_at and now_s - self._spent_at[0][0] > GOOD_S:
             self._spent.discard(self._spent_at.popleft()[1])
         if len(self._spent) >= SPENT_MAX:
-            raise Overloaded(f"{SPENT_MAX} requests to the internal API within {GOOD_S:.0f} s; ask again later")
+            raise Overloaded(f"{SPENT_MAX} requests to the internal API within {GOOD_S:.0f} s; try again later")
         self._spent.add(challenge)
         self._spent_at.append((now_s, challenge))
 

@@ -173,9 +173,7 @@ class InternalApi:
         assert isinstance(request.body, bytes)
         message = arguments.json_body(request.body, RepairRequest)
         if len(message.paths) > PATHS_MAX:
-            raise InvalidArgument(
-                f"{len(message.paths)} paths are too many at once; give up to {PATHS_MAX}, or none for all"
-            )
+            raise InvalidArgument(f"{len(message.paths)} paths are too many; give at most {PATHS_MAX}, or none for all")
         elsewhere = [path for path in message.paths if slot_of(path, self._total_slots) != slot]
         if elsewhere:
             raise InvalidArgument(

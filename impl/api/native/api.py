@@ -213,7 +213,7 @@ class NativeApi:
         write_id, node = _write_id(request), self._buckets.writers.into(request.bucket, request.origin())
         if version is not None:
             if arguments.flag("versioned", query.get("versioned")):
-                raise InvalidArgument("a version is removed, or a marker left over all: give version or versioned")
+                raise InvalidArgument("a delete removes a version or adds a delete marker: give version or versioned")
             written = await node.delete(path, condition=condition, write_id=write_id, version=version)
         elif (is_versioned := _is_versioned(request, query)) and request.bucket is None:
             written = await add_delete_marker(
@@ -399,7 +399,7 @@ def _write_condition(request: Request) -> Condition:
 def _refused(request: Request, path: str, condition: Condition, written: Written) -> Response:
     if written.is_id_taken:
         error: AmberioError = WriteIdReused(
-            f"{path!r}: this x-amberio-write-id is that of another write, which made generation {written.generation}; "
+            f"{path!r}: this x-amberio-write-id belongs to another write, which made generation {written.generation}; "
             "nothing was written: use a new id for each write"
         )
     elif condition.kind == "generation_is":

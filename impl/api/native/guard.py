@@ -190,7 +190,7 @@ class AccessGuard:
             return AccessDenied(f"{reason}; the request is from the account {verified.identity.name}")
         if not self.verifier.keys.is_set:
             return AccessDenied(
-                "this node has no access keys yet; its operator gives it some with s3.credentials_file, or opens the "
+                "this node has no access keys yet; an operator can add them with s3.credentials_file, or open the "
                 "native API to everybody with native.anonymous"
             )
         return AccessDenied(f"{reason}; the request has no credentials: sign it with SigV4, or send a bearer token")

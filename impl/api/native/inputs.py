@@ -92,7 +92,7 @@ def check(request: Request, arguments: Collection[str]) -> None:
     for argument in arguments:
         if argument.lower() not in _ARGUMENTS:
             raise InvalidArgument(
-                f"a write does not know the argument {argument[:80]!r}, and nothing was done; leave it out"
+                f"a write does not accept the argument {argument[:80]!r}, and nothing was done; leave it out"
             )
 
 

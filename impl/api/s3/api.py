@@ -233,7 +233,7 @@ class S3Api:
     def _require_keys(self) -> None:
         if not self._verifier.keys.is_set and not self._settings.anonymous:
             raise AccessDenied(
-                "Access Denied: this node has no access keys yet; its operator gives it some with s3.credentials_file"
+                "Access Denied: this node has no access keys yet; an operator can add them with s3.credentials_file"
             )
 
 

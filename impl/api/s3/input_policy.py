@@ -47,7 +47,7 @@ MFA_DELETE: Final = InputPolicy(("MfaDelete",), "MFA delete cannot be switched o
 IN_DIRECTORIES: Final = InputPolicy(("Location/*", "Bucket/*"), "there are no directory buckets")
 GRANTEE: Final = "AccessControlList/Grant/Grantee/"
 DISPLAYED: Final = InputPolicy(
-    ("Owner/DisplayName", *_named(GRANTEE, "DisplayName xsi:type")), "an ID or URI alone says who is meant"
+    ("Owner/DisplayName", *_named(GRANTEE, "DisplayName xsi:type")), "the ID or URI alone identifies the grantee"
 )
 
 ENCRYPTION_OF_READS: Final = InputPolicy(
@@ -67,7 +67,9 @@ SMALL_TRANSITIONS: Final = InputPolicy(
     but="all_storage_classes_128k",
 )
 RESTORE_QUERIES: Final = InputPolicy(("Type/*", "SelectParameters/*", "OutputLocation/*"), "a restore runs no query")
-RESTORE_TIERS: Final = InputPolicy(("Tier", "GlacierJobParameters/Tier", "Description"), "a restore is done at once")
+RESTORE_TIERS: Final = InputPolicy(
+    ("Tier", "GlacierJobParameters/Tier", "Description"), "a restore completes immediately"
+)
 EVENT_BRIDGE: Final = InputPolicy(("EventBridgeConfiguration/*",), "events go to the operator's targets only")
 TEST_EVENTS: Final = InputPolicy(("x-amz-skip-destination-validation",), "no test event is sent")
 LOG_GRANTS: Final = InputPolicy(
@@ -193,5 +195,5 @@ def moved_to_query(arguments: Mapping[str, str]) -> dict[str, str]:
     }
     for name in found:
         if not HEADER_NAME.fullmatch(name):
-            raise InvalidArgument(f"The argument {name[:80]!r} stands for a header; give it a name that one can have.")
+            raise InvalidArgument(f"The argument {name[:80]!r} stands for a header; use a valid header name.")
     return {name: header_text(value) for name, value in found.items() if name not in _NOT_HEADERS}

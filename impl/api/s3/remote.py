@@ -120,7 +120,7 @@ class S3Remote:
         code, message = _text(reply, "Code"), _text(reply, "Message")
         if reply.status < 300 and not code:  # CompleteMultipartUpload may fail after its 200
             return reply
-        text = f"the target {self._target.name} answers {reply.status} {code}: {message}"
+        text = f"the target {self._target.name} returned {reply.status} {code}: {message}"
         if code == "PreconditionFailed" and (latest := Stamp.of(reply.headers.get(LATEST_HEADER, ""))):
             raise ReplicaOutdated(text, latest, reply.headers.get("x-amz-version-id", "")[:1024] or None)
         is_locked = code == "AccessDenied" and "protected by object lock" in message

@@ -62,5 +62,5 @@ def headers_of(view: Viewpoint) -> HeaderPairs:
 
 def _number(name: str, text: str) -> int:
     if not is_number(text):
-        raise InvalidArgument(f"{name} is {text[:40]!r}; use a sequence number, as in the header {SEQ} of an answer")
+        raise InvalidArgument(f"{name} is {text[:40]!r}; use a sequence number, as in the response header {SEQ}")
     return int(text)

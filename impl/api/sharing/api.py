@@ -193,7 +193,7 @@ class SharingApi:
         try:
             content = self._catalog.directory.keys.open(str(call.given.get(argument)), call.purpose(kind))
         except BadSeal:
-            raise Forbidden(f"{argument} is not one that was given for this table") from None
+            raise Forbidden(f"{argument} was not issued for this table") from None
         if (value := msgspec.msgpack.decode(content, type=kind)).expires_ms <= self._catalog.clock.now_ms():
             raise Forbidden(f"{argument} has expired; query the table again")
         return value

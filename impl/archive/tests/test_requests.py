@@ -92,7 +92,7 @@ def test_what_is_not_sent_in_an_outage_fails_with_the_reason_of_the_outage() -> 
         while rig.requests.circuit == "closed":
             with pytest.raises(ArchiveUnavailable):
                 await rig.requests.ask("list", rig.responding(ArchiveUnavailable("there is no directory /a")))
-        with pytest.raises(ArchiveUnavailable, match=r"^there is no directory /a; the archive is asked again in"):
+        with pytest.raises(ArchiveUnavailable, match=r"^there is no directory /a; the archive will be retried in"):
             await rig.requests.ask("list", rig.responding("fine"))
 
     run_in_idle_time(scenario())

@@ -113,7 +113,7 @@ def test_a_rebuilt_shard_is_compared_with_what_the_writer_computed() -> None:
 def test_shards_of_two_writings_are_not_put_together() -> None:
     stripe = stripe_of(CODES[0], b"a" * 64)
     right, forged = shard.split(stripe, [b"a" * 64]), shard.split(stripe, [b"b" * 64])
-    with pytest.raises(ChecksumMismatch, match="not of one writing"):
+    with pytest.raises(ChecksumMismatch, match="different writes"):
         shard.rebuilt([forged[0], *right[1:4]], range(4))
 
 

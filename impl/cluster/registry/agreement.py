@@ -58,7 +58,7 @@ def agree(file: ClusterFile, registry: Registry | None, wanted: Wanted) -> Agree
             f"{mine.cluster_id}; check that this is the right registry and namespace"
         )
     return AgreedCluster(
-        mine, False, f"registry: {registry.name} had lost the record; it has it again" if is_fresh else ""
+        mine, False, f"registry: {registry.name} had lost the record; it was restored" if is_fresh else ""
     )
 
 

@@ -117,7 +117,7 @@ def differing(persisted: Wanted, wanted: Wanted) -> list[str]:
         before_site, now_site = before_sites.get(node_id), now_sites.get(node_id)
         if before_site is None:
             lines.append(
-                f"node {node_id} is new but the cluster was initialised without it; remove it, or watermark it `added`"
+                f"node {node_id} is new but the cluster was initialised without it; remove it, or mark it `added`"
             )
         elif now_site is None:
             lines.append(f"node {node_id} is missing but the cluster was initialised with it; put it back")

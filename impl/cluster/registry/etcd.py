@@ -62,7 +62,7 @@ class EtcdRegistry:
             return base64.b64decode(response["responses"][0]["response_range"]["kvs"][0]["value"]), False
         except (KeyError, IndexError, TypeError, ValueError):
             raise RegistryUnavailable(
-                f"registry: {self.name} answered what cannot be understood; is it an etcd of version 3.4 or above?"
+                f"registry: {self.name} sent an invalid response; is it etcd 3.4 or later?"
             ) from None
 
     def _ask(self, http: urllib3.PoolManager, endpoint: str, target: str, asked: object) -> Mapping[str, Any]:
@@ -81,8 +81,8 @@ class EtcdRegistry:
         if response.get("code") in (UNAUTHENTICATED, PERMISSION_DENIED, INVALID_ARGUMENT):
             where = f"etcd at {urlsplit(endpoint).netloc}"
             raise ConfigError(
-                f"registry: {where} refuses us: {text}; check registry.etcd.username and password, and that this user "
-                f"may read and write {self._key}"
+                f"registry: {where} denied access: {text}; check registry.etcd.username and password, and that the "
+                f"user may read and write {self._key}"
             )
         raise OSError(text)
 

@@ -42,10 +42,10 @@ class RedisRegistry:
                 client.close()
         except redis.AuthenticationError as error:
             raise ConfigError(
-                f"registry: {self.name} refuses us: {error}; check registry.redis.username and password"
+                f"registry: {self.name} denied access: {error}; check registry.redis.username and password"
             ) from None
         except redis.ResponseError as error:
-            text = f"registry: {self.name} will not keep {self._key}: {error}; check what this user may do"
+            text = f"registry: {self.name} will not keep {self._key}: {error}; check this user's permissions"
             raise RegistryUnavailable(text) from None
         except (redis.RedisError, OSError) as error:
             text = f"registry: {self.name} does not answer: {error}; check registry.redis.url, or start it"

@@ -52,8 +52,8 @@ def test_the_keys_of_two_sessions_differ_if_either_nonce_does() -> None:
 @pytest.mark.parametrize(
     ("request_of", "secret", "reason", "text"),
     [
-        (hello(), Secret("another-secret"), "secret", "cluster_secret is not that of n2"),
-        (hello(cluster="decaf0"), SECRET, "cluster", "the caller of 'decaf0'"),
+        (hello(), Secret("another-secret"), "secret", "cluster_secret differs from that of n2"),
+        (hello(cluster="decaf0"), SECRET, "cluster", "the caller in 'decaf0'"),
         (hello("n9"), SECRET, "name", "'n9' is not one of the other nodes that n2 knows: n1, n3"),
         (hello("n2"), SECRET, "name", "'n2' is not one of the other nodes"),
         (hello(receiver="n3"), SECRET, "address", "this is n2, and the caller dialled 'n3'"),

@@ -238,7 +238,7 @@ def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: 
         )
         responses.ask(peers, "now")
         await responses.all_in()
-        assert "cannot be read" in str(responses.by_question["q0"][0])
+        assert "invalid response" in str(responses.by_question["q0"][0])
 
     play(scenario)
 

@@ -25,7 +25,7 @@ def test_a_request_signed_with_the_secret_is_admitted_and_its_digest_returned(bo
 
 @pytest.mark.parametrize("other", ["", "0123456789abcdeF", "0123456789abcdef "])
 def test_another_secret_is_refused(other: str) -> None:
-    with pytest.raises(Unauthorised, match="one cluster_secret"):
+    with pytest.raises(Unauthorised, match="the same cluster_secret"):
         Secret(other).check("PUT", TARGET, signed())
 
 

@@ -245,7 +245,7 @@ def test_two_nodes_may_not_share_an_id_an_address_or_a_disk(tmp_path: Path) -> N
     assert [line.split(" is ")[0] for line in lines] == [
         f"config.yaml: initial_cluster.nodes[1].{key}" for key in ("node_id", "advertise_addr", "disks")
     ]
-    assert all("it is already that of nodes[0]; give another" in line for line in lines)
+    assert all("it is already used by nodes[0]; give another" in line for line in lines)
 
 
 def test_nodes_on_different_machines_may_name_their_disks_alike(tmp_path: Path) -> None:

@@ -16,8 +16,8 @@ LAUGHS = "\n".join(["a0: &a0 [x, x]", *(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}']
 @pytest.mark.parametrize(
     ("text", "error"),
     [
-        (LAUGHS, "the aliases up to line 5 stand for over 10000 values"),
-        ("keys: &keys [*keys]", "line 1 has an alias to what it is in itself"),
+        (LAUGHS, "the aliases up to line 5 expand to over 10000 values"),
+        ("keys: &keys [*keys]", "line 1 has a recursive alias"),
         ("keys: " + "[" * 50_000, "line 1 is nested more than 32 levels deep"),
         ("keys: 2001-99-99", "not valid YAML"),
         ("keys: [", "not valid YAML"),

@@ -186,7 +186,7 @@ async def _greet(streams: Streams, secret: str, *, is_server: bool) -> None:
         if is_server:
             writer.write(own if is_proved else bytes(len(own)))
         if not is_proved:
-            raise PermissionError("the other side has another secret; give both the same auth.cluster_secret")
+            raise PermissionError("the peer has a different secret; give both the same auth.cluster_secret")
 
 
 async def _read(reader: asyncio.StreamReader) -> bytes:

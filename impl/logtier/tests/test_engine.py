@@ -57,7 +57,7 @@ def test_a_read_is_exact_or_its_answer_was_purged(steps: list[list[tuple[str, in
 
 
 def test_a_gap_is_refused(tmp_path: Path) -> None:
-    with closing(RealFiles(tmp_path)) as files, pytest.raises(ValueError, match="entry 3 came in place of 2"):
+    with closing(RealFiles(tmp_path)) as files, pytest.raises(ValueError, match="entry 3 arrived instead of 2"):
         HotEngine(files, SMALL).apply([LogRow("a", 1, 1, b""), LogRow("a", 3, 3, b"")])
 
 

@@ -96,7 +96,7 @@ class Fetcher(Collector):
         rest = (head.body or b"") + labels.trailer(head)
         expected = (*head.parts, PartRef(sha256([rest]), len(rest)))
         if fetched.about.size_bytes != (size_bytes := sum(ref.size_bytes for ref in expected)):
-            raise ArchiveCorrupted(f"{key} has {fetched.about.size_bytes} bytes in place of {size_bytes}")
+            raise ArchiveCorrupted(f"{key} has {fetched.about.size_bytes} bytes instead of {size_bytes}")
         if not labels.encryption_metadata(head).items() <= fetched.about.metadata.items():
             raise ArchiveCorrupted(f"{key} has lost the metadata that an import needs to decrypt it")
         pending = bytearray()

@@ -200,8 +200,8 @@ class Importer(Job):
         try:
             usual = normalise_path(path)
         except PathError as error:
-            return f"{bucket!r} is no name of a bucket, and {error}"
-        return None if usual == path else f"{bucket!r} is no name of a bucket, and the native API spells it {usual!r}"
+            return f"{bucket!r} is not a bucket name, and {error}"
+        return None if usual == path else f"{bucket!r} is not a bucket name, and the native API spells it {usual!r}"
 
     async def _is_bucket(self, name: str) -> bool:
         if name not in self._buckets:

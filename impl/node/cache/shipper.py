@@ -252,7 +252,7 @@ class Shipper:
     def _too_slow(self, path: str) -> ArchiveUnavailable:
         return ArchiveUnavailable(
             f"{path!r} took longer to ship than {self._settings.request_lifetime_s / 2:g} s; is the archive slow? "
-            "raise archive.request_lifetime_s for objects that need so long"
+            "raise archive.request_lifetime_s for objects that take this long"
         )
 
     async def _put(self, path: str, head: Head, seen: Seen, ship: str) -> None:

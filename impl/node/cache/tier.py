@@ -55,7 +55,7 @@ class ArchiveMonitor:
             self.failed(error)
             return
         if self.trouble is not None:
-            log.info("the archive answers again")
+            log.info("the archive is reachable again")
         self._has_responded, self.trouble = True, None
         if not self._was_there:
             await self._records.set_counter(key_of(self._settings), 1)

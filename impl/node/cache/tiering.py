@@ -148,9 +148,9 @@ class Tiering(Job):
             if now is not None and now.is_imported:
                 # a client would take the archive's 404 or 412 for the answer to its own request
                 raise ChecksumMismatch(
-                    f"{path!r} was replaced or deleted in the archive after its import ({error}); write it anew"
+                    f"{path!r} was replaced or deleted in the archive after its import ({error}); write it again"
                 ) from error
-            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
+            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; try again") from None
 
     async def head_or_import(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet."""
@@ -195,11 +195,11 @@ class Tiering(Job):
         except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
             if isinstance(error, ArchiveRefused) and await self._is_refused(path, head.generation, error):
                 raise NotArchived(
-                    f"{path!r} is written, but the archive refuses it, and takes others: {error}"
+                    f"{path!r} is written, but the archive refuses this particular object: {error}"
                 ) from error
             reason = str(error) or f"it did not answer within {THROUGH_S:g} s"
             raise OutcomeUnknown(
-                f"{path!r} is written, but not yet in the archive: {reason}; it is shipped as soon as that can be: "
+                f"{path!r} is written, but not yet in the archive: {reason}; it is shipped as soon as possible: "
                 "retry with the same x-amberio-write-id to find out"
             ) from error
 

@@ -141,7 +141,7 @@ class WriteBackScheduler:
             )
         if self.oldest_s > self._settings.lag_s_max:
             raise Overloaded(
-                f"a write waits for the archive since {self.oldest_s:.0f} s, archive.lag_s_max is "
+                f"a write has waited {self.oldest_s:.0f} s for the archive, archive.lag_s_max is "
                 f"{self._settings.lag_s_max:g}; nothing was written; try again when the archive has caught up"
             )
 

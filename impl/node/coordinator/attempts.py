@@ -36,7 +36,7 @@ class AttemptQueues:
             self._waiting[path] = deque()
             return
         if len(queue) >= self._advanced.path_queue_max:
-            raise Overloaded(f"{len(queue)} requests wait for {path!r} already; slow down")
+            raise Overloaded(f"{len(queue)} requests are already queued for {path!r}; slow down")
         self.waits += 1
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         queue.append(turn)

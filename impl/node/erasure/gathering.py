@@ -116,7 +116,7 @@ class Gathering:
             self._untried.update({(node, at): None for at in found.indexes if (node, at) not in self._tried})
 
     def _failure(self) -> AmberioError:
-        few = f"only the shards {sorted(self._got)} of part {self._stripe.digest} ({self._code}) could be had"
+        few = f"only the shards {sorted(self._got)} of part {self._stripe.digest} ({self._code}) could be fetched"
         return (
             NoQuorum(f"{few}: {self._failures[0]}")
             if self._failures

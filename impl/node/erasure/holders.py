@@ -69,7 +69,7 @@ class Holders:
             return await asyncio.to_thread(lambda: shard.parse(name, b"".join(chunks)))
         except ChecksumMismatch as error:
             self._peers.distrust(node, str(error))
-            raise PeerError(f"{node} has the shard {copy[1]}, but it was altered on the way") from error
+            raise PeerError(f"{node} has the shard {copy[1]}, but it was corrupted in transit") from error
 
     async def ask(self, node: str, call: ShardCall, result: type[Result]) -> Result:
         """Raises AmberioError."""
@@ -83,7 +83,7 @@ class Holders:
         try:
             return msgspec.msgpack.decode(response, type=result)
         except msgspec.DecodeError as error:
-            raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
+            raise PeerError(f"{node} sent an invalid response: {error}; check its version") from None
 
     async def ask_all(self, nodes: Iterable[str], call: ShardCall, result: type[Result]) -> dict[str, Result]:
         """The answers of those nodes that are up, and give one."""

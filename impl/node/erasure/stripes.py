@@ -103,7 +103,7 @@ class Stripes:
 
         def check_hope(left: Collection[Copy]) -> None:
             if not suffice([*stored, *(copy for copy in left if copy not in stored and self._holders.is_up(copy[0]))]):
-                raise NoQuorum(f"too few of the nodes {', '.join(layout.nodes)} take their shards of {code}")
+                raise NoQuorum(f"too few of the nodes {', '.join(layout.nodes)} accepted their shards of {code}")
 
         async def put(node: str, one: Shard) -> None:
             stored[node, one.number] = await self._holders.put(node, slot, one, task)

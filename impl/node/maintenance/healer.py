@@ -129,7 +129,7 @@ class Healer(Job):
         behind: list[str] = []
         for path, accepted in ballots:
             if self._locate(path)[0] in self._store.disks.behind:
-                continue  # this replica lost its disk, and takes over what the others have (rejoiner.py)
+                continue  # this replica lost its disk, and recovers from the other nodes (rejoiner.py)
             try:
                 own = (await self._store.registers.read(path)).accepted
             except RegisterLost:

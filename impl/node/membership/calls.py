@@ -144,7 +144,7 @@ class MoveCalls:
         try:
             return msgspec.msgpack.decode(response, type=result)
         except msgspec.DecodeError as error:
-            raise PeerError(f"{node} answered what cannot be read: {error}; check its version") from None
+            raise PeerError(f"{node} sent an invalid response: {error}; check its version") from None
 
     async def ask_all(self, nodes: Iterable[str], call: MoveCall, result: type[Result]) -> dict[str, Result]:
         """The answers of those nodes that give one."""

@@ -109,7 +109,7 @@ class Changes:
                 )
             if await self._register.advance(wanted):
                 return replace(wanted, epoch=wanted.epoch + 1)
-        raise Overloaded("the membership is being changed all the time; try again")
+        raise Overloaded("the membership keeps changing; try again")
 
 
 def differences(now: Membership) -> tuple[dict[str, int], dict[str, int]]:
@@ -124,7 +124,7 @@ def _changed(now: Membership, asked: MembershipChange, settings: Settings) -> Me
     write_quorum = asked.write_quorum or (now.write_quorum if factor == now.factor else factor // 2 + 1)
     wanted = wanting(now, [_member(now, change) for change in asked.nodes], factor, write_quorum)
     if len(wanted.nodes("active")) > NODES_MAX:
-        raise MembershipConflict(f"at most {NODES_MAX} nodes make a cluster; replace one instead")
+        raise MembershipConflict(f"a cluster has at most {NODES_MAX} nodes; replace one instead")
     if reason := settings.log.why_not_shared(len(wanted.present)):
         raise MembershipConflict(reason)
     for change in asked.nodes:
@@ -139,13 +139,13 @@ def _member(now: Membership, change: NodeChange) -> Member:
         if address is not None:
             check_address(address)
     if change.rack is not None and not change.rack.isprintable():
-        raise InvalidArgument(f"{change.rack!r} is no name of a rack; use printable characters")
+        raise InvalidArgument(f"{change.rack!r} is not a rack name; use printable characters")
     if found is None:
         if change.state != "active" or not change.address:
             known = ", ".join(now.present)
             raise InvalidArgument(f"there is no node {change.node[:40]!r}; add it with its address, or use: {known}")
         if not NODE_ID.fullmatch(change.node):
-            raise InvalidArgument(f"{change.node[:40]!r} is no name; use 1 to 32 letters, digits, '-' or '_'")
+            raise InvalidArgument(f"{change.node[:40]!r} is not a valid name; use 1 to 32 letters, digits, '-' or '_'")
         found = Member(change.node, change.node, 1.0)
     is_further = (found.state, change.state) in (("removed", "leaving"), ("removed", "dead"), ("dead", "leaving"))
     fields = _given(change)

@@ -66,7 +66,7 @@ class Unfinished:
         responses = await self._calls.ask_all(source.nodes, ReadRows(next(self._reads), [(PATH, True)]), States)
         heads = [states[PATH].head for states in responses.values() if PATH in states]
         if self._epochs.current is not now or len(heads) < source.overlapping(source.write_quorum):
-            raise NotReady(f"{', '.join(source.nodes)} must say whether the move has finished; start what is down")
+            raise NotReady(f"{', '.join(source.nodes)} must say whether the move has finished; start the stopped nodes")
         if any(may_follow_its_end(now, wire.decode_membership(head.body)) for head in heads if head and head.body):
             raise NotReady(
                 "the move may have finished before this node lost its data, and then it had the only copy of later "

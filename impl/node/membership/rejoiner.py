@@ -194,7 +194,7 @@ class Rejoiner(Job):
             if self._node_id in group.nodes and not others.is_quorum(pages, enough_others):
                 away = ", ".join(node for node in group.nodes if node not in pages and node != self._node_id)
                 raise NotReady(
-                    f"slot {slot} cannot be caught up without {away}; start what is down; if that lost its disk, too, "
+                    f"slot {slot} cannot be caught up without {away}; start it; if its disk is also lost, "
                     "restore the whole cluster from a backup (docs/operate/backup.md)"
                 )
             floors[slot] = _highest(floor for page in counted for of, floor in page.floors if of == slot)

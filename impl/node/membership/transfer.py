@@ -158,7 +158,7 @@ class SlotTransfer:
 
     def _check_quorums(self, responded: Collection[str], failures: list[str]) -> None:
         if self._node_id not in responded or not all(each.is_quorum(responded) for each in self._source_sets):
-            raise NotReady(f"too few nodes say what they hold: {'; '.join(failures)}")
+            raise NotReady(f"too few nodes reported their contents: {'; '.join(failures)}")
 
     async def _take_floors(self) -> None:
         """Also finds out whom to ask. That includes this node, whose rows from before now lack the floors."""

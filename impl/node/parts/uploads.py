@@ -77,7 +77,7 @@ async def unless_replaced(
             now = await read_head(path)
             if now is not None and now.generation == head.generation and not _is_recoded(head, now):
                 raise
-            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; ask again") from None
+            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; try again") from None
 
 
 class Uploads:
@@ -237,7 +237,7 @@ class Uploads:
         else:
             part = await self._stripes.read(slot, ref, range(ref.size_bytes))
             if await asyncio.to_thread(sha256, [part]) != ref.digest:
-                raise ChecksumMismatch(f"the shards of part {ref.digest} have other bytes")
+                raise ChecksumMismatch(f"the shards of part {ref.digest} do not match its digest")
         recoded = PartRef(ref.digest, ref.size_bytes, code)
         if code is None:
             await self._spreading.put(slot, group, ref.digest, [part], len(part))
@@ -292,7 +292,7 @@ class Uploads:
         """A part from another replica, verified."""
         chunks = await self._peers.get_part(node, slot, digest, self._timing.part_s)
         if await asyncio.to_thread(sha256, chunks) != digest:
-            self._peers.distrust(node, f"part {digest} came with other bytes")
+            self._peers.distrust(node, f"part {digest} does not match its digest")
             raise ChecksumMismatch(f"{node} sent wrong bytes for part {digest}")
         return chunks
 

@@ -73,7 +73,7 @@ class Replica(Job):
             return
         if isinstance(request, Accept) and (names_parts(request.path, request.head) or request.path.startswith(LEASED)):
             if len(self._accepting) >= self._advanced.accept_queue_max:
-                respond(failure(Overloaded(f"{len(self._accepting)} heads wait for their parts already; slow down")))
+                respond(failure(Overloaded(f"{len(self._accepting)} heads are already waiting for parts; slow down")))
                 return
             task = asyncio.get_running_loop().create_task(self._accept(request, respond))
             self._accepting[task] = None

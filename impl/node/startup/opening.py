@@ -170,7 +170,7 @@ def _open_disks(start: _Startup, undo: ExitStack, *, may_lose: bool = False) -> 
         except Damaged as error:
             if not may_lose or options.is_only_copy():
                 raise
-            log.error("a disk is damaged: the node goes on without what it held", reason=str(error))
+            log.error("a disk is damaged: the node continues without its data", reason=str(error))
             _quarantine_database(start, configured.path, "damaged")
             disk = open_disk(configured.path, configured.weight)
         undo.callback(disk.abandon)
@@ -205,7 +205,7 @@ async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
             others = ", ".join(uninitialised.not_restored)
             raise ConfigError(
                 f"{node_id} was started with --restored, but not {others}: restore all nodes; "
-                f"or empty the disks of {node_id}, and it takes over what the others have"
+                f"or empty the disks of {node_id}, and it recovers from the other nodes"
             )
         return uninitialised.rolled_back_disks
     finally:
@@ -340,4 +340,4 @@ def _make(directory: Path) -> None:
     try:
         directory.mkdir(parents=True, exist_ok=True)
     except OSError as error:
-        raise ConfigError(f"{directory}: cannot be made: {error.strerror}; check trace.directory") from None
+        raise ConfigError(f"{directory}: cannot be created: {error.strerror}; check trace.directory") from None

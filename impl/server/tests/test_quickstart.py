@@ -49,7 +49,7 @@ def test_the_greeting_follows_what_was_edited(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("running", "nodes", "write_quorum", "consequence"),
     [
-        (2, 3, 2, "the others go on"),
+        (2, 3, 2, "the others keep running"),
         (1, 3, 2, "no quorum is left: nothing can be read or written until one is started again"),
         (1, 2, 2, "no quorum is left: nothing can be written until one is started again"),
         (2, 5, 2, "no quorum is left: some objects cannot be read or written until 2 are started again"),

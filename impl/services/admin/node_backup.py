@@ -29,7 +29,7 @@ OnFile = Callable[[int], None]
 def new_file(file: Path) -> Iterator[BinaryIO]:
     """Write a file that gets its name only once it is whole and on disk. Raises ConfigError if it exists, OSError."""
     if file.exists():
-        raise ConfigError(f"{file} exists already; give another name")
+        raise ConfigError(f"{file} already exists; give another name")
     temporary = file.with_name(f"{file.name}.{os.getpid()}.tmp")
     try:
         with temporary.open("xb") as opened:
@@ -93,7 +93,7 @@ def _unpack(node: NodeSettings, file: Path, on_file: OnFile) -> None:
                 backup.extract(member, staging[member.filename.partition("/")[0]])
                 on_file(member.file_size)
     except (BadZipFile, KeyError, EOFError) as error:
-        raise ConfigError(f"{file} is damaged, or no backup of a node: {error}; nothing was restored") from None
+        raise ConfigError(f"{file} is damaged, or is not a node backup: {error}; nothing was restored") from None
 
 
 def _content(directory: Path) -> list[Path]:

@@ -139,11 +139,11 @@ class BucketGuard:
         except OutcomeUnknown:
             raise
         except AmberioError as error:
-            raise OutcomeUnknown(f"written, but it is not known whether the bucket still is there: {error}") from error
+            raise OutcomeUnknown(f"written, but it is not known whether the bucket still exists: {error}") from error
         if stands is None:
             raise NoSuchBucket(BucketName=bucket.name)
         if stands != bucket.creation_id:
-            raise OutcomeUnknown("the bucket was deleted and made again meanwhile; try again")
+            raise OutcomeUnknown("the bucket was concurrently deleted and recreated; try again")
 
     async def _stands(self, name: str, token: str) -> str | None:
         """The bucket's creation id, once no delete can succeed without listing again; None if the bucket is gone."""
@@ -153,7 +153,7 @@ class BucketGuard:
                 return None
             if not is_marked(head) or await self._rewrite(name, head, f"used-{token}-{attempt}", marked=False):
                 return creation_id_of(head)
-        raise OutcomeUnknown("written, but the bucket was marked for deletion again and again; try again")
+        raise OutcomeUnknown("written, but the bucket was repeatedly marked for deletion; try again")
 
     async def _rewrite(self, bucket: str, head: Head, etag: str, *, marked: bool) -> bool:
         """Set or clear the mark if the bucket's register is still at `head`. Returns whether that was done.

@@ -175,7 +175,7 @@ class TransactionalStore(Generic[V]):
                 self.counts["retried"] += 1
                 await _undo(transaction)
                 await self._clock.sleep(PAUSE_S * self._random.uniform())
-        raise CommitFailed(f"other commits came first {ATTEMPTS_MAX} times; try again")
+        raise CommitFailed(f"the commit conflicted {ATTEMPTS_MAX} times; try again")
 
     async def tidy(self, path: str, head: Head) -> None:
         """Remove what a crash or a drop has left in a listed register, once no retry can need it."""

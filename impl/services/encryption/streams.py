@@ -77,7 +77,7 @@ class Content(NamedTuple):
     async def _decrypted(self, key: DataKey, start: int, end: int) -> Pieces:
         layout = key.envelope.layout
         if key.envelope.size_bytes != self.head.size_bytes:
-            raise BadSeal(f"the envelope of {self.path!r} is that of a body of another size")
+            raise BadSeal(f"the envelope of {self.path!r} does not match the size of the body")
         first, last = next(frames.covering(layout, start, end)), next(frames.covering(layout, end - 1, end))
         pending = memoryview(b"")
         async with aclosing(self._stored(first.stored_start, last.stored_end)) as stored:

@@ -43,7 +43,7 @@ class RealDeliveryClient:
         headers = {"content-type": "application/json", **token}
         reply = await self._send(target, "POST", target.url, headers, Body.of(message))
         if not 200 <= reply.status < 300:
-            raise TargetUnavailable(f"the webhook {target.name} answers {reply.status}")
+            raise TargetUnavailable(f"the webhook {target.name} returned {reply.status}")
 
     async def request(
         self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body

@@ -189,4 +189,4 @@ class Lifecycle(Job):
 
     def _failed(self, path: str, error: AmberioError) -> None:
         self.errors += 1
-        log.warning("lifecycle is put off to the next pass", path=path, reason=str(error))
+        log.warning("lifecycle is deferred to the next pass", path=path, reason=str(error))

@@ -48,7 +48,7 @@ def why_full(head: Head | None, parts: int, write_id: str | None) -> str | None:
     if head is None or recorded(head, write_id) is not None:
         return None
     if len(head.versions) >= VERSIONS_MAX:
-        return f"The object has {VERSIONS_MAX} versions, which is the most; delete some of them first."
+        return f"The object has {VERSIONS_MAX} versions, which is the limit; delete some of them first."
     count = parts + sum(len(version.parts) for version in head.versions)
     if count > PARTS_MAX:
         return f"The object's versions would have {count} parts together, of at most {PARTS_MAX}; delete some of them."

@@ -183,7 +183,7 @@ class _Writer:
         try:
             await self._outboxes.update(path, lambda entries: finished(entries, entry, time().latest_ms))
         except AmberioError as error:
-            raise OutcomeUnknown(f"{path!r} is changed, but not yet its outbox: {error}") from error
+            raise OutcomeUnknown(f"{path!r} was changed, but its outbox was not updated: {error}") from error
 
     async def _withdraw(self, path: str, entry: OutboxEntry) -> None:
         with suppress(AmberioError):  # it is abandoned later

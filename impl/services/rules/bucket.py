@@ -252,7 +252,7 @@ def check_bucket_name(name: str) -> str:
         )
     if name.startswith(_RESERVED_STARTS) or name.endswith(_RESERVED_ENDS):
         raise InvalidBucketName(
-            f"The specified bucket is not valid: {name!r} begins or ends as only names that S3 reserves do.",
+            f"The specified bucket is not valid: {name!r} has a prefix or suffix that S3 reserves.",
             BucketName=name,
         )
     if name in OTHER_APIS:
@@ -260,7 +260,9 @@ def check_bucket_name(name: str) -> str:
             f"The specified bucket is not valid: {name!r} is the start of another API's URLs.", BucketName=name
         )
     if _is_ipv4(name):
-        raise InvalidBucketName(f"The specified bucket is not valid: {name!r} reads as an IP address.", BucketName=name)
+        raise InvalidBucketName(
+            f"The specified bucket is not valid: {name!r} looks like an IP address.", BucketName=name
+        )
     return name
 
 

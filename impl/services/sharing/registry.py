@@ -103,7 +103,7 @@ class Records(Generic[R]):
 
         async def decide(transaction: Transaction[R]) -> None:
             if await transaction.get(self._path(new.name)) is not None:
-                raise AlreadyExists(f"there is a {self._what} {new.name} already")
+                raise AlreadyExists(f"the {self._what} {new.name} already exists")
             transaction.put(self._path(new.name), new)
 
         await self._store.change(self._path(new.name), decide)

@@ -81,7 +81,7 @@ class Operations:
         async def edit(volumes: Volumes) -> Snapshot:
             snapshots = await self._catalog.snapshots(volumes[volume])
             if name in snapshots:
-                raise VolumeConflict(f"{volume}@{name} exists already; choose another name")
+                raise VolumeConflict(f"{volume}@{name} already exists; choose another name")
             if len(snapshots) >= SNAPSHOTS_MAX:
                 raise VolumeConflict(f"{volume} has {SNAPSHOTS_MAX} snapshots, which is the limit; delete some")
             snapshots[name] = await self._capture(volumes[volume], name)
@@ -116,7 +116,7 @@ class Operations:
     async def _add(self, volumes: Volumes, name: str, size_bytes: int, beside: Home, root: Ref) -> Volume:
         _check_name(name)
         if name in volumes:
-            raise VolumeConflict(f"the volume {name} exists already; choose another name")
+            raise VolumeConflict(f"the volume {name} already exists; choose another name")
         if len(volumes) >= VOLUMES_MAX:
             raise VolumeConflict(f"there are {VOLUMES_MAX} volumes, which is the limit; delete some")
         home = await self._new_journal(beside, root)

@@ -90,7 +90,7 @@ class HotEngine:
         rows = [row for row in rows if row.seq > self.state.applied]
         for expected, row in enumerate(rows, self.state.applied + 1):
             if row.seq != expected:
-                raise ValueError(f"a gap in the log: entry {row.seq} came in place of {expected}")
+                raise ValueError(f"a gap in the log: entry {row.seq} arrived instead of {expected}")
         if rows:
             self._append(rows, self.state._replace(applied=rows[-1].seq, token=rows[-1].token))
 

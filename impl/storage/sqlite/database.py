@@ -108,7 +108,7 @@ def abandon(connection: apsw.Connection) -> None:
 def _unusable(file: Path, error: apsw.Error) -> AmberioError:
     if isinstance(error, apsw.FullError | apsw.IOError | apsw.CantOpenError) and not _has_free_space(file.parent):
         return DiskFull(
-            f"{file.parent}: the disk is full, and has no space for a start; free {START_BYTES} bytes there"
+            f"{file.parent}: the disk is full, and has no space for startup; free {START_BYTES} bytes there"
         )
     remedy = replacement(file.parent)
     if pages.is_damage(error) or isinstance(error, apsw.NotADBError):

@@ -122,7 +122,7 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
         )
     if seen == 0:
         for (name,) in connection.execute("SELECT name FROM sqlite_master LIMIT 1"):
-            raise ConfigError(f"{file}: is a database of something else: it has {name!r}; check disks[].path")
+            raise ConfigError(f"{file}: is not an Amberio database: it has {name!r}; check disks[].path")
     elif seen < FORMAT and not may_migrate:
         raise ConfigError(
             f"{file}: has format {seen}, this version needs {FORMAT}; start it without --no-migrate to migrate the "
@@ -195,7 +195,7 @@ def back_up(connection: apsw.Connection, to: Path, vfs: str | None = None) -> No
     except apsw.FullError:
         raise _no_space(to) from None
     except apsw.NotADBError:
-        raise ConfigError(f"{to}: is in the way of the backup, and no database; move it elsewhere") from None
+        raise ConfigError(f"{to}: is in the way of the backup, and is not a database; move it elsewhere") from None
 
 
 def _open(file: Path, vfs: str | None) -> apsw.Connection:
@@ -240,7 +240,7 @@ def _compare(connection: apsw.Connection, to: Path, vfs: str | None) -> None:
         copy.close()
     if not same:
         raise ConfigError(
-            f"{to}: the backup is not what it was made of ({verdict}), so the data is not migrated; check the disk"
+            f"{to}: the backup differs from the original ({verdict}), so the data is not migrated; check the disk"
         )
 
 

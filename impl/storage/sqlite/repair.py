@@ -142,7 +142,7 @@ def _copy(connection: apsw.Connection, file: Path, vfs: str | None) -> Iterator[
         needed_bytes = COPIES * int(connection.pragma("page_count")) * int(connection.pragma("page_size"))
         free_bytes = shutil.disk_usage(file.parent).free
         if free_bytes < needed_bytes:
-            raise apsw.FullError(f"{needed_bytes} bytes are needed to write {file} anew, {free_bytes} are free")
+            raise apsw.FullError(f"{needed_bytes} bytes are needed to rebuild {file}, {free_bytes} are free")
     copy = apsw.Connection(str(beside) if vfs is None else ":memory:")
     try:
         copy.reserve_bytes(reserve=pages.CHECKSUM_BYTES)

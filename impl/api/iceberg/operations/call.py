@@ -116,7 +116,7 @@ class IcebergCall:
         try:
             return base64.b16decode(self.query.get("pageToken", "")).decode("ascii")
         except ValueError:
-            raise CatalogError("pageToken is not one that this catalog gave; start the listing again") from None
+            raise CatalogError("pageToken was not issued by this catalog; restart the listing") from None
 
     async def page(self, field: str, items: AsyncIterator[tuple[str, object]]) -> Response:
         """A page of items, each of which comes with its position. A client that knows no pages gets all."""

@@ -76,7 +76,7 @@ async def update_properties(call: IcebergCall) -> Response:
     asked = call.body(_NewProperties)
     updates, removals = asked.updates or {}, set(asked.removals or ())
     if both := sorted(removals.intersection(updates)):
-        raise Unprocessable(f"these are to be set and removed at once: {', '.join(both)[:200]}")
+        raise Unprocessable(f"these would be both set and removed: {', '.join(both)[:200]}")
 
     def edited(entry: CatalogEntry) -> CatalogEntry:
         return replace(entry, properties={k: v for k, v in (entry.properties | updates).items() if k not in removals})

@@ -137,7 +137,7 @@ async def _refusal(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
 
 def _not_deleted(target: DeleteTarget, error: Exception) -> NotDeleted:
     if not isinstance(error, AmberioError):
-        log.error("deleting one of several failed", key=target.key, exc_info=error)
+        log.error("a key in a batch delete failed", key=target.key, exc_info=error)
     failure = error_response(error)
     return NotDeleted(target.key, target.version_id, failure.code, failure.message)
 

@@ -211,7 +211,7 @@ async def complete(call: S3Call) -> Response:
     )
     refuse(call.key, condition, written)
     await call.buckets.guard.revalidate(call.found, call.path, written, call.request.request_id)
-    with once_written("complete, but the upload is not gone yet"):
+    with once_written("upload completed but not yet cleaned up"):
         await call.buckets.uploads.end(upload_path(call.bucket, call.key, upload_id))
     call.backend.upload_meter.durations.add(max(0, call.buckets.clock.now_ms() - upload.updated_at_ms) / 1000)
     return _completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))

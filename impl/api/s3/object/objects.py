@@ -258,7 +258,7 @@ async def copy(call: S3Call) -> Response:
     requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
     write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
     written = await write(call, stored, content_type, attributes, condition, write_id)
-    with once_written("copied, but it is not known when"):
+    with once_written("copied, but the modification time is unknown"):
         now = await call.head(call.path)
     copy = now.at(written.version) if now is not None else None
     modified_ms = copy.updated_at_ms if copy is not None else head.updated_at_ms

@@ -186,7 +186,7 @@ def trailing_checksum(algorithm: Algorithm, trailers: Mapping[str, str]) -> Chec
     """The announced checksum, from the trailers. Raises InvalidRequest if it is missing or malformed."""
     value = trailers.get(algorithm.header)
     if value is None:
-        raise InvalidRequest(f"The trailer {algorithm.header} was announced, and did not come.")
+        raise InvalidRequest(f"The trailer {algorithm.header} was declared but not sent.")
     return read_value(algorithm, value)
 
 

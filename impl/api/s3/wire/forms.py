@@ -200,7 +200,7 @@ class FormReader:
             self._in_file = True
             return
         if name in self._fields:
-            raise InvalidArgument(f"the field {name[:80]!r} comes twice; give it once", ArgumentName=name[:80])
+            raise InvalidArgument(f"the field {name[:80]!r} is given twice; give it once", ArgumentName=name[:80])
         self._count(len(options[b"name"]) + FIELD_OVERHEAD_BYTES)
         self._field_name, self._field_value = name, bytearray()
 
@@ -375,7 +375,7 @@ def read_policy(encoded: str) -> FormPolicy:
     try:
         expires_s = datetime.fromisoformat(expiration).timestamp()
     except ValueError:
-        raise InvalidPolicyDocument("Invalid Policy: 'expiration' is no moment of a calendar") from None
+        raise InvalidPolicyDocument("Invalid Policy: 'expiration' is not a valid date") from None
     conditions: list[FormCondition] = []
     size = SizeRange()
     for item in items:
@@ -488,7 +488,7 @@ def _headers(request: Request, fields: Mapping[str, str]) -> dict[str, str]:
     for name, value in fields.items():
         if name in _AS_HEADERS or (name.startswith("x-amz-") and not name.startswith(_NO_HEADERS)):
             if not _NAME.fullmatch(name):
-                raise InvalidArgument("the name of a field cannot be that of a header", ArgumentName=name[:80])
+                raise InvalidArgument("a field name is not a valid header name", ArgumentName=name[:80])
             headers[name] = metadata.header_text(value)
     if "acl" in fields:
         headers["x-amz-acl"] = metadata.header_text(fields["acl"])

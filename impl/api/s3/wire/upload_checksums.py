@@ -102,7 +102,7 @@ def whole(
         )
     made = _joined(kind.algorithm, kind.type, parts)
     if made is None and kind.is_named:
-        raise InvalidPart("A part has another checksum than the upload was begun with.")
+        raise InvalidPart("A part's checksum algorithm differs from the upload's.")
     expected = [algorithm for algorithm in Algorithm if algorithm.header in headers]
     if len(expected) > 1:
         raise InvalidRequest("Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed.")

@@ -54,7 +54,7 @@ def filtered(table: Table, filters: Sequence[DataFilter], location: str) -> Json
     model, schema = table.model, table.model.schema()
     ids = field_ids(schema)
     if any(ids.get(name, id_) != id_ for each in filters for name, id_ in each.field_ids.items()):
-        raise Forbidden("a column was replaced since the table's data filter was made; its owner must make it again")
+        raise Forbidden("a column was replaced since the table's data filter was made; its owner must recreate it")
     shown = Schema(*(field for field in schema.fields if all(field.name in each.columns for each in filters)))
     rows = reduce(And, [row_filter(each.row_filter, schema) for each in filters])
     with refusing("Cannot filter the table"):

@@ -134,10 +134,10 @@ class VolumeWriter:
                 if self._fullness >= 0.5 and (self._checkpointer is None or self._checkpointer.done()):
                     self._checkpointer = asyncio.create_task(self._fold_early())
         except AmberioError as error:
-            log.error("a volume is lost to this node", journal=self.journal.home.journal, reason=str(error))
+            log.error("this node lost ownership of a volume", journal=self.journal.home.journal, reason=str(error))
             self.fail(str(error))
         except Exception:
-            self.fail("an unexpected error; the log has its trace")
+            self.fail("an unexpected error; see the log for the traceback")
             raise
 
     async def _commit(self) -> bool:

@@ -231,6 +231,6 @@ def test_a_database_of_something_else_is_refused_and_left_alone(tmp_path: Path) 
     other.execute("CREATE TABLE bookmarks (url TEXT)")
     other.close()
     before = file.read_bytes()
-    with pytest.raises(ConfigError, match=r"registers.db: is a database of something else: it has 'bookmarks'"):
+    with pytest.raises(ConfigError, match=r"registers.db: is not an Amberio database: it has 'bookmarks'"):
         database.open_database(file)
     assert file.read_bytes() == before

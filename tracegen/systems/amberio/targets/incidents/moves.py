@@ -54,7 +54,7 @@ async def move_is_paused(site: IncidentSite) -> None:
     expect("the parts copied during the pause", copied(), before)
     await site.change("resume")
     await site.stop("n2", "n3")
-    await site.must_wait("too few nodes say what they hold")
+    await site.must_wait("too few nodes reported their contents")
     await site.must(503, "GET", "deleted", at="n4")  # leaves a promise there, above the tombstone's ballot
     await site.start("n2")
     await site.change("limit 100000000; finalize; find copies")
