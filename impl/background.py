@@ -1,7 +1,7 @@
-"""Background work: a `BackgroundTask` repeats a pass for ever, and a `Job` is anything that a server starts and closes.
+"""Background work: a `BackgroundTask` repeats a pass forever, and a `Job` is anything that a server starts and closes.
 
 A class with background work only defines one pass; starting, surviving errors and stopping are handled here. A pass may
-be cancelled at any of its awaits. Nothing else loops for ever, as its first unexpected error would end it.
+be cancelled at any of its awaits. Nothing else loops forever, as its first unexpected error would end it.
 """
 
 import asyncio

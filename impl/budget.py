@@ -176,7 +176,7 @@ class Budget:
             self._recall_later()
 
     def _recall_loans(self) -> None:
-        """Ask for as much back as requests wait for, the largest loans first."""
+        """Recall as much as requests are waiting for, the largest loans first."""
         wanted_bytes = sum(waiter.size_bytes for waiter in self._waiting)
         for loan in sorted(self._loans, key=lambda loan: -loan.size_bytes):
             if wanted_bytes <= 0:
@@ -201,7 +201,7 @@ class CappedBudget(Budget):
         self._held_by: Counter[str] = Counter()
 
     async def take(self, loan: Loan, size_bytes: int, wait_s: float) -> None:
-        """As in `Budget`, but a new loan is refused at once if too many of its account are waiting."""
+        """As in `Budget`, but a new loan is refused immediately if too many of its account are waiting."""
         waiting = sum(each.loan.client.account == loan.client.account for each in self._waiting)
         if waiting >= self._waiting_max and not loan.size_bytes:
             raise Overloaded(f"{waiting} requests of this client are waiting for {self._what}; slow down")

@@ -198,7 +198,7 @@ def as_ours(error: Exception) -> "AmberioError":
 
 
 class NotYetBuilt(AmberioError):
-    """The request asks for something that the server does not have."""
+    """The request asks for a feature that the server does not support."""
 
     code, status = "NotImplemented", 501
     remedy = "Leave out what the message names."
@@ -386,7 +386,7 @@ class ArchiveError(AmberioError):
 class ArchiveUnavailable(ArchiveError):
     """The archive did not answer, or failed: retry later.
 
-    A write that raised this may have taken effect, or still may: perhaps only its answer was lost.
+    A write that raised this may have taken effect, or still may: perhaps only its response was lost.
     """
 
     code, status, retry_after_s = "ArchiveUnavailable", 503, 1
@@ -415,7 +415,7 @@ class NotInArchive(ArchiveError):
 
 
 class ArchiveChanged(ArchiveError):
-    """The object is not the expected one: it has another ETag, is gone, or exists already. Nothing was done."""
+    """The object is not the expected one: it has another ETag, is gone, or already exists. Nothing was done."""
 
     code, status = "ArchiveChanged", 412
     remedy = "Find out what else writes to the archive's bucket, then try again."
@@ -443,7 +443,7 @@ class ObjectRefused(ArchiveRefused):
 
 
 class ConfigError(AmberioError):
-    """The configuration cannot be used; the text has a line for each fault: key, value, and what would be valid."""
+    """The configuration cannot be used; the text has a line for each error: key, value, and what would be valid."""
 
     code, status = "InvalidConfiguration", 500
 

@@ -5,7 +5,7 @@ from functools import cache, wraps
 from typing import Final, ParamSpec, TypeVar, cast
 
 ENTRY_CHARS: Final = 64
-"""What each entry counts beside its arguments."""
+"""What each entry counts besides its arguments."""
 P = ParamSpec("P")
 T = TypeVar("T")
 

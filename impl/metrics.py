@@ -56,7 +56,7 @@ class Counter(Value, frozen=True):
 
 
 class Gauge(Value, frozen=True):
-    """The present value of something."""
+    """The current value of something."""
 
     type, exposed_as = "gauge", GaugeMetricFamily
 
@@ -287,7 +287,7 @@ LIFECYCLE_STEPS: Final = Counter("amberio_lifecycle_steps", "Actions taken by li
 LIFECYCLE_ERRORS: Final = Counter("amberio_lifecycle_errors", "Keys and buckets that were deferred to the next pass.")
 DELIVERIES: Final = Counter(
     "amberio_deliveries",
-    "Notifications and replicated changes: `delivered`, `retried`, `refused` permanently, or `dropped` with their rule.",
+    "Notifications and replicated changes: `delivered`, `retried`, `refused` (final), or `dropped` with their rule.",
     ("target", "outcome"),
 )
 UNDELIVERED: Final = Gauge("amberio_undelivered", "Changes pending for a target, in the whole cluster.", ("target",))

@@ -369,11 +369,11 @@ class Packed(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Rows(msgspec.Struct, frozen=True, array_like=True):
-    """A node's registers in a range, without bodies, in byte order of paths; `has_more` if the range goes on.
+    """A node's registers in a range, without bodies, in byte order of paths; `has_more` if the range continues.
 
     `deletions` has the ballots of deletions that are not known to be on a write quorum, which is all that a list needs.
-    `as_of` has the last traced commit that the answer includes, by disk; it is empty if corrupt rows may be left out.
-    `event` is the trace event of the answer, "" if there is none. `packed` stands for `registers`, if asked for.
+    `as_of` has the last traced commit that the response includes, by disk; it is empty if corrupt rows may be left out.
+    `event` is the trace event of the response, "" if there is none. `packed` stands for `registers`, if asked for.
     """
 
     registers: list[tuple[str, Register]]

@@ -100,7 +100,7 @@ class RequestScope:
         self._total_bytes += more_bytes
 
     def keep_only(self, size_bytes: int) -> bool:
-        """Replace all reservations by one for a document that exists already. False if it must be dropped instead."""
+        """Replace all reservations by one for a document that already exists. False if it must be dropped instead."""
         kept = self._loan()
         if not self.budget.charge(kept, max(size_bytes - FREE_BYTES, 0)):
             return False

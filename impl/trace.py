@@ -8,7 +8,7 @@ writes them out before any message or answer that depends on them.
 A kill can lose only lines that were not flushed. The durable events among them are still in the database, and the next
 incarnation completes the file with them (`complete`). So a trace matches the disk exactly.
 
-With tracing off there is no file, ids are "", and everything here returns at once.
+With tracing off there is no file, ids are "", and everything here returns immediately.
 """
 
 import os
@@ -266,7 +266,7 @@ def complete(
 
 
 def _cut_stop(file: Path) -> bool:
-    """Remove the last line if it is Stop: a node whose sync fails stops in order, yet that commit may be there."""
+    """Remove the last line if it is Stop: a node whose sync fails stops cleanly, yet that commit may be there."""
     with file.open("r+b") as opened:
         size_bytes = opened.seek(0, os.SEEK_END)
         opened.seek(max(0, size_bytes - TAIL_BYTES))
@@ -296,7 +296,7 @@ def _last_line(file: Path, disk: int) -> tuple[int, int, int]:
             begin = max(0, end - TAIL_BYTES)
             opened.seek(begin)
             text = opened.read(end - begin)
-            # a piece begins in the midst of a line, which belongs to the piece before it
+            # a piece begins in the middle of a line, which belongs to the piece before it
             whole_from = text.find(b"\n") + 1 if begin else 0
             found, commit = _scan_back(text[whole_from:], disk)
             last = last or found

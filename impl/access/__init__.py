@@ -1,1 +1,1 @@
-"""Access control for all APIs: identities, keys, policies, and their single evaluation. Knows none of the APIs."""
+"""Access control for all APIs: identities, keys, policies, and their single evaluation. Independent of the APIs."""

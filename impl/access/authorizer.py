@@ -4,7 +4,7 @@
 bucket belongs to the account that created it, with everything in it, regardless of who wrote that. A bucket created
    anonymously belongs to root alone.
 3. What the bucket's policy denies is denied to its owner too, except for the policy itself: the account's own keys can
-   always read, replace and delete it, so that no bucket is locked for ever.
+   always read, replace and delete it, so that no bucket is locked forever.
 4. ACLs count unless the bucket's ownership controls disable them; public ones, unless public access is blocked.
 5. The cluster itself, which `admin:` actions are about, belongs to the accounts that have only root keys.
 """
@@ -141,7 +141,7 @@ class Authorizer(Generic[B]):
         if_match: str | None = None,
         stored: StoredObject | None = None,
     ) -> Evaluation:
-        """Like `may`, with the grounds and without `may_all`; for a particular object, if it is given."""
+        """Like `may`, with the reason and without `may_all`; for a particular object, if it is given."""
         principal, policy, known = self._principal, self._policy, _NOTHING_KNOWN
         if key is not None and len(key) > VALUE_CHARS_MAX and (policy or principal.all_policies):
             raise InvalidRequest(f"A name has {len(key)} characters; up to {VALUE_CHARS_MAX} are compared")

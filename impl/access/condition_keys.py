@@ -13,7 +13,7 @@ from impl.memoize import memoize
 
 
 class KeyType(Enum):
-    """The type of a key. Its value has the families of operators that can compare it; `Null` fits every type."""
+    """The type of a key. Its value lists the operator families that can compare it; `Null` suits every type."""
 
     STRING = ("String",)
     ARN = ("Arn", "String")

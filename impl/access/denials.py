@@ -1,7 +1,8 @@
 """Why a request was denied, and the reference in the response by which the resource's owner can look that up.
 
 The reference is the explanation itself, sealed, like AWS's encoded authorization messages. So any node can open it at
-any time, and a flood of denials fills nothing. All references have one length, which therefore reveals nothing either.
+any time, and a flood of denials uses no storage. All references have the same length, which therefore reveals nothing
+either.
 """
 
 from typing import Final
@@ -60,7 +61,7 @@ def open_reference(keys: MasterKeys, reference: str) -> Denial:
 
 
 def _packed(denial: Denial) -> bytes:
-    """Exactly DENIAL_BYTES; if need be, the longest fields lose their middle."""
+    """Exactly DENIAL_BYTES; if necessary, the longest fields lose their middle."""
     fields = [field.replace("\n", " ").encode(errors="replace") for field in msgspec.structs.astuple(denial)]
     while len(packed := b"\n".join(fields)) > DENIAL_BYTES:
         longest = max(fields, key=len)

@@ -34,7 +34,7 @@ class Protection(msgspec.Struct, frozen=True):
 
 
 class Evaluation(msgspec.Struct, frozen=True):
-    """A decision, in the words of AWS's simulator, and its grounds: a `policy` that matched, or else `why`."""
+    """A decision, in the terms of AWS's simulator, and its reason: a `policy` that matched, or else `why`."""
 
     outcome: Literal["allowed", "explicitDeny", "implicitDeny"]
     request: AccessRequest
@@ -46,7 +46,7 @@ class Evaluation(msgspec.Struct, frozen=True):
 
     @property
     def reason(self) -> str:
-        """The grounds as a sentence."""
+        """The reason as a sentence."""
         if self.policy is None:
             return self.why
         statement = self.policy.deciding(self.request)

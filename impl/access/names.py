@@ -39,7 +39,7 @@ _OBJECTS: Final = """
 ON_BUCKETS: Final = frozenset(f"s3:{name}" for name in _BUCKETS.split())
 ON_OBJECTS: Final = frozenset(f"s3:{name}" for name in _OBJECTS.split())
 OWNERS_ALWAYS: Final = frozenset({"s3:GetBucketPolicy", "s3:PutBucketPolicy", "s3:DeleteBucketPolicy"})
-"""Actions that no policy can deny to the bucket's owner, or a policy could lock its bucket for ever."""
+"""Actions that no policy can deny to the bucket's owner, or a policy could lock its bucket forever."""
 _OF_VERSIONS: Final = {
     "s3:GetObject": "s3:GetObjectVersion",
     "s3:DeleteObject": "s3:DeleteObjectVersion",

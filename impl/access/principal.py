@@ -57,7 +57,7 @@ class Principal:
 
     @property
     def rights(self) -> object:
-        """A value that changes if anything does that decisions about it depend on."""
+        """A value that changes whenever any input to its access decisions does."""
         return self.names, self.context, self.policies, self.limits, self.is_root, self.is_operator
 
     @property

@@ -37,7 +37,7 @@ async def open_directory(
 ) -> RemoteArchive:
     """Open the archive in this directory, which must be empty or already an archive; otherwise raises ArchiveRefused.
 
-    A directory that is missing, full or broken is no error here: every request tries it again.
+    A directory that is missing, full or broken is not an error here: every request tries it again.
     """
     threads = ThreadPoolExecutor(THREADS, "archive")
     tree = ArchiveTree(root, disk or RealDisk(), random, was_there)

@@ -81,7 +81,7 @@ BY_STATUS: Final[Mapping[int, type[AmberioError]]] = {
     429: ArchiveThrottled,
     501: ArchiveRefused,
 }
-"""For answers without a code, such as those to HEAD, and for codes missing from the table."""
+"""For responses without a code, such as those to HEAD, and for codes missing from the table."""
 TRANSIENT: Final = (
     ConnectionError,
     HTTPClientError,
@@ -90,7 +90,7 @@ TRANSIENT: Final = (
     MetadataRetrievalError,
     TokenRetrievalError,
 )
-"""What botocore raises when there is no answer; its other errors are configuration errors."""
+"""What botocore raises when there is no response; its other errors are configuration errors."""
 
 BY_ERRNO: Final[Mapping[int, type[ArchiveError]]] = {
     **dict.fromkeys((errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL, errno.EFBIG, errno.EISDIR), ObjectRefused),

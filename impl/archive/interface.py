@@ -96,8 +96,8 @@ class Archive(Protocol):
     """A bucket. Memory per call is bounded by the part size, whatever the object's size.
 
     Every call may raise:
-    - ArchiveUnavailable: no answer, or the archive failed. Retry later. **A write that raised this may have happened,
-      or may still happen**, as only its answer may have been lost. The same holds for a cancelled write.
+    - ArchiveUnavailable: no response, or the archive failed. Retry later. **A write that raised this may have happened,
+      or may still happen**, as only its response may have been lost. The same holds for a cancelled write.
     - ArchiveThrottled: the archive asked us to slow down, or too many requests are queued here. Nothing was done.
     - ArchiveRefused: bad credentials, no such bucket, no space. Nothing was done; an operator must act.
     - InvalidArgument: a key, range or metadata that no archive accepts. Nothing was done.
@@ -127,7 +127,7 @@ class Archive(Protocol):
         `if_match` and `if_absent` make the write conditional on the object's etag, or on there being no object, so that
         two writers of one key do not overwrite each other. Raises ArchiveChanged if the condition does not hold,
         ArchiveCorrupted or BodyCutShort if the body does not match its digest or size, TooLarge, and whatever reading
-        `body` raises; nothing was written then. If an answer was lost and the retry finds its own object,
+        `body` raises; nothing was written then. If a response was lost and the retry finds its own object,
         ArchiveUnavailable is raised: call `head` to find out.
         """
         ...

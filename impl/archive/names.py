@@ -1,4 +1,4 @@
-"""Maps keys to places in a directory, and the order of names there to the byte order of keys. No I/O here.
+"""Maps keys to paths in a directory, and the order of names there to the byte order of keys. No I/O here.
 
 A key is split at its slashes, and each piece between them again after every PIECE_BYTES bytes, as file systems limit
 names to 255 bytes. A piece is percent-encoded except for letters, digits and `_.-~`, and has a suffix for its kind. So

@@ -1,4 +1,4 @@
-"""An archive built on a bucket: splits large bodies into parts, checks digests both ways, and resolves lost answers.
+"""An archive built on a bucket: splits large bodies into parts, checks digests both ways, and resolves lost responses.
 
 This module decides which requests to send, and `requests.py` when. It knows nothing of S3's wire format: the bucket is
 passed in.

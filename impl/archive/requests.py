@@ -1,6 +1,6 @@
 """Sends requests to a bucket, with limits on concurrency, time and retries, and a circuit breaker.
 
-The rules are in `retries.py`; this module applies them in real time. Once an attempt of a write got no answer, the
+The rules are in `retries.py`; this module applies them in real time. Once an attempt of a write got no response, the
 write is in doubt: whatever later attempts return, only a success is conclusive.
 """
 
@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 class InDoubt(ArchiveUnavailable):
-    """An attempt of a write got no answer, and a later one was refused, perhaps because the first had succeeded."""
+    """An attempt of a write got no response, and a later one was refused, perhaps because the first had succeeded."""
 
 
 class _NotSent(Exception):
@@ -68,7 +68,7 @@ class ArchiveRequests:
     async def ask(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
         """Send a request, with retries, and return its result; `operation` is its name in the metrics.
 
-        Raises the last attempt's error. But if any attempt of a write got no answer, raises ArchiveUnavailable, or
+        Raises the last attempt's error. But if any attempt of a write got no response, raises ArchiveUnavailable, or
         InDoubt if the bucket has answered since.
         """
         in_doubt: ArchiveUnavailable | None = None
@@ -177,7 +177,7 @@ class ArchiveMetrics(Collector):
         self._times: dict[str, Distribution] = {}
 
     def record(self, operation: str, outcome: str, seconds: float) -> None:
-        """Count a request that took so many seconds; `outcome` is `OK`, `CANCELLED`, or an error's code."""
+        """Count a request that took this many seconds; `outcome` is `OK`, `CANCELLED`, or an error's code."""
         self._requests[operation, outcome] += 1
         self._times.setdefault(operation, metrics.ARCHIVE_SECONDS.series()).add(seconds)
 

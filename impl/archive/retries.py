@@ -22,7 +22,7 @@ class ArchiveLimits:
     - `in_flight_max`, `waiting_max`: the most concurrent requests, and the most that may queue for a slot.
     - `attempts_max`, `attempt_s`: the most attempts per request, and the time limit of each.
     - `backoff_s`, `backoff_max_s`: the approximate wait before the first retry, and the longest wait before any.
-    - `retry_budget`, `retries_per_response`: the size of the retry budget, and how much of it each answer restores.
+    - `retry_budget`, `retries_per_response`: the size of the retry budget, and how much of it each response restores.
     - `failures_max`: consecutive failures that open the circuit; `pause_s`, `pause_max_s`: for how long, at first and
       after many failed probes.
     """
@@ -42,7 +42,7 @@ class ArchiveLimits:
 
 
 class RetryBudget:
-    """A token bucket: a retry takes a token, an answer restores a fraction of one."""
+    """A token bucket: a retry takes a token, a response restores a fraction of one."""
 
     def __init__(self, limits: ArchiveLimits) -> None:
         self._limits = limits
@@ -93,7 +93,7 @@ class Breaker:
             if self.state == "half-open":
                 self._change("closed")
         elif self.state == "half-open":
-            # if the result is unknown, the next request is a probe again, at once
+            # if the result is unknown, the next request is a probe again, immediately
             self._open(now_s, self._pause_s if is_alive is False else 0.0)
         elif is_alive is False:
             self._failures += 1

@@ -43,7 +43,7 @@ from impl.errors import (
 
 READ_BYTES: Final = 256 * 1024
 CLOSE_S: Final = 3.0
-"""How long a stopping node waits for the archive's answers."""
+"""How long a stopping node waits for the archive's responses."""
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -54,10 +54,10 @@ _FIELDS: Final = {
     "content-language": "ContentLanguage",
     "cache-control": "CacheControl",
 }
-"""boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in an answer."""
+"""boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in a response."""
 
 Response = Mapping[str, Any]
-"""boto3's answer to a request."""
+"""boto3's response to a request."""
 
 
 async def open_s3(
@@ -131,7 +131,7 @@ class S3Bucket:
         try:
             return _archived(key, await self._call("head_object", {"Key": key}))
         except NotInArchive:
-            # the answer to a HEAD does not distinguish a missing object from a missing bucket
+            # the response to a HEAD does not distinguish a missing object from a missing bucket
             await self._check_bucket()
             raise
 
@@ -185,7 +185,7 @@ class S3Bucket:
             await self._call("abort_multipart_upload", {"Key": key, "UploadId": upload})
 
     async def close(self) -> None:
-        """Wait for requests in flight, but at most CLOSE_S: later answers are lost."""
+        """Wait for requests in flight, but at most CLOSE_S: later responses are lost."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(CLOSE_S):
                 await _ended(tuple(self._under_way))
@@ -233,7 +233,7 @@ class S3Bucket:
 
 
 async def _ended(requests: Iterable[Future[Any]]) -> None:
-    """Wait for requests whose errors their senders get, or no longer want."""
+    """Wait for requests, leaving their errors to their senders."""
     await asyncio.gather(*map(asyncio.wrap_future, requests), return_exceptions=True)
 
 

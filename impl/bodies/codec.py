@@ -48,7 +48,7 @@ def rebuild(code: Code, shards: Mapping[int, Bytes], wanted: Collection[int]) ->
 
 @cache
 def undecodable(code: Code) -> tuple[int, ...] | None:
-    """A set of lost shards that the code should bear, and its backend does not; None if there is none.
+    """A set of lost shards that the code should tolerate, and its backend does not; None if there is none.
 
     This is a proof: all such sets are tried, on data that is a basis, and the code is linear. It takes a few
     milliseconds for 8+4, and some seconds for 10+10. Raises InternalError without the backend's library.

@@ -28,7 +28,7 @@ undrain_app = group()
 
 @command(drain_app, "drain --conf config.yaml --node n1")
 def drain(config: Config, node: LocalNode = None, wait: Wait = 30.0, as_json: AsJson = False) -> None:
-    """Send new work away from a running node. Exits with 1 if requests are still in progress after --wait.
+    """Divert new work from a running node. Exits with 1 if requests are still in progress after --wait.
 
     Its /_/api/v1/healthz returns 503, so that load balancers avoid it; other nodes list it last for its slots, and take
     over its background work. It still serves any request, and votes until it is stopped. No data is moved: while it is

@@ -166,7 +166,7 @@ def enable_key(session: Session, key: str, user: Owner = None, tenant: Tenant = 
 
 @command(keys_app, "iam keys delete AKIAEXAMPLE ann")
 def delete_key(session: Session, key: str, user: Owner = None, tenant: Tenant = None) -> None:
-    """Revoke a key for good."""
+    """Revoke a key permanently."""
     Iam(session, tenant).change("DeleteAccessKey", f"Deleted {key}.", UserName=user, AccessKeyId=key)
 
 
@@ -254,7 +254,7 @@ def attach_policy(
     role: ForRole = None,
     tenant: Tenant = None,
 ) -> None:
-    """Give a policy to a user, group or role."""
+    """Attach a policy to a user, group or role."""
     _change(Iam(session, tenant), "Attach", name, *holder_of(user, group, role))
 
 
@@ -268,13 +268,13 @@ def detach_policy(
     role: ForRole = None,
     tenant: Tenant = None,
 ) -> None:
-    """Take a policy from a user, group or role."""
+    """Detach a policy from a user, group or role."""
     _change(Iam(session, tenant), "Detach", name, *holder_of(user, group, role))
 
 
 @command(policies_app, "iam policies delete home")
 def delete_policy(session: Session, name: str, tenant: Tenant = None) -> None:
-    """Delete a policy that nobody has, with all its versions."""
+    """Delete an unattached policy, with all its versions."""
     iam = Iam(session, tenant)
     policy = iam.call("GetPolicy", PolicyArn=iam.policy_arn(name))["Policy"]
     if not policy["AttachmentCount"] and not policy["PermissionsBoundaryUsageCount"]:
@@ -310,7 +310,7 @@ def create_role(
     hours: Annotated[int, typer.Option(help="The longest session.")] = 1,
     tenant: Tenant = None,
 ) -> None:
-    """Create a role, without rights."""
+    """Create a role with no permissions."""
     if bool(trust) == bool(trust_user):
         raise CommandError("say who may assume the role, with either --trust or --trust-user")
     iam = Iam(session, tenant)

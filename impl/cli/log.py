@@ -29,7 +29,7 @@ app = group("The log-authoritative tier and its log server.")
 
 @command(app, "log status")
 def status(session: Session) -> None:
-    """Show how far the log, the archive and the node have come."""
+    """Show the positions of the log, the archive and the node."""
     found = session.admin("GET", "/log")
     rows = (
         ("log", found["trimmed"] + 1, found["last"], size(found["log_bytes"])),

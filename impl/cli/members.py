@@ -1,4 +1,4 @@
-"""`amberio members`: nodes come and go, and slots move (docs/operate/membership.md)."""
+"""`amberio members`: adding and removing nodes, and moving slots (docs/operate/membership.md)."""
 
 import math
 from typing import Annotated
@@ -34,13 +34,13 @@ app = group("Add, remove and replace nodes.")
 
 
 def membership(session: Session) -> MembershipStatus:
-    """The present membership."""
+    """The current membership."""
     return msgspec.convert(session.admin("GET", "/membership"), MembershipStatus)
 
 
 @command(app, "members status")
 def status(session: Session) -> None:
-    """Show all members, and how far a move has come. Exits with 1 while slots are not where they belong."""
+    """Show all members, and the progress of a move. Exits with 1 while slots are not where they belong."""
     found = membership(session)
     pace, present = found.pace, [each for each in found.members if each.member.state != "removed"]
     notes = [
@@ -158,7 +158,7 @@ def limit(session: Session, rate: Annotated[str, typer.Argument(help="Bytes per 
 
 @command(app, "members pause")
 def pause(session: Session) -> None:
-    """Stop copying, begin no move, and declare no node dead unasked. Requests are served as before."""
+    """Stop copying, begin no move, and declare no node dead automatically. Requests are served as before."""
     _pace(session, "moves are paused", is_paused=True)
 
 
@@ -170,7 +170,7 @@ def resume(session: Session) -> None:
 
 @command(app, "members dead-after 30m", "members dead-after off", name="dead-after")
 def dead_after(session: Session, time: Annotated[str, typer.Argument(help="Such as 30m, or off.")]) -> None:
-    """Have a node declared dead once it is down for so long, if enough others are up to take its slots."""
+    """Have a node declared dead once it has been down for this long, if enough others are up to take its slots."""
     after_s = 0 if time == "off" else parse_duration(time)
     _pace(session, f"a node that is down is {f'dead after {time}' if after_s else 'waited for'}", dead_after_s=after_s)
 

@@ -28,12 +28,12 @@ app = group("List, drain and restart nodes; show disks and logs.")
 
 
 def cluster_status(session: Session) -> ClusterStatus:
-    """The cluster's present status."""
+    """The cluster's current status."""
     return msgspec.convert(session.admin("GET", "/cluster"), ClusterStatus)
 
 
 def report_of(session: Session, node: str) -> NodeReport:
-    """A node's present report."""
+    """A node's current report."""
     return msgspec.convert(session.admin("GET", f"/nodes/{node}"), NodeReport)
 
 
@@ -46,7 +46,7 @@ def reports(session: Session) -> tuple[dict[str, NodeReport], bool]:
 
 
 def wait_until(text: str, holds: Callable[[], bool], wait_s: float) -> None:
-    """Wait, also while the endpoint is away. Ends the command with code 1 if the time runs out."""
+    """Wait, even while the endpoint is down. Ends the command with code 1 if the time runs out."""
     end_s = time.monotonic() + wait_s
     with progress(f"waiting until {text}"):
         while True:
@@ -88,7 +88,7 @@ def list_nodes(session: Session) -> None:
 
 @command(app, "nodes drain n2")
 def drain(session: Session, node: NodeId, wait: Wait = 30.0) -> None:
-    """Send new work away from a node, and wait for its requests.
+    """Divert new work from a node, and wait for its requests.
 
     Its health check answers 503 until undrain or a restart. It keeps its data, and still votes.
     """

@@ -39,7 +39,7 @@ class Session:
         self._http = HttpClient(self.endpoint, TIMEOUT_S, ca_certs=authorities)
 
     def admin(self, method: str, path: str, /, **fields: object) -> Any:
-        """Call the admin API, and return its decoded answer. `path` is below its prefix, and not percent-encoded.
+        """Call the admin API, and return its decoded response. `path` is below its prefix, and not percent-encoded.
 
         The fields go into the body of a PUT or POST, and else into the query; those that are None are left out.
         """
@@ -59,7 +59,7 @@ class Session:
             query["cursor"] = page["next_cursor"]
 
     def send(self, method: str, path: str, query: Mapping[str, object] | None = None, body: bytes = b"") -> bytes:
-        """Send a signed request, and return the body of its answer. Raises CommandError unless it succeeds."""
+        """Send a signed request, and return the body of its response. Raises CommandError unless it succeeds."""
         target = quote(path) + (f"?{urlencode(query, quote_via=quote)}" if query else "")
         request = AWSRequest(method, self.endpoint + target, data=body)
         S3SigV4Auth(self._credentials.get_frozen_credentials(), "s3", self._region).add_auth(request)
@@ -68,7 +68,7 @@ class Session:
         return self._http.send(method, target, dict(request.headers), body).checked()
 
     def send_form(self, service: str, form: bytes) -> bytes:
-        """Like `send`, for a call to `iam` or `sts`; the answer is JSON."""
+        """Like `send`, for a call to `iam` or `sts`; the response is JSON."""
         headers = {"Content-Type": "application/x-www-form-urlencoded", "Accept": "application/json"}
         request = AWSRequest("POST", f"{self.endpoint}/", headers, form)
         SigV4Auth(self._credentials.get_frozen_credentials(), service, self._region).add_auth(request)

@@ -106,5 +106,5 @@ def rotate(
 
 @command(recipients_app, "sharing recipients delete acme")
 def delete(session: Session, name: str) -> None:
-    """Delete a recipient. Its token and its URLs stop working at once."""
+    """Delete a recipient. Its token and its URLs stop working immediately."""
     session.show(session.admin("DELETE", f"{RECIPIENTS}/{name}"), f"deleted {name}")

@@ -100,7 +100,7 @@ def qos(
     ] = None,
     burst: Annotated[float | None, typer.Option(min=0, help="Seconds of burst credit for an idle volume.")] = None,
 ) -> None:
-    """Limit a volume, at once. What you leave out stays as it is."""
+    """Limit a volume, immediately. What you leave out stays as it is."""
     given = {"iops": iops, "bytes_per_s": bandwidth, "burst_s": burst}
     limits = session.admin("GET", f"/volumes/{volume}")["qos"]
     limits |= {name: value for name, value in given.items() if value is not None}
@@ -114,7 +114,7 @@ def allow(
     hosts: Annotated[list[str] | None, typer.Argument(help="tls:COMMON_NAME, chap:USER or nvme:HOST_NQN.")] = None,
     everybody: Annotated[bool, typer.Option("--all", help="Every client that the node admits.")] = False,
 ) -> None:
-    """Replace the list of clients that may use a volume and its snapshots. Others are shut out at once."""
+    """Replace the list of clients that may use a volume and its snapshots. Others lose access immediately."""
     if bool(hosts) == everybody:
         raise CommandError("give either hosts or --all")
     show_volumes(session, session.admin("POST", f"/volumes/{volume}", hosts=hosts or []))
@@ -139,7 +139,7 @@ def attach(session: Session, volume: Name, node: Annotated[str, typer.Argument(h
 
 @command(app, "volumes detach data")
 def detach(session: Session, volume: Name) -> None:
-    """Take a volume away from its node. Its NBD clients get errors, and lose what they have not flushed."""
+    """Detach a volume from its node. Its NBD clients get errors, and lose what they have not flushed."""
     show_volumes(session, session.admin("POST", f"/volumes/{volume}/detach"))
 
 
@@ -205,7 +205,7 @@ def list_snapshots(session: Session, volume: Name) -> None:
 
 @command(snapshots_app, "volumes snapshots create data@monday")
 def create_snapshot(session: Session, snapshot: Snapshot) -> None:
-    """Keep a volume as a loss of power would leave it now. Its clients do not wait for this."""
+    """Take a crash-consistent snapshot of a volume. Its clients do not wait for this."""
     session.show(session.admin("PUT", _path(snapshot)), f"created {snapshot}")
 
 

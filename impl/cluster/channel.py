@@ -1,4 +1,4 @@
-"""A persistent connection to another node, and the requests that wait for an answer on it."""
+"""A persistent connection to another node, and the requests that wait for a response on it."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 
 class Channel:
-    """A persistent connection to one node, and the requests that wait for an answer on it."""
+    """A persistent connection to one node, and the requests that wait for a response on it."""
 
     def __init__(self, node: str, address: tuple[str, int], name: str, endpoint: Endpoint) -> None:
         self._node = node
@@ -79,7 +79,7 @@ class Channel:
         request_id = self.ask(kind, payload, self._endpoint.clock.monotonic_s() + timeout_s, resolve)
         if kind is FrameKind.PUT_PART and request_id is not None and link is not None:
             sending = asyncio.ensure_future(link.send_part(kind, request_id, payload, chunks))
-            # a node that stops reading must not hold the part for longer than the answer may take
+            # a node that stops reading must not hold the part for longer than the response may take
             await asyncio.wait((sending, response), return_when=asyncio.FIRST_COMPLETED)
             if not sending.done():
                 sending.cancel()
@@ -95,7 +95,7 @@ class Channel:
         return wire.decode((await self.converse(kind, wire.encode(request), timeout_s))[2], type=response_type)
 
     def notify(self, kind: FrameKind, payload: bytes) -> None:
-        """Send a message that needs no answer, if there is a connection."""
+        """Send a message that needs no response, if there is a connection."""
         if self._link is not None:
             self._link.send(kind, 0, payload)
 
@@ -192,7 +192,7 @@ class Channel:
             else:
                 log.info("connected", peer=self._node, channel=self._name)
                 await self._lost.wait()
-                if link.has_received:  # else it accepted and hung up at once: a fast redial would not help
+                if link.has_received:  # else it accepted and hung up immediately: a fast redial would not help
                     backoff_s = RECONNECT_FIRST_S
             wait_s = backoff_s * (0.5 + self._endpoint.random.uniform())
             backoff_s = min(2 * backoff_s, RECONNECT_MOST_S)
@@ -205,7 +205,7 @@ class Channel:
             self._is_back.clear()
 
     async def _dial(self) -> Link:
-        """Connect and shake hands; raises OSError, TimeoutError, LinkRefused, PeerError."""
+        """Connect and run the handshake; raises OSError, TimeoutError, LinkRefused, PeerError."""
         endpoint, own = self._endpoint, self._endpoint.identity
         nonce = endpoint.random.token()
         hello = Hello(
@@ -262,7 +262,7 @@ class Channel:
             self._respond(on_response, PeerError(f"the connection to {self._node} is gone: {reason}"))
 
     def _respond(self, on_response: OnResponse, response: Frame | AmberioError) -> None:
-        """Pass on an answer or error; a caller that fails on it must not keep others from theirs."""
+        """Pass on a response or error; a caller that fails on it must not block other callers."""
         try:
             on_response(response)
         except Exception:

@@ -102,7 +102,7 @@ class Dialling:
         )
 
     def check_response(self, head: bytes) -> tuple[Hello, Seals]:
-        """Check the other end's answer; returns its Hello and the session's seals. Raises LinkRefused."""
+        """Check the other end's response; returns its Hello and the session's seals. Raises LinkRefused."""
         status, headers = _parsed(head)
         if status != "101":
             raise _refusal(status, headers)

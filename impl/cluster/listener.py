@@ -21,7 +21,7 @@ from impl.errors import AmberioError
 CONFIRM_S: Final = 5.0
 """How long a dialler may take to prove that it has the session's key; it may first have to sync its disks."""
 OPENING_MAX: Final = 256
-"""Links that may be opening at once. Beyond that the oldest is dropped, as it is most likely a replayed greeting."""
+"""The limit on concurrent handshakes. Beyond it the oldest is dropped, as it is most likely a replayed greeting."""
 
 log = structlog.get_logger(__name__)
 

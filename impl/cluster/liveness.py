@@ -70,7 +70,7 @@ class Liveness:
     def by_preference(self, nodes: Sequence[str]) -> tuple[str, ...]:
         """The same nodes, live ones that are not draining first, and among those the ones with all their disks.
 
-        Background work falls to the first, and a node cannot coordinate the paths of a disk that has failed.
+        Background work goes to the first, and a node cannot coordinate the paths of a disk that has failed.
         """
         return tuple(sorted(nodes, key=self.rank))  # stable: the order is otherwise kept
 
@@ -100,7 +100,7 @@ class Liveness:
     # -- for the links
 
     def subscribe(self, on_news: Callable[[], None]) -> None:
-        """Call `on_news` whenever others should learn at once what this node reports of itself."""
+        """Call `on_news` whenever others should learn immediately what this node reports of itself."""
         self._subscribers.append(on_news)
 
     def _announce(self) -> None:
@@ -108,7 +108,7 @@ class Liveness:
             on_news()
 
     def pulse(self) -> bytes:
-        """The payload of a ping or of its answer."""
+        """The payload of a ping or of its response."""
         watermarks = self._watermarks.all() if self._watermarks is not None else {}
         return wire.encode(wire.Pulse(self._hello, self._view.rumours(), watermarks, self._clock.now_ms()))
 
@@ -117,7 +117,7 @@ class Liveness:
         return self._watermarks.of(node_id) if self._watermarks is not None else {}
 
     def receive(self, payload: bytes) -> None:
-        """Process a ping from another node, or the answer to one. Raises msgspec.DecodeError."""
+        """Process a ping from another node, or the response to one. Raises msgspec.DecodeError."""
         pulse = wire.decode(payload, type=wire.Pulse)
         if self._watermarks is not None:
             self._watermarks.merge(pulse.hello.node, pulse.watermarks)

@@ -107,7 +107,7 @@ class Peers:
             self._control[node].ask(FrameKind.ASK, payload, deadline_s, partial(_replied, on_reply, node))
 
     async def ask(self, node: str, request: Request, timeout_s: float) -> Reply | AmberioError:
-        """Send a request to one node, and wait for its answer."""
+        """Send a request to one node, and wait for its response."""
         reply: asyncio.Future[Reply | AmberioError] = asyncio.get_running_loop().create_future()
 
         def on_response(_: str, response: Reply | AmberioError) -> None:
@@ -140,7 +140,7 @@ class Peers:
         return wire.decode(response[2], type=wire.PartHeader).digest, response[3]
 
     async def call_about_shards(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
-        """Send a call, and return its answer; a brief one does not wait behind parts. Raises PeerError."""
+        """Send a call, and return its response; a brief one does not wait behind parts. Raises PeerError."""
         return await (self._control if is_brief else self._bulk)[node].call(FrameKind.SHARDS, payload, bytes, timeout_s)
 
     def distrust(self, node: str, reason: str) -> None:
@@ -172,7 +172,7 @@ class Peers:
         )
 
     def report_archived(self, nodes: Sequence[str], archived: Archived) -> None:
-        """Send each of `nodes` a message that needs no answer; unreachable nodes miss it."""
+        """Send each of `nodes` a message that needs no response; unreachable nodes miss it."""
         payload = wire.encode(archived)
         for node in nodes:
             self._control[node].notify(FrameKind.ARCHIVED, payload)
@@ -196,7 +196,7 @@ class Peers:
         await self._control[node].converse(FrameKind.RECALL, wire.encode(path), timeout_s)
 
     async def call(self, node: str, payload: bytes, timeout_s: float) -> bytes:
-        """Send a call about moves or copies, and return its answer; raises PeerError."""
+        """Send a call about moves or copies, and return its response; raises PeerError."""
         return await self._control[node].call(FrameKind.CALL, payload, bytes, timeout_s)
 
     async def ask_disk_generation(self, node: str, timeout_s: float) -> wire.DiskGeneration:
@@ -210,7 +210,7 @@ class Peers:
         return self._control[node].link
 
     def has_refused(self, node: str) -> bool:
-        """Did the last attempt to reach a node fail at once, as if nothing listened there?"""
+        """Did the last attempt to reach a node fail immediately, as if nothing listened there?"""
         return self._control[node].has_refused
 
     async def fence_disk(
@@ -292,7 +292,7 @@ class Peers:
                 ping_s = now_s + PING_S
             try:
                 self._check_channels(now_s, is_ping_due)
-            except Exception:  # this must go on for as long as the node runs
+            except Exception:  # this must continue for as long as the node runs
                 log.exception("the links to other nodes could not be checked")
 
     def _check_channels(self, now_s: float, is_ping_due: bool) -> None:

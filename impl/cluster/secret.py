@@ -23,7 +23,7 @@ class Secret:
     def __init__(self, cluster_secret: str) -> None:
         self._key = cluster_secret.encode()
         self.link_key: Final = hmac.digest(self._key, b"links between nodes", "sha256")
-        """What the handshakes of links prove (handshake.py): a key of their own, so that no proof serves elsewhere."""
+        """What the handshakes of links prove (handshake.py): a key of their own, so that no proof can be reused."""
 
     def headers(self, method: str, target: str, challenge: str, body_sha256: str = EMPTY_SHA256) -> dict[str, str]:
         """The authentication headers of a request."""

@@ -113,7 +113,7 @@ class PeerServer:
         return sum(self._parts_under_way.values())
 
     def report_watermarks(self) -> None:
-        """Report to the other nodes how far this node's disks have come (watermarks.py)."""
+        """Report to the other nodes the watermarks of this node's disks (watermarks.py)."""
         self._listener.report_watermarks()
 
     def close(self) -> None:

@@ -1,8 +1,8 @@
 """Watermarks of all nodes' disks, as known here: they reveal a disk that was rolled back.
 
 impl/storage/watermarks.py explains watermarks. Nodes exchange all watermarks that they know with each ping and its
-answer, which are the first messages on a link. So even a node that was away knows more than a rolled-back disk. A
-watermark that has risen is also reported at once, ahead of all votes that depend on the same commit. Watermarks of
+answer, which are the first messages on a link. So even a node that was down knows more than a rolled-back disk. A
+watermark that has risen is also reported immediately, ahead of all votes that depend on the same commit. Watermarks of
 other nodes are written to disk about once a second.
 
 A node asks the others whether its own disks were rolled back before it does anything else
@@ -108,7 +108,7 @@ class WatermarkPacer:
         )
 
     def has_risen(self, disk: int) -> None:
-        """Report at once that the watermark of this disk has risen."""
+        """Report immediately that the watermark of this disk has risen."""
         self._risen_s[disk] = self._clock.monotonic_s()
         self._report()
 

@@ -32,9 +32,9 @@ class Seal:
     """The MACs of the records in one direction of one session, in their order.
 
     The MAC covers a counter that is never sent, so a record that is altered, repeated, left out, out of order or sent
-    back where it came from does not fit, and ends the link. It is keyed BLAKE2b (RFC 7693) with 128 bits, which is the
-    fastest for small records; a long one enters it by its SHA-256, which processors have instructions for. Measured for
-    100 bytes and 4 KiB: 1 and 5 µs, against 2 and 5 µs with HMAC-SHA256.
+    back where it came from fails verification, and closes the link. It is keyed BLAKE2b (RFC 7693) with 128 bits, which
+    is the fastest for small records; a long one is first hashed with SHA-256, which processors have instructions for.
+    Measured for 100 bytes and 4 KiB: 1 and 5 µs, against 2 and 5 µs with HMAC-SHA256.
     """
 
     def __init__(self, key: bytes) -> None:
@@ -68,7 +68,7 @@ class FrameKind(IntEnum):
     FAILED = 3  # Failure, in place of the RESPONSE to anything but ASK
     # liveness and membership
     PING = 4  # Pulse; PONG is the response
-    PONG = 5  # Pulse; also sent unasked, when a watermark has risen
+    PONG = 5  # Pulse; also sent unsolicited, when a watermark has risen
     PROBE = 6  # the node to ping for the sender -> whether it responds
     EPOCH = 7  # Membership
     CALL = 8  # see impl/node/membership/calls.py -> bytes
@@ -145,7 +145,7 @@ class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
 
 
 class Sender(msgspec.Struct, frozen=True, array_like=True):
-    """The sender of a ping or its answer."""
+    """The sender of a ping or its response."""
 
     node: str
     incarnation: int
@@ -330,7 +330,7 @@ class FrameDecoder:
             self._part, self._missing_bytes = (kind, request_id, payload), size_bytes
 
     def _take_of_part(self, received: bytes, at: int) -> int:
-        """Take what is there of the part that follows; where it ends."""
+        """Consume the available bytes of the part that follows; returns where they end."""
         piece = received[at : at + self._missing_bytes] if at or len(received) > self._missing_bytes else received
         if piece:
             self._chunks.append(piece)

@@ -45,13 +45,13 @@ class TargetSettings(Section, frozen=True):
     ca_file: Path | None = None
     """PEM: the authority that signs the target's certificate, if the system does not know it."""
     token: str = ""
-    """Sent to a webhook as `Authorization: Bearer`; best as `${NAME}`."""
+    """Sent to a webhook as `Authorization: Bearer`; ideally as `${NAME}`."""
     region: str = "us-east-1"
     """The region of an S3 store."""
     access_key_id: str = ""
     """The key that writes replicas."""
     secret_access_key: str = ""
-    """Its secret, best as `${NAME}`."""
+    """Its secret, ideally as `${NAME}`."""
     allow_http: bool = False
     """Allow a URL without TLS."""
 

@@ -118,7 +118,7 @@ class Replication(Section, frozen=True):
     """The number of slots that paths are hashed into. It is fixed at the first start."""
 
     def for_cluster(self, source: Source, nodes: int) -> Self:
-        """Validate this for a cluster that starts with so many nodes, and fill in the defaults."""
+        """Validate this for a cluster that starts with this many nodes, and fill in the defaults."""
         size = f"the cluster has {nodes} node{'' if nodes == 1 else 's'}"
         factor = self.factor or min(3, max(nodes, 1))
         if nodes and factor > nodes:
@@ -146,7 +146,7 @@ class _RegistryLogin(Section, frozen=True, kw_only=True):
     username: str = ""
     """The user, if the server requires one."""
     password: str = ""
-    """The password, best as `${NAME}`."""
+    """The password, ideally as `${NAME}`."""
     ca_file: Path | None = None
     """PEM: the authority that signs the server's certificate."""
 

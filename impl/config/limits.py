@@ -108,7 +108,7 @@ class AdvancedSettings(Section, frozen=True):
     list_page_paths: _PageSize = 1000
     """The page size of the lists that the server makes for itself."""
     seek_page_paths: _PageSize = 64
-    """The page size while a list skips common prefixes. Reading so many costs about as much as one more request."""
+    """The page size while a list skips common prefixes. Reading this many costs about as much as one more request."""
     versions_page_paths: _PageSize = 100
     """The page size of a list of versions, since a head with many versions is large."""
     scan_page_rows: _PageSize = 500

@@ -1,4 +1,4 @@
-"""Which texts of a configuration are secrets, by the names of their keys, and a tree without them.
+"""Which values of a configuration are secrets, by the names of their keys, and a tree without them.
 
 By name, so that the secrets of a new section are recognised without a change here.
 """
@@ -20,7 +20,7 @@ def written_secrets(tree: object, key: str = "") -> Iterator[tuple[str, str]]:
 
 
 def without_secrets(tree: object, key: str = "", is_secret: bool = False) -> object:
-    """The tree with each secret that stands in it replaced by a variable named after its key.
+    """The tree with each literal secret replaced by a variable named after its key.
 
     `archive.s3.credentials.secret_access_key` becomes `${AMBERIO_ARCHIVE_S3_CREDENTIALS_SECRET_ACCESS_KEY}`, and a
     variable stays as it is. Reading the result without these variables in the environment is an error that names them.

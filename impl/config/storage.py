@@ -132,7 +132,7 @@ class KeySettings(Section, frozen=True, kw_only=True):
     """The name of a master key. Of those with the same name, the first encrypts and all decrypt."""
     # no stricter than for the cluster's secret, since a former one must stay listed here while it is needed
     secret: Annotated[str, Match(".{8,}", "it is too short; use the output of `openssl rand -base64 32`")]
-    """32 random bytes as text, best as `${NAME}`. `auth.cluster_secret` is the last `default` key."""
+    """32 random bytes as text, ideally as `${NAME}`. `auth.cluster_secret` is the last `default` key."""
 
 
 class VaultSettings(Section, frozen=True):
@@ -141,7 +141,7 @@ class VaultSettings(Section, frozen=True):
     address: Annotated[str, Match("https?://.*", "use a URL, such as https://vault.example.org:8200")]
     """The URL of Vault, which has the SSE-KMS keys that are not in `keys`."""
     token: str = ""
-    """A token for it, best as `${NAME}`."""
+    """A token for it, ideally as `${NAME}`."""
     token_file: Path | None = None
     """Instead of `token`: a file with the token, such as Vault Agent's sink. It is read for each request."""
     mount: str = "transit"

@@ -48,7 +48,7 @@ class S3ArchiveSettings(Section, frozen=True):
     access_key_id: Annotated[str | None, Key("credentials.access_key_id")] = None
     """Without a key, that of the environment is used, as by any AWS client."""
     secret_access_key: Annotated[str | None, Key("credentials.secret_access_key")] = None
-    """Its secret, best as `${NAME}`."""
+    """Its secret, ideally as `${NAME}`."""
     session_token: Annotated[str | None, Key("credentials.session_token")] = None
     """Its session token, if the key is temporary."""
     addressing: Literal["auto", "path", "virtual"] = "auto"
@@ -202,7 +202,7 @@ class LogSettings(Section, frozen=True):
     url: Annotated[str, Key(alias="/log_url"), Confidential(), Agreed(_without_credentials)] = ""
     """For `redis`: `redis://` or `rediss://`, with host and port."""
     password: str = ""
-    """For `redis`: the password, best as `${NAME}`."""
+    """For `redis`: the password, ideally as `${NAME}`."""
     name: Annotated[str, Match("-*[A-Za-z0-9][A-Za-z0-9-]*", "use letters, digits and '-'"), Agreed()] = "amberio-log"
     """The log's keys in Redis begin with `{NAME}:`, and its objects in the archive with `_NAME/`."""
     timeout_s: Seconds = 5.0
@@ -273,7 +273,7 @@ class LogSettings(Section, frozen=True):
         return f"_{self.name}/"
 
     def why_not_shared(self, members: int) -> str | None:
-        """Why a cluster of so many nodes cannot use this log; None if it can."""
+        """Why a cluster of this many nodes cannot use this log; None if it can."""
         if self.backend != "file" or members <= 1:
             return None
         return f"log.backend is file, which {members} nodes cannot share; use server (docs/operate/log-tier.md)"

@@ -15,7 +15,7 @@ _LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 class BadYaml(Exception):
-    """The text is no YAML, or none that is read here. `reason` never quotes the text, as that may hold secrets."""
+    """The text is not valid YAML, or exceeds the limits. `reason` never quotes the text, as that may hold secrets."""
 
     def __init__(self, reason: str, detail: str = "") -> None:
         super().__init__(detail or reason)
@@ -35,7 +35,7 @@ def read_yaml(text: str) -> object:
 
 
 def _check(text: str) -> None:
-    """See that the text is not nested too deeply, and that its aliases do not stand for too much."""
+    """Check that the text is not nested too deeply, and that its aliases do not expand too far."""
     values = aliased = 0
     open_at: list[tuple[str | None, int]] = []
     """Of each collection that has begun: its anchor, and how many values there were before it."""

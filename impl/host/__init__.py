@@ -1,1 +1,1 @@
-"""What the server owes the machine that it runs on: private files, harmless terminal output, memory given back."""
+"""Integration with the host: file permissions, safe terminal output, and returning freed memory."""

@@ -1,7 +1,7 @@
 """Text from outside, such as keys and headers, made safe for a terminal.
 
 A terminal obeys control characters: they can hide lines of a log, forge them, or send commands back to the shell. Every
-character that Python does not call printable, so also those that reverse the direction of text, is shown as its escape.
+character that Python considers unprintable, including those that reverse the direction of text, is shown as its escape.
 """
 
 import json
@@ -9,14 +9,14 @@ import re
 
 
 def printable(text: str, keep: str = "") -> str:
-    """The text with escapes such as `\\x1b` for what does not print. `keep` are characters that may stay."""
+    """The text with escapes such as `\\x1b` for unprintable characters. `keep` are characters that may stay."""
     if text.isprintable():
         return text
     return "".join(char if char.isprintable() or char in keep else ascii(char)[1:-1] for char in text)
 
 
 def printable_json(encoded: str) -> str:
-    """The same JSON value, written in one line without what does not print."""
+    """The same JSON value, written in one line without unprintable characters."""
     if encoded.isprintable():
         return encoded
     return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in encoded)

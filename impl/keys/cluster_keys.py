@@ -1,4 +1,4 @@
-"""Seals and opens secrets for a whole cluster.
+"""Seals and unseals secrets for a whole cluster.
 
 Keys come from each node's configuration and are never stored. The canary is a register with the ids of all keys in use:
 a key is recorded there before it seals anything. So a node can tell that it has a wrong key, or lacks one, before a

@@ -1,7 +1,7 @@
 """Data keys from the Transit secrets engine of HashiCorp Vault, whose master keys never leave it.
 
-Nothing is cached, so revoking a key there takes effect at once. It uses `datakey` rather than `encrypt`, which would
-create any key that a client names.
+Nothing is cached, so revoking a key there takes effect immediately. It uses `datakey` rather than `encrypt`, which
+would create any key that a client names.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ class Vault:
     """A client of one Transit engine. Its calls raise KeyUnavailable, or NoSuchMasterKey if Vault rejects the key."""
 
     def __init__(self, settings: VaultSettings) -> None:
-        import urllib3  # late: most nodes need no HTTP client
+        import urllib3  # lazy import: most nodes need no HTTP client
 
         self._settings = settings
         self._threads = ThreadPoolExecutor(REQUEST_CONCURRENCY, "vault")

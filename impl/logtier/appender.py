@@ -1,4 +1,4 @@
-"""Group commit: the proposals that arrive while one request to the log is under way share the next."""
+"""Group commit: the proposals that arrive while one request to the log is in progress share the next."""
 
 import asyncio
 from collections import deque
@@ -25,7 +25,7 @@ class Appender:
         self._sending: asyncio.Task[None] | None = None
 
     async def append(self, proposal: AppendRequest) -> int:
-        """The answer of `OrderedLog.append`. Raises as that does, and Overloaded."""
+        """The result of `OrderedLog.append`. Raises as that does, and Overloaded."""
         if self._waiting_bytes >= WAITING_BYTES_MAX:
             raise Overloaded("too much is waiting for the log; slow down")
         response = asyncio.get_running_loop().create_future()

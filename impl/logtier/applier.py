@@ -1,7 +1,7 @@
 """Keeps a node's hot tier in step with the log.
 
 The hot tier is a cache that happens to be durable. Whatever goes wrong with it, be it corruption, a full disk, or a log
-that was trimmed while the node was away, it is erased and begins again after what the archive has (spec: LoseDisk and
+that was trimmed while the node was down, it is erased and begins again after what the archive has (spec: LoseDisk and
 Rehydrate).
 """
 
@@ -83,7 +83,7 @@ class HotTier:
         self._must_erase = False
 
     async def run(self, call: Callable[[HotEngine], T]) -> T:
-        """Call a function of the engine, which is recovered first if need be. Raises NotReady if the disk fails."""
+        """Call a function of the engine, which is recovered first if necessary. Raises NotReady if the disk fails."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._on_thread, call)
 
     async def begin_at(self, seq: int, token: int) -> None:

@@ -10,7 +10,7 @@ from impl.storage.log.engine import LogRow
 
 PARTS_START: Final = SYSTEM_START + "x/"
 RANGES: Final = (("", PARTS_START), (SYSTEM_START + "x0", None))
-"""All keys but those of parts: each range from its start up to, and without, its end."""
+"""All keys but those of parts: each range from its start (inclusive) to its end (exclusive)."""
 _decoder: Final = msgspec.msgpack.Decoder(Head)
 
 
@@ -43,7 +43,7 @@ def stays_hot(key: str) -> bool:
 
 
 def is_live(row: LogRow, named: Container[str]) -> bool:
-    """Must the newest row of a key be kept for ever? Not a tombstone, nor a part that is not among those `named`."""
+    """Must the newest row of a key be kept forever? Not a tombstone, nor a part that is not among those `named`."""
     if row.key.startswith(PARTS_START):
         return row.key in named
     return bool(_decoder.decode(row.value).version_ids)

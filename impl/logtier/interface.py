@@ -25,7 +25,7 @@ VIEWPOINT: Final[ContextVar[Viewpoint | None]] = ContextVar("viewpoint", default
 
 
 class LogStatus(msgspec.Struct, frozen=True):
-    """The marks of log and archive, and how far one node has come. Reads are possible from `floor` to `last`."""
+    """The watermarks of log and archive, and one node's position. Reads are possible from `floor` to `last`."""
 
     node_id: str
     role: str
@@ -65,7 +65,7 @@ class Restored(msgspec.Struct):
 
 
 class Rehydrated(msgspec.Struct, frozen=True):
-    """A page of so many objects is in the hot tier, and `size_bytes` had to be fetched for that."""
+    """A page of objects that is now in the hot tier; `size_bytes` had to be fetched."""
 
     objects: int
     size_bytes: int

@@ -27,7 +27,7 @@ SCAN_ROWS_MAX: Final = 1024
 _AFTER_PARTS: Final = heads.PARTS_START + "\U0010ffff"
 
 Renew = Callable[[str, Head], Awaitable[Head]]
-"""Makes an earlier head of a path fit to be its present one."""
+"""Adapts an earlier head of a path to become its current one."""
 
 
 class BodySource(Protocol):
@@ -135,7 +135,7 @@ class LogObjects:
         """Give the next paths with this prefix the versions that they had at `at`, by new entries.
 
         History is never rewritten, so a restore can itself be undone, and no sequence number, generation or version id
-        is used twice. Raises HistoryExpired, and InvalidArgument if the log has not come that far.
+        is used twice. Raises HistoryExpired, and InvalidArgument if the log has not reached it.
         """
         await self.tier.at_least(at)
         pages = [await self.tier.scan(prefix, after or "", seq, RESTORE_PAGE) for seq in (at, await self.tier.now())]

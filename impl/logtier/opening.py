@@ -23,7 +23,7 @@ def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
     """The log, which need not be reachable yet. Raises ConfigError."""
     own = settings.log
     if own.backend == "redis":
-        from impl.logtier.log.redis import RedisLog  # late: its client takes a while to import
+        from impl.logtier.log.redis import RedisLog  # lazy import: its client takes a while to import
 
         return RedisLog(own.url, own.password, own.name, own.timeout_s)
     if own.backend == "server":

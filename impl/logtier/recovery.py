@@ -44,10 +44,10 @@ class RestoreDrill:
         for _ in range(ATTEMPTS_MAX):
             trimmed, purged = (await around.log.fetch(0, 0)).marks.trimmed, tier.hot.state.purged
             known = tier.cold.manifest.version
-            manifest, _ = await cold.refresh()  # after the marks that must not be above its HWM
+            manifest, _ = await cold.refresh()  # after the watermarks that must not be above its HWM
             problems = [*breaks(manifest.runs), *await self._problems_of_runs(cold, manifest)]
             if problems and not set(manifest.runs) <= set((await cold.refresh())[0].runs):
-                continue  # a compaction came between
+                continue  # a compaction intervened
             applied = tier.hot.state.applied
             fetched = await around.log.fetch(manifest.hwm, 0)
             marks, hwm = fetched.marks, manifest.hwm

@@ -83,7 +83,7 @@ class LogShipper:
                 return
 
     async def _check_manifest(self) -> None:
-        """Raises LogGap if the manifest was lost, or was rolled back: the runs that it does not name are no garbage."""
+        """Raises LogGap if the manifest was lost or rolled back: the runs that it does not name are not garbage."""
         tier, manifest = self._tier, self._tier.cold.manifest
         if manifest.hwm < (shipped := max(tier.applier.marks.trimmed, tier.hot.state.purged)):
             raise LogGap(f"the manifest ends at {manifest.hwm}, before {shipped}; no run is deleted meanwhile")
@@ -125,7 +125,7 @@ class LogShipper:
         return segments
 
     async def _upload(self, writer: ColdWriter, segments: Sequence[list[LogRow]]) -> None:
-        """Upload all at once, and commit those before the first that has failed: the HWM is a contiguous prefix."""
+        """Upload concurrently, and commit those before the first failure: the HWM is a contiguous prefix."""
 
         async def in_order(rows: list[LogRow]) -> AsyncIterator[list[LogRow]]:
             yield sorted(rows, key=lambda row: row.key)

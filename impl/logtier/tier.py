@@ -63,7 +63,7 @@ class LogEnvironment:
 
 
 class Scanned(msgspec.Struct, frozen=True):
-    """Rows in the order of their keys. With `has_more`, the range may go on after the last."""
+    """Rows in the order of their keys. With `has_more`, the range may continue after the last."""
 
     rows: list[LogRow]
     has_more: bool
@@ -112,7 +112,7 @@ class LogTier:
     async def at_least(self, seq: int, lag_s: float | None = None) -> int:
         """A sequence number not below this one. The log is asked if it must be, or has not been within `lag_s`.
 
-        Raises InvalidArgument if the log has not come that far.
+        Raises InvalidArgument if the log has not reached it.
         """
         applied = self.hot.state.applied
         is_fresh = lag_s is None or self.around.clock.monotonic_s() - self.applier.fresh_s <= lag_s
@@ -146,9 +146,9 @@ class LogTier:
         return page
 
     async def update(self, key: str, decide: Callable[[LogRow | None], tuple[bytes | None, T]]) -> tuple[int, T]:
-        """Replace a key's value atomically. `decide` returns the new value, or None to leave it, and an answer.
+        """Replace a key's value atomically. `decide` returns the new value, or None to leave it, and a result.
 
-        It may be called several times. Returns its last answer, and the sequence number at which that took effect.
+        It may be called several times. Returns its last result, and the sequence number at which that took effect.
         Raises Overloaded if the log is full; and OutcomeUnknown, the only error after which the value may change.
         """
         turn = self._turns.setdefault(key, asyncio.Lock())

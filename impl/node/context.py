@@ -112,7 +112,7 @@ class NodeContext:
         return f"it lost its disk, and {', '.join(missing)} must learn of that first; start the stopped nodes"
 
     def knows_its_claims(self) -> bool:
-        """Has this node a record of every path that it ever claimed? Not on a disk that was replaced or rolled back."""
+        """Does this node have a record of every path it ever claimed? Not on a replaced or rolled-back disk."""
         return self.store.records.disk_generation == FIRST and self.marks.is_confirmed
 
     def is_epoch_final(self) -> bool:
@@ -197,7 +197,7 @@ class LoadMeter:
             self._busy_s += self._now_s() - self._busy_since_s
 
     def share(self) -> float:
-        """The busy share of the time, from 0 to 1, since this was last worked out."""
+        """The busy share of the time, from 0 to 1, since this was last computed."""
         now_s = self._now_s()
         if now_s - self._window_began_s >= LOAD_WINDOW_S:
             busy_s = self._busy_s + (now_s - self._busy_since_s if self._requests else 0.0)

@@ -62,7 +62,7 @@ class Written(msgspec.Struct, frozen=True):
 class Listing(msgspec.Struct, frozen=True):
     """A page, in the order of the paths' UTF-8 bytes; `next_after` is None on the last one.
 
-    `scans` has the trace events of the answers that it was merged from.
+    `scans` has the trace events of the responses that it was merged from.
     """
 
     items: list[tuple[str, Head]]
@@ -71,7 +71,7 @@ class Listing(msgspec.Struct, frozen=True):
 
 
 class ObjectListing(msgspec.Struct, frozen=True):
-    """A `Listing` of objects, of which there is only what S3's lists show."""
+    """A `Listing` of objects, with only the fields that S3's lists show."""
 
     items: list[Summary]
     next_after: str | None

@@ -3,7 +3,7 @@
 import msgspec
 
 PARTS_IN_FLIGHT_MAX = 2
-"""Parts of one upload that may be in flight to a quorum at once: bounds its memory to about three parts."""
+"""Parts of one upload that may be in flight to a quorum at a time: bounds its memory to about three parts."""
 
 
 class MemoryLimits(msgspec.Struct, frozen=True):

@@ -408,7 +408,7 @@ class Node:
         return page
 
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        """As `list` without deleted paths, but of each head there is only what S3's lists show."""
+        """As `list` without deleted paths, but with only the fields that S3's lists show."""
         _check_limit(limit)
         with self.load:
             page = await self._lister.objects(prefix, limit, after)

@@ -61,7 +61,7 @@ async def build_node(context: NodeContext, on_bucket: OnBucket, end_uploads: End
     archive = await open_tier(context) if settings.archive.kind != "none" else None
     log_tier = None
     if settings.log.backend != "none":
-        from impl.logtier.service import LogService  # late: most nodes have no log
+        from impl.logtier.service import LogService  # lazy import: most nodes have no log
 
         around = await context.environment.open_log_tier(settings, node_id, context.locks)
         time = context.liveness.clocks.quorum_time

@@ -133,8 +133,8 @@ CHECKSUM_BYTES: Final = 8
 class MembershipRecord:
     """A node's durable copy of its membership: a file with a checksum on each of `disks`, by directory.
 
-    A node enters an epoch at once, and records it soon after; whatever relies on its staying there waits for `keep`.
-    There is no file in epoch 0, whose membership is `first`. Raises ConfigError.
+    A node enters an epoch immediately, and records it soon after; whatever relies on its staying there waits for
+    `keep`. There is no file in epoch 0, whose membership is `first`. Raises ConfigError.
     """
 
     def __init__(self, disks: Mapping[Path, Disk], first: Membership) -> None:

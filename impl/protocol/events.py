@@ -251,7 +251,7 @@ class Drop(Event, frozen=True, tag="Drop", kw_only=True):
 class Rejoin(Event, frozen=True, tag="Rejoin", kw_only=True):
     """A replica that lost its disk, or this register, takes over a head from others, which have promised it `ballot`.
 
-    If `accepted` is that ballot, it also proposes the head anew.
+    If `accepted` is that ballot, it also proposes the head again.
     """
 
     is_durable = True
@@ -399,7 +399,7 @@ class Kept(Event, frozen=True, kw_only=True):
 
 
 class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
-    """A replica records what the archive holds: from the archive's answer, a probe, or another replica's report."""
+    """A replica records what the archive holds: from the archive's response, a probe, or another replica's report."""
 
     is_durable = True
     generation: Count
@@ -438,13 +438,13 @@ class Evict(Kept, frozen=True, tag="Evict", kw_only=True):
 
 
 class Respond(Event, frozen=True, tag="Respond", kw_only=True):
-    """The client of a write-through gets its answer: the archive holds its generation, or a newer one."""
+    """The client of a write-through gets its response: the archive holds its generation, or a newer one."""
 
     generation: Count
 
 
 class Guard(Event, frozen=True, tag="Guard", kw_only=True):
-    """A change has met the lock of a version, and was allowed or not. `spec/retention/manifest.toml` replays these.
+    """A change was checked against the lock of a version. `spec/retention/manifest.toml` replays these.
 
     It `removes` the version, or else asks for the retention in `mode` and `until_ms`. `quorum_time_ms` is the time that
     most clocks had reached.
@@ -470,10 +470,10 @@ class AsOf(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Scan(msgspec.Struct, frozen=True, tag_field="event", tag="Scan", kw_only=True):
-    """A replica's answer to a list: its paths that start with `prefix` and follow `after`, up to `until` if not all.
+    """A replica's response to a list: its paths that start with `prefix` and follow `after`, up to `until` if not all.
 
     `digest` is the XOR of a hash of each of the `count` paths with the ballot accepted there. Tombstones do not count,
-    and delete markers only `with_markers`. `as_of` says up to which event of each disk the answer goes.
+    and delete markers only `with_markers`. `as_of` says up to which event of each disk the response goes.
     """
 
     is_durable: ClassVar[bool] = False

@@ -20,7 +20,7 @@ from impl.protocol.messages import State
 def is_forgettable(register: Register, is_tiered: bool) -> bool:
     """Is this a tombstone that the archive does not need any more? `is_tiered`: the path goes to the archive.
 
-    It never needs what a request left that found nothing: the path was never written, or its deletion is forgotten.
+    It never needs one left by a request that found nothing: the path was never written, or its deletion is forgotten.
     """
     return register.is_tombstone and (present(register.head) is None or _may_forget_record(register, is_tiered))
 
@@ -50,7 +50,7 @@ def may_have_accepted(register: Register) -> Ballot:
 
 
 def needs_no_tombstone(register: Register, found: State) -> bool:
-    """Is this a tombstone that is forgotten here, or was never needed? If adopted, it would return for ever."""
+    """Is this a tombstone that is forgotten here, or was never needed? If adopted, it would return forever."""
     is_tombstone = found.head is None or not found.head.versions
     return is_tombstone and _accepts_nothing_older(register, found.accepted)
 

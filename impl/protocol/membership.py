@@ -53,7 +53,7 @@ class Placement(msgspec.Struct, frozen=True):
 
 
 class Pace(msgspec.Struct, frozen=True):
-    """How fast each receiver copies, and how long a node may be down before it is declared dead (0: for ever)."""
+    """How fast each receiver copies, and how long a node may be down before it is declared dead (0: forever)."""
 
     bytes_per_s: int = BYTES_PER_S
     is_paused: bool = False
@@ -189,7 +189,7 @@ def goal(now: Membership) -> Table:
 
 
 def advanced(now: Membership) -> Membership:
-    """The membership with the next move begun (spec: Begin), or finalized if the slots are at their goal."""
+    """The membership with the next move begun (spec: Begin), or stable if the slots are at their goal."""
     assert now.target is None, "one move at a time"
     states = {member.node: member.state for member in now.members}
     table = tuple(_towards(old, new, states) for old, new in zip(now.table(now.placement), goal(now), strict=True))

@@ -36,7 +36,7 @@ class Tally:
         self._is_doubtful = False
 
     def add(self, node: str, reply: Reply | AmberioError) -> Verdict | None:
-        """Count one replica's answer; returns the verdict once there is one, and may return it again later."""
+        """Count one replica's response; returns the verdict once there is one, and may return it again later."""
         self._waiting -= 1
         if isinstance(reply, State):
             if (reply.accepted if self._accepting else reply.promised) == self.ballot:
@@ -197,7 +197,7 @@ class ReadTally:
             agreeing = self._reports.setdefault(reply.accepted, {})
             agreeing[node] = reply
             if len(agreeing) >= self._needed:
-                if self.decided is None:  # keep the first decision: later reports must not change the answer
+                if self.decided is None:  # keep the first decision: later reports must not change the result
                     self.decided = (reply.accepted, dict(agreeing))
                 return "quorum"
         most = max((len(agreeing) for agreeing in self._reports.values()), default=0)

@@ -15,7 +15,7 @@ from impl.protocol.proposer import highest_accepted
 
 
 def may_decide(groups: Iterable[ReplicaSet], node_id: str, responded: Collection[str]) -> bool:
-    """May a node with an empty disk conclude from these answers which disk generation it begins?
+    """May a node with an empty disk conclude from these responses which disk generation it begins?
 
     Any node that counted one of its votes knows the disk generation in which it was given. So in each of its replica
     sets, the nodes that answered must include a member of every write quorum that it may have been part of, or be all

@@ -28,7 +28,7 @@ NO_LOCK: Final = ObjectLock()
 
 
 class Clearance(msgspec.Struct, frozen=True):
-    """What a change can show against a lock: a time that has passed, and the right to bypass governance."""
+    """What a change can present to override a lock: a time that has passed, and the right to bypass governance."""
 
     time_ms: int = 0
     bypass: bool = False

@@ -62,7 +62,7 @@ class AdmitStripe(_Event, frozen=True, kw_only=True):
 
 
 class NameStripe(_Event, frozen=True, kw_only=True):
-    """A replica goes on to accept the head, whose predecessor there did not name the stripe."""
+    """A replica proceeds to accept the head, whose predecessor there did not name the stripe."""
 
 
 class UnpinStripe(_Event, frozen=True, kw_only=True):

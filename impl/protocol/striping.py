@@ -52,7 +52,7 @@ def locally_repaired(code: Code, indexes: Iterable[int]) -> set[int]:
 
 
 def is_decodable(code: Code, indexes: Iterable[int]) -> bool:
-    """Do these shards give all others? (spec: Decodable)"""
+    """Can all other shards be decoded from these? (spec: Decodable)"""
     known = locally_repaired(code, indexes)
     local = sum(code.k <= index < code.k + code.local for index in known)
     return len(known) - local + (0 < local == code.local) >= code.k
@@ -75,7 +75,7 @@ def is_durable(code: Code, copies: Iterable[Copy], domain: Callable[[str], str] 
 
 
 def sources(code: Code, wanted: Collection[int], available: Collection[int]) -> set[int] | None:
-    """Few of the available shards that give the wanted ones: themselves, their local groups, or enough to decode.
+    """A small set of available shards that yields the wanted ones: themselves, their local groups, or enough to decode.
 
     None if there are no such shards (spec: CanRebuild).
     """
@@ -98,7 +98,7 @@ def plan(code: Code, homes: Sequence[str], copies: Collection[Copy]) -> StripePl
     cannot be decoded, what is left is copied, and nothing is deleted.
     """
     seat_of = _matching(homes, copies)
-    for index in range(code.width):  # where a writer would put it, if that seat is free
+    for index in range(code.width):  # where a writer would put it, if that position is free
         if index not in seat_of and index not in seat_of.values():
             seat_of[index] = index
     free = (seat for seat in range(code.width) if seat not in seat_of.values())

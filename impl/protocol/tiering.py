@@ -162,6 +162,6 @@ def may_evict(register: Register) -> bool:
 
 
 def evict_after_ms(attributes: Attributes) -> int | None:
-    """From when on a version is evicted even if there is space; None if it was not transitioned."""
+    """The time from which a version is evicted even if there is space; None if it was not transitioned."""
     text = attribute(attributes, EVICT_AFTER)
     return int(text) if text else None

@@ -1,8 +1,8 @@
 """Keeps a delayed attempt from being applied after its retry has left the head's recent writes. Pure.
 
 A head has the outcomes of its last RECENT_WRITES_MAX writes. That is too few for an attempt that stalls in the network,
-in its body or in a queue. Refusing every attempt that so many writes have overtaken would fail ordinary writes to a hot
-key. So a head also has fingerprints of many more write ids, and knows since when that list is complete:
+in its body or in a queue. Refusing every attempt overtaken by that many writes would fail ordinary writes to a
+hot key. So a head also has fingerprints of many more write ids, and knows since when that list is complete:
 
     the id is among the recent writes                     the first outcome is replayed (change.py)
     its fingerprint is in the list                        unknown
@@ -21,7 +21,7 @@ from impl.errors import OutcomeUnknown
 from impl.model import RECENT_WRITES_MAX, Head, WriteIds
 
 FINGERPRINTS_MIN: Final = 512
-"""A head keeps the fingerprints of at least so many writes, and of up to twice as many."""
+"""A head keeps the fingerprints of at least this many writes, and of up to twice as many."""
 FINGERPRINT_BYTES: Final = 5
 """On a path with a full list, about one new write in 10**9 is mistaken for an old one."""
 DERIVED_START: Final = "s3 "

@@ -36,7 +36,7 @@ class SharedConfig(msgspec.Struct, frozen=True):
     """What a joining node gets: the cluster's record, as the registry has it, and the configuration as a tree.
 
     Each secret is replaced by the name of a variable that must be in the joining node's environment. `routes` is left
-    out, as it describes one node's own way to the others, and so is the address of the registry. Files that the
+    out, as it describes one node's own routes to the others, and so is the address of the registry. Files that the
     configuration names (access keys, TLS) must be on the joining node's own disk.
     """
 

@@ -247,7 +247,7 @@ class SocketListeners(Job):
         self._draining.append(drain)
 
     def _block_handler(self, protocol: str, gateway: Gateway) -> Callable[[Connection], Awaitable[None]]:
-        from impl.api.block.iscsi.target import IscsiServer  # late: most nodes serve no volumes
+        from impl.api.block.iscsi.target import IscsiServer  # lazy import: most nodes serve no volumes
         from impl.api.block.nbd.handshake import NbdServer
         from impl.api.block.nvme.target import NvmeServer
 

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 RELAY_CONCURRENCY = 32
 YOUNG_OBJECTS_MAX = 10_000
-"""With Python's 700, each page of a list would start several searches for cycles, which it has none of."""
+"""With Python's 700, each page of a list would start several cycle collections, although it creates no cycles."""
 
 
 def run(main: Coroutine[Any, Any, int]) -> int:
@@ -104,7 +104,7 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
     clock, random, disk = RealClock(), RealRandom(), RealDisk()
 
     async def open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogEnvironment":
-        from impl.logtier.opening import open_tier  # late: most nodes have no log
+        from impl.logtier.opening import open_tier  # lazy import: most nodes have no log
 
         return await open_tier(settings, node_id, locks, clock, random)
 
@@ -167,7 +167,7 @@ class _RelayClient(Job):
         self._threads = ThreadPoolExecutor(RELAY_CONCURRENCY, "relay")
 
     async def post(self, address: Address, body: bytes) -> bytes:
-        from impl.cli.http import call_internal_api  # late: a plain start needs no HTTP client
+        from impl.cli.http import call_internal_api  # lazy import: a plain start needs no HTTP client
 
         post = partial(call_internal_api, address, "POST", RELAY, self._secret, self._tls, body)
         return await asyncio.get_running_loop().run_in_executor(self._threads, post)

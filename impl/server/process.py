@@ -235,7 +235,7 @@ class ServerProcess:
         self.problems = problems
 
     def figures(self) -> Figures:
-        """The present metrics."""
+        """The current metrics."""
         return Figures(self._metrics.collect())
 
     def other_requests(self) -> int:
@@ -271,7 +271,7 @@ def _only_hosts(text: str) -> str:
 
 def version() -> str:
     """The version of the installed package."""
-    from importlib import metadata  # late: slow to import
+    from importlib import metadata  # lazy import: slow to import
 
     try:
         return metadata.version("amberio")

@@ -1,1 +1,1 @@
-"""What the APIs mean, below any protocol: catalog, encryption, bucket rules and their jobs, SQL, volumes."""
+"""The protocol-independent logic of the APIs: catalog, encryption, bucket rules and their jobs, SQL, volumes."""

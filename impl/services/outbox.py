@@ -165,7 +165,7 @@ class Outboxes:
     async def abandon(self, path: str, entry: OutboxEntry) -> Entries:
         """Give up an announced change, unless it has happened.
 
-        A minority may have accepted it, which a read need not notice. A refused write decides it for good.
+        A minority may have accepted it, which a read need not notice. A refused write decides it permanently.
         """
         await self._node.delete(path, condition=_NEVER, write_id=None, version=NULL_VERSION)
         return await self.update(path, lambda entries: withdrawn(entries, entry))

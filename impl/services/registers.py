@@ -69,7 +69,7 @@ async def walk(
 
 
 def is_ours(node: Node, path: str) -> bool:
-    """Does work on this path fall to this node? If nodes disagree, it falls to several, or to none until they agree."""
+    """Is this node responsible for the path? While nodes disagree, several may be, or none."""
     return node.by_preference(node.locate(path)[1].nodes)[0] == node.node_id
 
 
@@ -99,7 +99,7 @@ class _Queue:
 class PathQueues:
     """A first-come, first-served queue for the read-modify-write changes of each path on this node.
 
-    Otherwise concurrent conditional writes would make each other fail: of fifty at once, most would run out of
+    Otherwise concurrent conditional writes would make each other fail: of fifty concurrent ones, most would run out of
     attempts, and clients do not retry a 409. Changes on other nodes can still conflict.
     """
 

@@ -30,7 +30,7 @@ _hash: Final = xxhash.xxh3_64_intdigest
 class SlotDigests:
     """The digests of a node's slots. A slot in which nothing is accepted has digest 0, and is left out.
 
-    What a disk held at the start is added in the background, as a million registers take seconds. Commits can go on
+    What a disk held at the start is added in the background, as a million registers take seconds. Commits can continue
     meanwhile, as order does not matter.
     """
 

@@ -8,7 +8,7 @@ wins: a slot that silently moves to another disk is an acceptor that has forgott
 The list is first written to all disks (*named*), and then each disk records that all have it (*finalized*). The node
 does not vote before that. So an empty disk beside a finalized one was replaced, and an empty disk beside one that is
 only named belongs to a first start that crashed. `DiskEntry.disk_generation` counts how often a number was given to an
-empty disk: a disk with a lower count was removed for good. A replacement disk gets its number in the transaction in
+empty disk: a disk with a lower count was removed permanently. A replacement disk gets its number in the transaction in
 which its node begins a new disk generation with it (records.py). Until then it is empty, however often the node tries
 to start.
 
@@ -157,7 +157,7 @@ def _disks(count: int) -> str:
 
 
 def renewed(numbers: DiskNumbers) -> tuple[DiskEntry, ...]:
-    """The list of disks once the fresh ones belong to the node; the disks that they replace are then out for good."""
+    """The list of disks once the fresh ones belong to the node; the disks that they replace are then retired."""
     return tuple(
         msgspec.structs.replace(disk, disk_generation=disk.disk_generation + 1) if disk.disk in numbers.fresh else disk
         for disk in numbers.listed

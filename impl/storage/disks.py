@@ -61,7 +61,7 @@ class StoreOptions:
     is_tiered: Callable[[str], bool] = lambda path: False
     """Does this path go to the archive?"""
     is_only_copy: Callable[[], bool] = lambda: False
-    """True while no other node has a replica of any slot. A corrupt row is then lost for good, and lists omit it."""
+    """True while no other node has a replica of any slot. A corrupt row is then lost permanently, and lists omit it."""
     advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
     def slot_of(self, path: str) -> int:

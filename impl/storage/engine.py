@@ -3,7 +3,7 @@
 Group commit, the cache, the numbering of events, floors, disk generations and watermarks are above this interface, once
 for all engines. They hand an engine each transaction as a `Batch` of plain values.
 
-There are two ways to write one. `keyvalue/` makes an engine of any atomic, durable map from text to bytes; `memory`
+There are two ways to write one. `keyvalue/` builds an engine from any atomic, durable map from text to bytes; `memory`
 and `files` are such maps. An engine that answers queries from indexes of its own implements `Engine`, as `sqlite` does.
 
 All methods block. Unless stated otherwise they raise only these:
@@ -82,7 +82,7 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DiskState(msgspec.Struct, frozen=True):
-    """The little that a disk records besides registers and events. It is read once, and then kept in memory."""
+    """The small state that a disk records besides registers and events. It is read once, and then kept in memory."""
 
     numbers: Mapping[str, int] = {}
     floors: Mapping[int, Register] = {}
@@ -114,9 +114,9 @@ class DiskState(msgspec.Struct, frozen=True):
 
 
 class DiskScan(msgspec.Struct, frozen=True):
-    """The arguments of `Queries.scan`, and what bounds its answer.
+    """The arguments of `Queries.scan`, and what bounds its response.
 
-    The answer ends early when its encoded heads reach `bytes_max`. With `may_skip`, corrupt rows are left out. With
+    The response ends early when its encoded heads reach `bytes_max`. With `may_skip`, corrupt rows are left out. With
     `may_pack`, a page that has only objects may be `Rows.packed`, with summaries in place of heads.
     """
 

@@ -25,7 +25,7 @@ from impl.storage.sqlite.engine import Sqlite
 
 @dataclass(frozen=True)
 class EngineOptions:
-    """With what an engine is opened. `budget` is for what it keeps in memory instead of on the disk."""
+    """The options for opening an engine. `budget` is for what it keeps in memory instead of on the disk."""
 
     disk: Disk
     budget: MemoryQuota

@@ -157,7 +157,7 @@ class FilesBackend:
                 self._prune(directory)
 
     def _prune(self, directory: Path) -> None:
-        """Remove empty directories, but for those that every disk has."""
+        """Remove empty directories, except those that every disk has."""
         while len(directory.relative_to(self._records).parts) > 1 and self._disk.remove_if_empty(directory):
             directory = directory.parent
 

@@ -11,7 +11,7 @@ files/            in place of registers.db, with the engine `files` (files.py); 
 incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 slots/<slot>/shards/<name>        the shards of stripes (parts.py)
-striping          says that this node has had stripes, so it looks after them even without a rule (impl/node/erasure)
+striping          says that this node has had stripes, so it maintains them even without a rule (impl/node/erasure)
 needs-archive     says that some bodies may be in the archive only (impl/server/configuration.py)
 corrupt/<digest>   parts that no longer matched their digest, kept for diagnosis
 """

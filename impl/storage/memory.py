@@ -18,7 +18,7 @@ from impl.storage.keyvalue.backend import Changes
 from impl.storage.keyvalue.engine import KeyValueEngine
 
 ENTRY_BYTES: Final = 500
-"""The estimated size of a record or a file beside its key and value: Python's objects, and the indexes."""
+"""The estimated size of a record or a file excluding its key and value: Python's objects, and the indexes."""
 
 
 class MemoryQuota:
@@ -31,7 +31,7 @@ class MemoryQuota:
         self._lock = threading.RLock()
 
     def take(self, size_bytes: int) -> bool:
-        """Use so many bytes more, or fewer if negative; False if there is no space."""
+        """Use this many bytes more, or fewer if negative; False if there is no space."""
         with self._lock:
             fits = size_bytes <= self.free_bytes()
             self._used_bytes += size_bytes if fits else 0
@@ -57,7 +57,7 @@ class MemoryQuota:
 
 
 class Dictionary:
-    """Implements `keyvalue.backend.Backend`, which documents it, but for durability."""
+    """Implements `keyvalue.backend.Backend`, except for durability."""
 
     def __init__(self, place: Path, budget: MemoryQuota) -> None:
         self.place = place

@@ -193,7 +193,7 @@ class PartStore(Collector):
 
     def _get(self, slot: int, digest: str) -> bytes:
         part = self._right(slot, digest)
-        self.uses.used((slot, digest))  # not before: attempts to repair unreadable garbage would keep it for ever
+        self.uses.used((slot, digest))  # not before: attempts to repair unreadable garbage would keep it forever
         self.verified.learn(digest, part)
         self._read += 1
         return part
@@ -334,10 +334,10 @@ class ShardStore(PartStore):
         super().__init__(_Beside(layout), disk, has_free_space, advanced)
         self._marker = layout.parts(0).parents[2] / STRIPING
         self.is_used = disk.size_bytes(self._marker) is not None
-        """Has this node ever had anything to do with stripes?"""
+        """Has this node ever used stripes?"""
 
     async def record_use(self) -> None:
-        """Make `is_used` true for good, unless the disk is full or fails."""
+        """Make `is_used` true permanently, unless the disk is full or fails."""
         if not self.is_used:
             with suppress(OSError):
                 await asyncio.to_thread(self._disk.write_durably, self._marker, [b"This node has had stripes.\n"])
@@ -389,7 +389,7 @@ class BlockChecksums:
                 self._of_parts.popitem(last=False)
 
     def confirm(self, digest: str, blocks: range, content: bytes) -> bool:
-        """Is this the content of these whole blocks? If not, the part must be verified anew."""
+        """Is this the content of these whole blocks? If not, the part must be verified again."""
         found = self._checksums(content)
         first, end = (place // self._block_bytes * _CHECKSUM_BYTES for place in (blocks.start, blocks.stop))
         with self._lock:

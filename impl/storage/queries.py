@@ -195,7 +195,7 @@ class Queries:
         return await self._walk(lambda view: check_page(view, after, limit))
 
     async def check_file(self, first: int, count: int) -> int:
-        """Verify `count` pages of each database, and repair it if need be; returns the most pages read from one."""
+        """Verify `count` pages of each database, and repair it if necessary; returns the most pages read from one."""
         return max(await self._disks.gather(_check_file(disk, first, count) for disk in self._disks.serving))
 
     def _bounds(self) -> tuple[int, bool]:

@@ -444,7 +444,7 @@ class Registers(Collector):
 
     def _publish_floors(self, floors: Mapping[int, Register]) -> None:
         self._floors |= raised_floors(self._floors, floors.items())
-        self._cache.drop(lambda path: self._slot_of(path) in floors)  # what has no row is found anew, with the floor
+        self._cache.drop(lambda path: self._slot_of(path) in floors)  # what has no row is found again, with the floor
 
     def _without_row(self, path: str) -> Register:
         """What is known of a path without a row; traced, as it results from steps on other paths."""

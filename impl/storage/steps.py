@@ -1,4 +1,4 @@
-"""A step of a register on its way from the decision, through the disk, to the answer."""
+"""A step of a register on its way from the decision, through the disk, to the response."""
 
 import asyncio
 from collections.abc import Callable
@@ -56,7 +56,7 @@ def into(future: asyncio.Future[T]) -> Callable[[T], None]:
 class PendingStep:
     """A step on its way to the disk. `encoded` is its durable event, if any, and the writer gives that its `number`.
 
-    A step that was not taken also waits here, behind the steps that it saw: its answer must not reveal a state before
+    A step that was not taken also waits here, behind the steps that it saw: its response must not reveal a state before
     that state is durable.
     """
 

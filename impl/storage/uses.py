@@ -5,7 +5,7 @@ lock covers all of that. A hold lasts until the head that names the part is dura
 after a restart, nothing has been seen unused yet.
 
 Eviction follows the same rule with a list of its own. With one list for both, either task could put a part back that
-a use has taken off, and the other would delete it on a judgement from before that use.
+a use has taken off, and the other would delete it on a decision made before that use.
 """
 
 import threading
@@ -67,7 +67,7 @@ class Uses:
                     del self._holds[part]
 
     def forget_gone(self, slots: Collection[int], present: Collection[Part]) -> None:
-        """Forget the unused parts of these slots that are not present, or they would fill the list for good.
+        """Forget the unused parts of these slots that are not present, or they would fill the list permanently.
 
         A file may go without being collected: a corrupt one is quarantined, and a temporary one is renamed.
         """

@@ -26,7 +26,7 @@ from impl.request_scope import SCOPE, reserve
 from impl.workers.frames import LENGTH, HostCall, Result, Start, encode
 
 LONG_JOB_FACTOR: Final = 10
-"""How many times longer than others a job may take that rewrites a table."""
+"""The timeout multiplier for jobs that rewrite a table."""
 PREEMPT_AFTER_S: Final = 5.0
 """How long a job runs before it may be killed for an account that has fewer workers."""
 CHECK_EVERY_S: Final = 1.0
@@ -170,7 +170,7 @@ class _Worker:
         threading.Thread(target=self._process.wait, daemon=True).start()
 
     def _cause(self, exit_code: int, start: Start) -> AmberioError:
-        """Native libraries abort or crash when they get no memory, so that is what any other end is taken for."""
+        """Native libraries abort or crash when they get no memory, so any other exit is attributed to that."""
         if -exit_code in (signal.SIGKILL, signal.SIGTERM):
             return Overloaded(f"the work was stopped, as {self._killed_because or 'its worker was killed'}; try again")
         if -exit_code == signal.SIGALRM:

@@ -106,7 +106,7 @@ def signing_key(secret: str, scope: Scope) -> bytes:
 
 def sign(key: bytes, text: bytes) -> str:
     """The signature of a text, 64 lower-case hex digits."""
-    mac = _keyed(key).copy()  # hmac.digest would hand the interpreter's lock to another thread, and wait for it
+    mac = _keyed(key).copy()  # hmac.digest would hand the GIL to another thread, and wait for it
     mac.update(text)
     return mac.hexdigest()
 

@@ -57,7 +57,7 @@ SIMPLE_KEY: Final = b"x-access-key"
 SIMPLE_SECRET: Final = b"x-secret-key"
 BEARER: Final = b"bearer "
 AT_SEQ: Final = b"x-amberio-at-seq"
-"""It chooses what is read, so it must be signed: or a presigned URL would open all that its key has ever held."""
+"""It chooses what is read, so it must be signed, or a presigned URL would expose its key's whole history."""
 _TOKEN: Final = b"x-amz-security-token"
 
 
@@ -127,7 +127,7 @@ class Verified(msgspec.Struct, frozen=True):
 
 
 class Verifier:
-    """Verifies requests against the current keys in `keys` and `directory`, so a revoked key is refused at once.
+    """Verifies requests against the current keys in `keys` and `directory`, so a revoked key is refused immediately.
 
     `region` is the only region that a scope may name; None allows any. `simple_keys` allows plain-text credentials in
     the headers x-access-key and x-secret-key. `signature_v2` allows Signature Version 2 when `verify` is given a

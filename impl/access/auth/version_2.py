@@ -1,4 +1,4 @@
-"""AWS Signature Version 2 as S3 has it ("Signing and authenticating REST requests", Amazon S3 User Guide). Pure.
+"""AWS Signature Version 2 as S3 defines it ("Signing and authenticating REST requests", Amazon S3 User Guide). Pure.
 
 AWS is retiring it, but boto3 still uses it to presign URLs for endpoints other than AWS, as do older tools. It covers
 less than version 4: neither the host nor the body, and only those query arguments that select the resource. So every

@@ -64,7 +64,7 @@ class LimitExceeded(S3Error, status=409):
 
 
 class MalformedPolicyDocument(S3Error, status=400):
-    """The policy is not valid, or could not be enforced to the letter."""
+    """The policy is not valid, or could not be enforced exactly."""
 
     remedy = "Correct the place in the policy that the message names."
 

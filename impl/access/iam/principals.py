@@ -40,7 +40,7 @@ def of_key(account: Account, key: AccessKey, is_operator: bool) -> Principal:
 
 
 def assumed(role: Principal, caller: Principal) -> Principal:
-    """A role as assumed by a caller. What narrows the caller also narrows the role, or it would be a way out."""
+    """A role as assumed by a caller. What narrows the caller also narrows the role, or it could escape its limits."""
     return replace(role, limits=(*role.limits, *caller.narrowing))
 
 

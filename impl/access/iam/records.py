@@ -26,7 +26,7 @@ class Tenant(Record, frozen=True, kw_only=True, tag=True):
 
 
 class DeletedTenant(Record, frozen=True, kw_only=True, tag=True):
-    """All that is left of a deleted tenant. Its name, from which its ids follow, is never given to another."""
+    """All that is left of a deleted tenant. Its name, from which its ids are derived, is never reused."""
 
     kind = "deleted tenant"
 
@@ -72,7 +72,7 @@ class User(PolicyHolder, frozen=True, kw_only=True, tag=True):
 
 
 class Group(PolicyHolder, frozen=True, kw_only=True, tag=True):
-    """A group, whose policies count for all its users."""
+    """A group, whose policies apply to all its users."""
 
     kind = "group"
     id_prefix = "AGPA"

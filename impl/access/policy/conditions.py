@@ -151,7 +151,7 @@ def _arn_matches(wanted: str, value: str) -> bool:
 
 @lru_cache(maxsize=8)
 def _caseless(value: str) -> str:
-    """The value without the distinction of case. Cached, as a policy may compare thousands of texts with one value."""
+    """The case-folded value. Cached, as a policy may compare thousands of texts with one value."""
     return value.casefold()
 
 
@@ -184,7 +184,7 @@ def _network(text: str) -> IPv4Network | IPv6Network | None:
 
 @memoize()
 def address_of(text: str) -> IPv4Address | IPv6Address | None:
-    """An IP address, as IPv4 if it is one mapped to IPv6; None if the text is none."""
+    """An IP address, as IPv4 if it is one mapped to IPv6; None if the text is invalid."""
     try:
         address = ip_address(text)
     except ValueError:

@@ -2,7 +2,7 @@
 
 It also refuses conditions that cannot have the effect that their author expects, using the table of condition keys.
 
-A policy that we could not enforce to the letter is refused when it is put, because ignoring a condition may grant what
+A policy that we could not enforce exactly is refused when it is put, because ignoring a condition may grant what
 it was meant to deny.
 """
 

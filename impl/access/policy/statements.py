@@ -15,7 +15,7 @@ INDEXED_ACTIONS_MAX: Final = 256
 
 
 class Decision(IntEnum):
-    """What a policy or an ACL says. Of several decisions the greatest counts."""
+    """What a policy or an ACL says. Of several decisions, the greatest wins."""
 
     SILENT = 0
     ALLOW_ACCOUNT = 1

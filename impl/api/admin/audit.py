@@ -75,7 +75,7 @@ class AuditAdmin:
         return await self._log.find(params)
 
     async def record(self, kind: AuditKind, operation: str, request: Request, response: Response) -> None:
-        """Record a request before it is answered, unless it certainly had no effect and was no denial."""
+        """Record a request before it is answered, unless it certainly had no effect and was not a denial."""
         headers = dict(response.headers)
         if kind == "denial":
             if operation.startswith("internal_") and PROOF not in request.headers:

@@ -1,4 +1,4 @@
-"""The status of the whole cluster, once or as a stream. It needs no quorum: it is most wanted when there is none."""
+"""The status of the whole cluster, once or as a stream. It needs no quorum: it is most needed when there is none."""
 
 import asyncio
 from collections import Counter
@@ -24,7 +24,7 @@ EVENTS_MAX: Final = 15
 
 
 class ClusterAdmin:
-    """Asks all nodes for their reports, and with `ask_progress` how far a change of membership has come."""
+    """Asks all nodes for their reports, and with `ask_progress` for the progress of a membership change."""
 
     def __init__(
         self,

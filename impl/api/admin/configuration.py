@@ -1,7 +1,7 @@
 """Backs up and restores what the cluster stores besides objects: buckets' settings, identities, policies and limits.
 
-Each register is read and written on its own, so a backup is no snapshot of all, and a restore can be repeated. It is
-for root keys only: anyone who may restore identities may become any of them.
+Each register is read and written on its own, so a backup is not an atomic snapshot, and a restore can be repeated. It
+is for root keys only: anyone who may restore identities may become any of them.
 
 A restore fails closed. All settings of a bucket are one register, so its grants never apply without its restrictions.
 Identities have restrictions, too, so a bucket of imported objects is opened only after all of them are restored.

@@ -68,12 +68,12 @@ class DurabilityAdmin:
 
     @endpoint("GET", "/nodes/{node}/durability", "GetDurability")
     async def counted(self, params: OfNode) -> Durability:
-        """A node's last count of verified copies, as far as it has come."""
+        """A node's last count of verified copies, possibly still in progress."""
         return self._moves.ledger.latest
 
     @endpoint("GET", "/durability/object", "GetObjectDurability")
     async def of_object(self, params: OfPath) -> ObjectDurability:
-        """Verify all copies of one object, with all its versions, and its keys. Of a logged one, the whole log."""
+        """Verify all copies of one object, with all its versions, and its keys. For a logged one, the whole log."""
         path, ledger = params.path, self._moves.ledger
         kinds: TotalsByKind = {"keys": KindTotals()}
         entry = None

@@ -74,7 +74,7 @@ class EncryptionAdmin:
 
     @endpoint("DELETE", "/encryption/keys/{key_id}", "AbandonMasterKey")
     async def abandon(self, params: LostKey) -> MasterKeyList:
-        """Go on without a lost key. What it encrypted stays unreadable until it is configured again."""
+        """Continue without a lost key. What it encrypted stays unreadable until it is configured again."""
         await self._rotation.abandon(params.key_id)
         return await self.keys()
 

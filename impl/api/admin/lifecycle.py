@@ -39,7 +39,7 @@ class LifecycleStep(msgspec.Struct, frozen=True):
 
 
 class LifecycleSteps(msgspec.Struct, frozen=True):
-    """A page, which may be empty; go on from `next_after` until that is null. The first has up to 10,000 uploads."""
+    """A page, which may be empty; continue from `next_after` until that is null. The first has up to 10,000 uploads."""
 
     steps: list[LifecycleStep]
     next_after: str | None

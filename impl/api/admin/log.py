@@ -59,7 +59,7 @@ class LogAdmin:
 
     @endpoint("GET", "/log", "GetLogStatus")
     async def status(self) -> LogStatus:
-        """The watermarks of the log and its archive, and how far this node has come."""
+        """The watermarks of the log and its archive, and this node's position."""
         return await self._log().status()
 
     @endpoint("POST", "/log/release", "ReleaseLog")
@@ -85,7 +85,7 @@ class LogAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/restore", "RestoreBucket")
     async def restore(self, params: Restore) -> Restored:
-        """Restore a page of keys to a sequence number, by new writes. Go on from `next_after` until that is null."""
+        """Restore a page of keys to a sequence number, by new writes. Continue from `next_after` until that is null."""
         prefix = await self._prefix(params)
         await self._check_owner(params.bucket, params.at)
         return await self._log().objects.restore(
@@ -94,7 +94,7 @@ class LogAdmin:
 
     @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
     async def rehydrate(self, params: KeyRange) -> Rehydrated:
-        """Take a page of objects back into this node's hot tier. Go on from `next_after` until that is null."""
+        """Take a page of objects back into this node's hot tier. Continue from `next_after` until that is null."""
         return await self._log().objects.rehydrate(await self._prefix(params), params.after)
 
     def _log(self) -> "LogService":
@@ -116,7 +116,7 @@ class LogAdmin:
             )
 
     async def _check_no_blobs(self, name: str, at: int) -> None:
-        """What was stored under the name while it was no bucket belonged to root keys."""
+        """What was stored under the name while it was not a bucket belonged to root keys."""
         owner = (await self._buckets.require(name)).owner
         if self._buckets.is_root(owner):
             return

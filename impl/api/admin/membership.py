@@ -1,4 +1,4 @@
-"""Changes of membership and their progress (docs/operate/membership.md)."""
+"""Membership changes and their progress (docs/operate/membership.md)."""
 
 from collections import Counter
 from contextlib import suppress
@@ -48,7 +48,7 @@ class MembershipAdmin:
 
     @endpoint("GET", "/membership", "GetMembership")
     async def status(self) -> MembershipStatus:
-        """The epoch, all nodes that ever were members, and how far a move has come. It needs no quorum."""
+        """The epoch, all nodes that ever were members, and the progress of a move. It needs no quorum."""
         is_current = False
         with suppress(AmberioError):
             await self._moves.register.read()

@@ -102,7 +102,7 @@ class NodesAdmin(Job):
 
     @endpoint("PUT", "/nodes/{node}/drain", "DrainNode")
     async def drain(self, params: Drain) -> NodeReport:
-        """Send new work away from a node, or return it to service. No data is moved."""
+        """Divert new work from a node, or return it to service. No data is moved."""
         self._drainable.draining = params.draining
         return await self.report(params)
 

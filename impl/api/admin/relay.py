@@ -83,7 +83,7 @@ class Relay:
     async def call_all(
         self, operation: Callable[[Params], Awaitable[Result]], params_of: Callable[[str], Params]
     ) -> tuple[dict[str, Result], dict[str, str]]:
-        """Run an operation on all nodes at once. Returns the results, and why the others have none, by node."""
+        """Run an operation on all nodes concurrently. Returns the results, and why the others have none, by node."""
         results: dict[str, Result] = {}
         failures: dict[str, str] = {}
 

@@ -55,7 +55,7 @@ class Healing(msgspec.Struct):
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A node in its own words. `requests` are those in progress, and `problems` is empty if all is well."""
+    """A node's report on itself. `requests` are those in progress, and `problems` is empty if all is well."""
 
     incarnation: int
     uptime_s: float
@@ -71,7 +71,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Moving(msgspec.Struct, frozen=True):
-    """A node's part in a change of membership: the slots that it receives, what it has copied, what holds it up."""
+    """A node's part in a membership change: the slots that it receives, what it has copied, what blocks it."""
 
     state: MemberState
     receiving: int

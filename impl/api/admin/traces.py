@@ -18,11 +18,11 @@ from impl.services.admin.snapshot import Sizes, TraceName, read_piece
 from impl.services.admin.verification import REPORT, VerificationResult, verify
 
 CHECKED_BYTES_MAX: Final = 512 * 1024 * 1024
-"""The most traces that a node checks itself: the checker takes memory and temporary space beside it."""
+"""The most traces that a node checks itself: the checker takes memory and temporary space on its machine."""
 
 
 class OfTrace(OfNode, frozen=True):
-    """A place in a trace file."""
+    """An offset in a trace file."""
 
     name: TraceName
     offset: Annotated[int, msgspec.Meta(ge=0, lt=2**62)] = 0

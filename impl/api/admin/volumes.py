@@ -166,7 +166,7 @@ class VolumesAdmin:
 
     @endpoint("POST", "/volumes/{volume}/detach", "DetachVolume")
     async def detach(self, params: OfVolume) -> VolumeView:
-        """Take a volume away from its node, by force."""
+        """Detach a volume from its node, by force."""
         await self._gateway.detach(params.volume)
         return await self.get(params)
 
@@ -227,7 +227,7 @@ class VolumesAdmin:
 
     @endpoint("PUT", _SNAPSHOT, "CreateSnapshot")
     async def create_snapshot(self, params: OfSnapshot) -> SnapshotView:
-        """Keep a volume as it is at one instant."""
+        """Take a point-in-time snapshot of a volume."""
         return _shown(await self._operations.snapshot(params.volume, params.snapshot))
 
     @endpoint("DELETE", _SNAPSHOT, "DeleteSnapshot")

@@ -34,7 +34,7 @@ HANDSHAKE_S: Final = 30.0
 """How long a client may take to authenticate and to choose a volume."""
 READ_BUFFER_BYTES: Final = 512 * 1024
 KEEPALIVE: Final = {"TCP_KEEPIDLE": 10, "TCP_KEEPINTVL": 5, "TCP_KEEPCNT": 4}
-"""A host that has lost power would otherwise keep its volume attached for good."""
+"""A host that has lost power would otherwise keep its volume attached permanently."""
 ANONYMOUS: Final = "anonymous"
 """The name of a client that has none."""
 
@@ -121,7 +121,7 @@ class Connection:
             self.writer.writelines([piece for piece in pieces if piece])
 
     def start(self, tag: int, request: Coroutine[Any, Any, None]) -> None:
-        """Run a request beside the others. If it raises, the connection ends. Raises Violation if the tag is in use."""
+        """Run a request concurrently. If it raises, the connection ends. Raises Violation if the tag is in use."""
         if tag in self.requests and not self.requests[tag].done():
             request.close()
             raise ProtocolViolation(f"the tag {tag:#x} belongs to a request in progress")

@@ -1,8 +1,8 @@
 """Keeps stored objects from reading the console's credentials. Pure.
 
 Objects are served from the console's origin. An HTML or SVG object that an operator opens would run there, with access
-to the console's storage. So each answer that a browser might run gets an origin of its own (CSP Level 3, "sandbox").
-This depends on nothing in the request, so no cache can hand a browser an answer that was meant for another client.
+to the console's storage. So each response that a browser might run gets an origin of its own (CSP Level 3, "sandbox").
+This depends on nothing in the request, so no cache can hand a browser a response that was meant for another client.
 """
 
 import re
@@ -23,11 +23,11 @@ _PASSIVE: Final = re.compile(
 
 
 def sandboxed(response: Response) -> Response:
-    """The answer, in a sandbox unless it is certain to be passive."""
+    """The response, in a sandbox unless it is certain to be passive."""
     for name, value in response.headers:
         if name == "Content-Type" and _is_passive(value):
             return response
-    if response.status == 304:  # the cached answer keeps its own policy
+    if response.status == 304:  # the cached response keeps its own policy
         return response
     return Response(response.status, (*response.headers, SANDBOX), response.body, response.length)
 

@@ -64,7 +64,7 @@ class Call:
         return "authorization" in self.metadata or {"x-access-key", "x-secret-key"} <= self.metadata.keys()
 
     def enter(self) -> None:
-        """Take a place. Raises Overloaded; call `leave` in any case."""
+        """Acquire a request slot. Raises Overloaded; call `leave` in any case."""
         self._has_place = True
         self.relay.count_calls(1)
         self._in_progress.begin(self)
@@ -72,7 +72,7 @@ class Call:
             raise Overloaded("too many concurrent gRPC calls on this node; try again, or use another one")
 
     def leave(self) -> None:
-        """Give the place back, if that has not happened yet."""
+        """Release the request slot, if that has not happened yet."""
         self.scope.close()
         if self._has_place:
             self._has_place = False
@@ -80,7 +80,7 @@ class Call:
             self._in_progress.end(self)
 
     def give_way(self) -> None:
-        """Stop waiting for the client, as others need this place."""
+        """Stop waiting for the client, as others need this request slot."""
         self._is_displaced = True
         if self._timeout is not None and not self._timeout.expired():
             self._timeout.reschedule(0)
@@ -105,7 +105,7 @@ class Call:
         The previous one no longer counts against the budget, so it must have been dropped.
         """
         self.scope.keep_only(0)
-        await self.scope.reserve("message", self._message_bytes_max)  # grpcio tells the size only at the end
+        await self.scope.reserve("message", self._message_bytes_max)  # grpcio reports the size only at the end
         async with self._waiting(self._frontend.limits.body_stall_s):
             encoded = await self._context.read()
         if not self.scope.keep_only(0 if encoded is grpc.aio.EOF else 2 * len(encoded)):  # the message, and its data

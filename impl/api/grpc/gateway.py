@@ -31,7 +31,7 @@ _FORWARDED: Final = (
 )  # fmt: skip
 """The metadata that become headers, by the beginnings of their names."""
 _REFUSED: Final = ("x-amz-account-id", "x-amz-copy-source", "x-amz-decoded-content-length", USER_METADATA)
-"""These would make the request another one than the message describes."""
+"""These would make the request differ from what the message describes."""
 
 
 class S3Request(msgspec.Struct, frozen=True):

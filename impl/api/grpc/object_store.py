@@ -1,4 +1,4 @@
-"""The methods of `mems3.v1.ObjectStore`: each translates a message to an S3 request, and the answer back."""
+"""The methods of `mems3.v1.ObjectStore`: each translates a message to an S3 request, and the response back."""
 
 import asyncio
 import re

@@ -27,7 +27,7 @@ from impl.errors import AmberioError
 from impl.request_scope import SCOPE, DocumentBudget
 
 STANDARD_CALLS_MAX: Final = 32
-"""Health checks and reflection have places and memory of their own, so that a busy node still answers them."""
+"""Health checks and reflection have their own request slots and memory, so that a busy node still answers them."""
 STREAMS_PER_CONNECTION_MAX: Final = 100
 READ_AHEAD_BYTES: Final = 256 * 1024
 DETAILS_CHARACTERS_MAX: Final = 500

@@ -31,13 +31,13 @@ class Health:
         self._watches = Counter[str]()
 
     async def check(self, call: Call) -> None:
-        """The present status; NOT_FOUND for an unknown service."""
+        """The current status; NOT_FOUND for an unknown service."""
         if not await _is_about_us(call):
             raise NeverWritten(f"there is no such service; use {SERVICE}, or an empty name")
         await call.reply(status=self._status())
 
     async def watch(self, call: Call) -> None:
-        """The present status, and then each change, until the node stops."""
+        """The current status, and then each change, until the node stops."""
         is_known = await _is_about_us(call)
         call.leave()  # it lasts as long as its connection, and needs no more memory
         address = call.client.address
@@ -70,7 +70,7 @@ async def _is_about_us(call: Call) -> bool:
 
 
 async def reflect(call: Call) -> None:
-    """`ServerReflectionInfo`: the schemas of the services, which are no secret."""
+    """`ServerReflectionInfo`: the schemas of the services, which are not secret."""
 
     async def requests() -> AsyncIterator[Message]:
         while (message := await call.receive()) is not None:

@@ -30,7 +30,7 @@ BY_STATUS: Final = {
 
 
 class Refused(Exception):
-    """An error answer of the S3 API. `headers` have lower-case names."""
+    """An error response of the S3 API. `headers` have lower-case names."""
 
     def __init__(self, status: int, code: str, message: str, headers: dict[str, str]) -> None:
         super().__init__(f"{code}: {message}")

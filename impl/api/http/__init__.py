@@ -1,1 +1,1 @@
-"""HTTP/1.1 on httptools: parses requests and writes answers, without knowing what they mean."""
+"""HTTP/1.1 on httptools: parses requests and writes responses, without knowing what they mean."""

@@ -1,8 +1,8 @@
-"""Accepts connections: many at once, and with the limits on them from that moment on.
+"""Accepts connections in batches, and applies the connection limits from that moment on.
 
 The servers of asyncio and uvloop do neither. They report a TLS connection only after its handshake, so clients that
-never begin theirs would pass all limits, and use up the node's file descriptors. And uvloop accepts one connection in a
-turn of the event loop, so on a busy node everybody would wait behind a crowd.
+never begin theirs would bypass all limits, and use up the node's file descriptors. And uvloop accepts one connection
+per event loop iteration, so a busy node would build up a long backlog.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ import structlog
 from impl.api.http.connection import Connection
 
 ACCEPT_BATCH: Final = 64
-"""Connections that are accepted in one turn of the event loop. Those that they displace are closed soon after."""
+"""Connections that are accepted in one event loop iteration. Those that they displace are closed soon after."""
 RETRY_S: Final = 1.0
 """The pause after the system could not accept a connection."""
 GONE: Final = (errno.EAGAIN, errno.EINTR, errno.ECONNABORTED)

@@ -1,7 +1,7 @@
 """Limits on clients: how many connections and requests they may have, and how slowly they may transfer bytes.
 
 Connections are limited for each address and in total; the longest idle ones are closed to admit new ones. If none is
-idle, a few more are admitted for vital requests only (health checks, links between nodes), so that no crowd of clients
+idle, a few more are admitted for vital requests only (health checks, links between nodes), so that no flood of clients
 can cut this node off from its cluster.
 """
 
@@ -143,7 +143,7 @@ class InProgress:
         self._count += 1
 
     def end(self, request: ActiveRequest) -> None:
-        """Count a request no longer, if it is still counted."""
+        """Stop counting a request, if it is still counted."""
         address = request.client.address
         of_address = self._of_address.get(address, set())
         if request in of_address:

@@ -164,7 +164,7 @@ Handler = Callable[[Request], Awaitable[Response]]
 class Right(msgspec.Struct, frozen=True):
     """Permission for `actions` on an object, or on the bucket if `key` is None. `parameters` are condition keys.
 
-    If `bucket` is "", the actions are those of the admin API, on the whole cluster; every key has the right to none.
+    If `bucket` is "", the actions are those of the admin API, on the whole cluster; an empty list needs no permission.
     """
 
     actions: tuple[str, ...]

@@ -17,7 +17,8 @@ from impl.services.rules import bucket as registers
 def check_again_at_end(request: Request, verify: Callable[[], Awaitable[Verified]], node: Node) -> None:
     """If the body is still arriving, have its last read raise what `verify` does, or Overloaded if rights have changed.
 
-    Clients retry after that, and are then judged as things stand. `verify` must use the time of the first check.
+    Clients retry after that, and are then checked against the current rights. `verify` must use the time of the first
+    check.
     """
 
     async def check() -> None:

@@ -122,7 +122,7 @@ class ClientSocket:
     is_admitted = True
     """False if there are too many connections: then only vital requests are served."""
     is_half_closed = False
-    """Has the client stopped sending? Whether it still reads cannot be told without writing."""
+    """Has the client stopped sending? Whether it still reads cannot be detected without writing."""
 
     def set_exchange(self, exchange: "Exchange | None") -> None:
         """A request has begun; or, with None, has ended."""

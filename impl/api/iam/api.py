@@ -36,7 +36,7 @@ SERVICES: Final = (
 """The prefix of each action in policies."""
 
 _AUDITED: Final = ("Name", "Arn", "AccessKeyId", "VersionId", "Status", "Tenant", "PermissionsBoundary")
-"""How the names of the parameters end that go into the audit log; none of them is a secret."""
+"""The name suffixes of the parameters that are audited; none of them is a secret."""
 _READS: Final = ("Get", "List", "Simulate", "Assume", "Decode")
 _LEFT_TO_SESSIONS: Final = {
     "sts:GetSessionToken": ("sts:GetCallerIdentity", "sts:AssumeRole"),

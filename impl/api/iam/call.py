@@ -115,7 +115,7 @@ class IamCall:
         return {member: [show(one) for one in found], **paging}
 
     def paged(self, items: Iterable[tuple[str, T]]) -> tuple[list[T], IamResult]:
-        """The requested page, and how to go on. Each item comes with a unique name, by which they are sorted."""
+        """The requested page, and how to continue. Each item comes with a unique name, by which they are sorted."""
         marker, most = self.parameters.text("Marker", ""), self.parameters.number("MaxItems", PAGE_DEFAULT, 1, PAGE_MAX)
         rest = sorted((item for item in items if item[0] > marker), key=lambda item: item[0])
         following = rest[most - 1][0] if len(rest) > most else None

@@ -161,7 +161,7 @@ def list_groups_of_user(call: IamCall) -> IamResult:
 
 
 def tag(kind: type[Entity], call: IamCall) -> None:
-    """TagUser and its like."""
+    """TagUser and similar actions."""
     entity, added = call.entity(kind), call.tags()
     tags = _tags_without(entity, *added) | added
     check_quota("Tags", tags, TAGS_MAX)
@@ -169,13 +169,13 @@ def tag(kind: type[Entity], call: IamCall) -> None:
 
 
 def untag(kind: type[Entity], call: IamCall) -> None:
-    """UntagUser and its like."""
+    """UntagUser and similar actions."""
     entity = call.entity(kind)
     call.put(replace(entity, tags=_tags_without(entity, *call.parameters.texts("TagKeys"))))
 
 
 def list_tags(kind: type[Entity], call: IamCall) -> IamResult:
-    """ListUserTags and its like."""
+    """ListUserTags and similar actions."""
     return call.page("Tags", ((each["Key"], each) for each in shapes.tags(call.entity(kind))), dict)
 
 

@@ -18,7 +18,7 @@ MANAGED_CHARS_MAX: Final = 6144
 
 
 def put_inline(kind: type[PolicyHolder], call: IamCall) -> None:
-    """PutUserPolicy and its like."""
+    """PutUserPolicy and similar actions."""
     holder = call.entity(kind)
     inline = holder.inline | {call.parameters.text("PolicyName"): call.document("PolicyDocument")}
     check_size(f"{kind.kind.title()}PolicySize", inline.values(), kind.inline_chars_max)
@@ -26,24 +26,24 @@ def put_inline(kind: type[PolicyHolder], call: IamCall) -> None:
 
 
 def get_inline(kind: type[PolicyHolder], call: IamCall) -> IamResult:
-    """GetUserPolicy and its like."""
+    """GetUserPolicy and similar actions."""
     holder, name = _inline(kind, call)
     return {f"{kind.kind.title()}Name": holder.name, "PolicyName": name, "PolicyDocument": holder.inline[name]}
 
 
 def delete_inline(kind: type[PolicyHolder], call: IamCall) -> None:
-    """DeleteUserPolicy and its like."""
+    """DeleteUserPolicy and similar actions."""
     holder, gone = _inline(kind, call)
     call.put(replace(holder, inline={name: text for name, text in holder.inline.items() if name != gone}))
 
 
 def list_inline(kind: type[PolicyHolder], call: IamCall) -> IamResult:
-    """ListUserPolicies and its like."""
+    """ListUserPolicies and similar actions."""
     return call.page("PolicyNames", ((name, name) for name in call.entity(kind).inline), str)
 
 
 def attach(kind: type[PolicyHolder], call: IamCall) -> None:
-    """AttachUserPolicy and its like."""
+    """AttachUserPolicy and similar actions."""
     holder = call.entity(kind)
     attached = tuple(dict.fromkeys((*holder.attached, call.account.arn(call.entity(ManagedPolicy)))))
     check_quota(f"PoliciesPer{kind.kind.title()}", attached, ATTACHED_MAX)
@@ -51,7 +51,7 @@ def attach(kind: type[PolicyHolder], call: IamCall) -> None:
 
 
 def detach(kind: type[PolicyHolder], call: IamCall) -> None:
-    """DetachUserPolicy and its like."""
+    """DetachUserPolicy and similar actions."""
     holder, gone = call.entity(kind), call.parameters.text("PolicyArn")
     if gone not in holder.attached:
         raise NoSuchEntity(f"Policy {gone} was not found.")
@@ -59,7 +59,7 @@ def detach(kind: type[PolicyHolder], call: IamCall) -> None:
 
 
 def list_attached(kind: type[PolicyHolder], call: IamCall) -> IamResult:
-    """ListAttachedUserPolicies and its like."""
+    """ListAttachedUserPolicies and similar actions."""
     found = call.below_prefix(call.at(ManagedPolicy, arn) for arn in call.entity(kind).attached)
     return call.page("AttachedPolicies", found, lambda policy: shapes.attached(call.account.arn(policy)))
 

@@ -1,6 +1,6 @@
 """The policy simulator, which asks the evaluator that real requests go through.
 
-As in AWS, a bucket's policy counts only if the call brings it along. `Reason` in each result is our addition.
+As in AWS, a bucket's policy counts only if the call supplies it. `Reason` in each result is our addition.
 """
 
 import re

@@ -112,7 +112,7 @@ def _fetch(url: str) -> dict[str, Any]:
 
 
 def _as_keys(provider: Provider, claims: dict[str, Any]) -> Context:
-    """Keys have no case. So claims in lower case come last, and `SUB` cannot replace `sub`."""
+    """Keys are case-insensitive. So claims in lower case come last, and `SUB` cannot replace `sub`."""
     return {
         f"{provider.name}:{name}".lower(): tuple(map(_text, value)) if isinstance(value, list) else _text(value)
         for name, value in sorted(claims.items())

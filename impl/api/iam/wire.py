@@ -76,7 +76,7 @@ class Parameters:
         return cls({name: value for name, value in pairs if not name.startswith("X-Amz-")})
 
     def shown(self, endings: tuple[str, ...]) -> str:
-        """The parameters whose names end so, for a log. They do not count as read."""
+        """The parameters with these suffixes, for a log. They do not count as read."""
         return " ".join(f"{name}={value[:200]}" for name, value in self._given.items() if name.endswith(endings))
 
     def text(self, name: str, default: str | None = None) -> str:

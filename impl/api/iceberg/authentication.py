@@ -1,7 +1,7 @@
 """Who sent a request to the catalog: by SigV4, by the bearer token of a key, or by a token of OAuth2.
 
 OAuth2's client credentials (RFC 6749 section 4.4) are an access key and its secret. Its token is a sealed session of
-that key: it is good for the catalog only, and ends at once when the key is revoked.
+that key: it is good for the catalog only, and ends immediately when the key is revoked.
 """
 
 import base64

@@ -1,7 +1,7 @@
 """OpenTelemetry: a span for each request, with its request id and the ids of the trace events that it caused.
 
 Imported only if `opentelemetry.endpoint` is set. The SDK's own thread exports the spans from a bounded queue, and drops
-them if the collector is away, so no request waits for it. Names follow the semantic conventions for HTTP servers.
+them if the collector is down, so no request waits for it. Names follow the semantic conventions for HTTP servers.
 """
 
 from collections.abc import Sequence

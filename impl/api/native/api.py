@@ -200,7 +200,7 @@ class NativeApi:
         )
 
     async def delete(self, request: Request) -> Response:
-        """Replace an object with a tombstone. Deleting it again is no error; deleting one that was never written is.
+        """Replace an object with a tombstone. Deleting it again succeeds; deleting one that was never written fails.
 
         `?version=` removes that version, and `?versioned=true` adds a delete marker on top of all versions. In a
         bucket, a delete without a version does what S3 does.

@@ -3,7 +3,7 @@
 The first component of an object's path is its bucket: `photos/cat.jpg` is the key `cat.jpg` in `photos`. The owner and
 the policy of that bucket decide who may access it, as they do for S3 (`impl/access/authorizer.py`). Paths outside any
 bucket are for root keys only. So is every operation that names no permission, so an omission never leaves one open.
-ACLs of single objects apply to S3 only, and of their tags the worst is assumed.
+ACLs of single objects apply to S3 only, and the worst case is assumed for their tags.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,7 +29,7 @@ from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket
 
 ADMIN: Final = "admin_"
-"""How the names of the admin API's operations begin. No setting opens them to anonymous clients."""
+"""The name prefix of the admin API's operations. No setting opens them to anonymous clients."""
 
 _WRITES: Final = frozenset({"put", "delete"})
 
@@ -138,7 +138,7 @@ class AccessGuard:
         return write_in_bucket
 
     async def _write_outside(self, handle: Handler, request: Request, name: str) -> Response:
-        """Write below a name that is no bucket. It is acknowledged only if no tenant's new bucket can adopt it."""
+        """Write below a name that is not a bucket. It is acknowledged only if no tenant's new bucket can adopt it."""
         if isinstance(request.body, BodyStream):
             request.body.before_end(partial(self._buckets.guard.require_unowned, name))
         response = await handle(request)

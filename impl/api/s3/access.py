@@ -50,7 +50,7 @@ _FOR_HEADERS: Final = {
     **dict.fromkeys(acls.HEADERS, "s3:PutObjectAcl"),
     "x-amz-tagging": _TAG,
 }
-"""What a write needs beside its own permission if it has these headers."""
+"""What a write needs besides its own permission if it has these headers."""
 _OWNER_EXPECTED: Final = "x-amz-expected-bucket-owner"
 _SOURCE_OWNER_EXPECTED: Final = "x-amz-source-expected-bucket-owner"
 _PAYER: Final = "x-amz-request-payer"
@@ -65,7 +65,7 @@ _FOR_REPLICAS: Final = {
     "PutObjectTagging": "s3:ReplicateTags",
     "DeleteObject": "s3:ReplicateDelete",
 }
-"""What a replicated operation needs beside its own permission: otherwise any writer could evade replication."""
+"""What a replicated operation needs besides its own permission: otherwise any writer could evade replication."""
 
 
 class Deferred(msgspec.Struct, frozen=True):

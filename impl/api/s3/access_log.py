@@ -37,7 +37,7 @@ class ServedRequest(NamedTuple):
 
 
 def record(bucket: Bucket, key: str | None, served: ServedRequest, now_ms: int, node_id: str) -> bytes:
-    """The line. Clients cannot forge fields or lines, and it has nothing with which to repeat the request."""
+    """The line. Clients cannot forge fields or lines, and it has nothing that allows a replay."""
     request, response, took_ms = served
     query = "&".join(map(_redacted, request.query.split("&")))
     fields = (

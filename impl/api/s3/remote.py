@@ -1,4 +1,4 @@
-"""The S3 requests that repeat one change on an object of another store."""
+"""The S3 requests that replay one change on an object of another store."""
 
 import base64
 import hashlib

@@ -81,7 +81,7 @@ class _Call:
     given: Json
 
     def purpose(self, kind: type) -> str:
-        """What is sealed for one table is good for no other."""
+        """What is sealed for one table is valid for no other."""
         return f"{kind.__name__} {_TABLE.format(**self.names)}"
 
 
@@ -165,7 +165,7 @@ class SharingApi:
         return call.request.properties(self._catalog.clock.now_ms(), self._catalog.region)
 
     def _page_end_ms(self, call: _Call, expires_ms: int) -> int:
-        """Paging does not keep an old version readable for ever."""
+        """Paging does not keep an old version readable forever."""
         return self._open(call, "pageToken", _Page).expires_ms if call.given.get("pageToken") else expires_ms
 
     async def _file(self, call: _Call) -> Response:

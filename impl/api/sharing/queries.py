@@ -1,4 +1,4 @@
-"""Answers the questions about one shared table, in the response format `parquet` or `delta`. All of it blocks."""
+"""Serves the queries on one shared table, in the response format `parquet` or `delta`. All calls block."""
 
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
@@ -25,7 +25,7 @@ VERSIONS_MAX: Final = 1000
 
 
 class Query(msgspec.Struct, frozen=True, rename="camel"):
-    """The arguments of all questions, from the URL or the body. Timestamps are ISO 8601."""
+    """The arguments of all queries, from the URL or the body. Timestamps are ISO 8601."""
 
     predicate_hints: Annotated[list[str], msgspec.Meta(max_length=100)] | None = None
     json_predicate_hints: str | None = None
@@ -49,7 +49,7 @@ class Query(msgspec.Struct, frozen=True, rename="camel"):
 
 @dataclass(frozen=True)
 class Question:
-    """A question about a table. `url_of` signs a file's location; such URLs last until `expires_ms`.
+    """A query on a table. `url_of` signs a file's location; such URLs last until `expires_ms`.
 
     `pinned` is the latest version as of the first page, and `offset` the number of files on earlier pages.
     `token_of` seals both for the next page.

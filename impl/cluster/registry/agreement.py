@@ -12,7 +12,7 @@ from impl.errors import ConfigError, RegistryUnavailable
 
 
 class AgreedCluster(msgspec.Struct, frozen=True):
-    """The cluster; whether this start made it; and what a person should know of how it was found, or empty."""
+    """The cluster; whether this start made it; and a notice for the operator, which may be empty."""
 
     cluster: Cluster
     is_fresh: bool
@@ -33,7 +33,7 @@ def registry_of(settings: RegistrySettings) -> Registry | None:
 
 
 def agree(file: ClusterFile, registry: Registry | None, wanted: Wanted) -> AgreedCluster:
-    """The cluster that this node is of, made from `wanted` if it is the very first. Keeps a copy in `file`.
+    """This node's cluster, made from `wanted` if it is the very first. Keeps a copy in `file`.
 
     Raises ConfigError that names each difference between `wanted` and what was agreed on, or RegistryUnavailable if the
     registry does not answer and there is no copy.

@@ -1,6 +1,6 @@
-"""The cluster's configuration as it is persisted, and the registry that needs no server: a file of each node's disk.
+"""The cluster's configuration as it is persisted, and the registry that needs no server: a file on each node's disk.
 
-The record is written at first start and never changed. A later start must bring the same one: placement follows from
+The record is written at first start and never changed. A later start must present the same one: placement follows from
 it, and two nodes with different tables would count different quorums. Addresses are not part of it: a node may move.
 """
 
@@ -105,7 +105,7 @@ def understood(record: bytes, wanted: Wanted) -> Cluster:
 
 
 def differing(persisted: Wanted, wanted: Wanted) -> list[str]:
-    """One line for each thing in which a configuration differs from the persisted one."""
+    """One line for each difference between a configuration and the persisted one."""
     lines = []
     for name in ("namespace", "factor", "min_write_replicas", "total_slots"):
         before, now = getattr(persisted, name), getattr(wanted, name)

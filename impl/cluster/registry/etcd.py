@@ -55,7 +55,7 @@ class EtcdRegistry:
         )
 
     def _decided(self, response: Mapping[str, Any], record: bytes) -> tuple[bytes, bool]:
-        """What the transaction came to."""
+        """The result of the transaction."""
         if response.get("succeeded"):
             return record, True
         try:

@@ -1,4 +1,4 @@
-"""The embedded registry's file in a node's data directory: written whole, durable before the name is there.
+"""The embedded registry's file in a node's data directory: written atomically, and synced before it is linked.
 
 With another registry it is this node's copy, with which it starts while that one is down.
 """

@@ -32,7 +32,7 @@ class RedisRegistry:
                 self._url,
                 socket_timeout=self._timeout_s,
                 socket_connect_timeout=self._timeout_s,
-                retry=None,  # after a lost answer it is unknown who won, so the client must not retry by itself
+                retry=None,  # after a lost response it is unknown who won, so the client must not retry by itself
                 **self._given,
             )
             try:

@@ -1,1 +1,1 @@
-"""The tier in the archive: immutable runs of versions, and the manifest that names those which count."""
+"""The tier in the archive: immutable runs of versions, and the manifest that lists the live ones."""

@@ -18,7 +18,8 @@ class SortedRun(msgspec.Struct, frozen=True):
     """An immutable object with the entries from `first` to `last`, sorted by key. Level 0 is a shipped segment.
 
     The shipper of `term` gave it the `number`, so no name is used twice. Its index is its last `index_bytes`.
-    `sealed_ms` is a time at which all its entries existed. So many of its numbers were `skipped` after a lost log.
+    `sealed_ms` is a time at which all its entries existed. `skipped` counts its numbers that were skipped after a lost
+    log.
     """
 
     level: int

@@ -105,7 +105,7 @@ class ColdTier:
                 heapq.heapreplace(heap, (row.key, row.seq, row, source))
 
     async def rows(self, run: SortedRun, start: str = "", end: str | None = None) -> AsyncIterator[LogRow]:
-        """As `merged`, of one run. It reads further ahead the longer it goes on, and bypasses the cache."""
+        """As `merged`, of one run. It reads further ahead the longer it runs, and bypasses the cache."""
         blocks, done, ahead_bytes = (await self.index(run)).blocks_of(start, end), 0, 0
         while done < len(blocks):
             begin = blocks[done].start

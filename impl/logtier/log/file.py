@@ -26,14 +26,14 @@ class _Batch(msgspec.Struct, frozen=True, array_like=True, tag=1):
 
 
 class _Marked(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The marks have changed; `token` is that of the last trimmed entry."""
+    """The watermarks have changed; `token` is that of the last trimmed entry."""
 
     marks: LogWatermarks
     token: int
 
 
 class _Kept(NamedTuple):
-    """An entry in memory: the LSN of its batch, and the size of all payloads up to and with its own."""
+    """An entry in memory: the LSN of its batch, and the size of all payloads up to and including its own."""
 
     lsn: int
     token: int
@@ -146,7 +146,7 @@ class LogContents:
 
 
 class FileLog:
-    """See `OrderedLog`. Only one process may use the files. After a disk error, the next call reads it anew."""
+    """See `OrderedLog`. Only one process may use the files. After a disk error, the next call reads it again."""
 
     def __init__(self, files: LogFiles, clock: Clock, segment_bytes: int = SEGMENT_BYTES) -> None:
         self._files = files

@@ -11,7 +11,7 @@ from typing import Final, Protocol
 import msgspec
 
 STRIPES: Final = 65536
-"""Keys are hashed to so many stripes, which bounds what a log remembers. A collision costs a retry."""
+"""Keys are hashed to this many stripes, which bounds what a log remembers. A collision costs a retry."""
 BLIND: Final = -1
 CONFLICT: Final = 0
 FULL: Final = -1

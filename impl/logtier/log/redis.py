@@ -21,7 +21,7 @@ local function set(name, number) redis.call('HSET', state, name, text(number)) e
 local function marks() return {get('last'), get('lwm'), get('trimmed'), get('term'), get('total') - get('freed')} end
 local function fields(seq) return redis.call('XRANGE', stream, text(seq), text(seq))[1][2] end
 """
-"""An entry's fields are its token, the size of all payloads up to and with its own, and its payload."""
+"""An entry's fields are its token, the size of all payloads up to and including its own, and its payload."""
 _SCRIPTS: Final = {
     "append": """
         local before, trimmed, total, answers = get('last'), get('trimmed'), get('total'), {}
@@ -122,7 +122,7 @@ class RedisLog:
         return LogWatermarks(*await self._call("trim", seq))
 
     async def missing_files(self) -> list[str]:
-        return []  # Redis does not tell
+        return []  # Redis does not report it
 
     async def seed(self, seq: int, token: int, term: int) -> bool:
         return bool(await self._call("seed", seq, token, term))

@@ -21,7 +21,7 @@ from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWaterma
 FRAME_BYTES_MAX: Final = 256 * 1024 * 1024
 CONNECTIONS_MAX: Final = 1024
 GREETINGS_MAX: Final = 256
-"""Of connections that have proved nothing yet. The oldest makes way, so that idle clients keep no node out."""
+"""The limit on unauthenticated connections. The oldest is closed, so idle clients cannot lock nodes out."""
 GREETING_S: Final = 5.0
 _NONCE_BYTES: Final = 32
 _LENGTH: Final = struct.Struct("<I")
@@ -94,7 +94,7 @@ class LogServer:
 
 
 class RemoteLog:
-    """See `interface.OrderedLog`. It keeps as many connections as it had calls at once."""
+    """See `interface.OrderedLog`. It keeps one connection for each concurrent call, at the peak."""
 
     def __init__(self, host: str, port: int, secret: str, timeout_s: float) -> None:
         self._host = host

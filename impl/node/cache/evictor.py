@@ -6,7 +6,7 @@ another place than the archive has it. So does a part that is written, read or h
 collector (impl/storage/uses.py). A crash at any point leaves a whole part or none, and the archive has it either way.
 A part that no head names may go if it caches an imported body; any other may belong to a write that is in progress.
 
-The archive is asked first whether it has the object: a record does not say of which archive it is, and the
+The archive is asked first whether it has the object: a record does not say which archive it refers to, and the
 configuration may name another one by now.
 
 The record of an upload's part may be in any slot, whatever slot the part is in. So one slot without a quorum stops
@@ -39,7 +39,7 @@ from impl.storage.uses import Part
 EVERY_S: Final = 1.0
 BACKOFF_FACTOR: Final = 10
 BACKOFF_S_MAX: Final = 30.0
-"""A pass reads the size of every part. If it frees nothing, the next waits so many times as long, up to this."""
+"""A pass reads the size of every part. If it frees nothing, the next waits this many times as long, up to this."""
 LOW_MARK: Final = 0.9
 """Evict down to this share of the limit, so that not every new part triggers a pass."""
 PAGE_PAUSE_S: Final = 0.005

@@ -143,7 +143,7 @@ class Importer(Job):
         await self._clock.sleep(AGAIN_S)
 
     async def _import_page(self, generation: int) -> None:
-        """Import the next page, then record the progress. If two nodes do so at once, its objects count once."""
+        """Import the next page, then record the progress. If two nodes do so concurrently, its objects count once."""
         page = await self._archive.list(self._settings.key_prefix, self.progress.token, self._scan.page_size)
         imported, left_out = 0, list[SkippedKey]()
         for done in await asyncio.gather(*map(self._import_listed, page.objects), return_exceptions=True):

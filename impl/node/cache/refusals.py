@@ -1,4 +1,4 @@
-"""Quarantines heads that the archive refuses while it takes others, so that they do not block the queue.
+"""Quarantines heads that the archive refuses while it accepts others, so that they do not block the queue.
 
 Heads that are quarantined do not count as lag: a write that can never be shipped must not stop all others. They stay on
 the disks of their replicas and are retried every `archive.quarantine_retry_s`. The next write to such a path is shipped

@@ -1,7 +1,7 @@
 """Ships the head of one path to the archive, and records what the archive holds. Spec: Probe, Ship, Confirm.
 
-Any node may ship any path, and two may do so at once: a shipment replaces only what its sender saw in the archive, so
-one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
+Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the archive,
+so one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
 when to ship.
 """
 
@@ -163,14 +163,14 @@ class Shipper:
             except ArchiveChanged:
                 pass
             except ArchiveUnavailable:
-                # perhaps only the answer was lost: probe again
+                # perhaps only the response was lost: probe again
                 if is_in_doubt:
                     raise
                 is_in_doubt = True
         raise ArchiveUnavailable(f"{path!r} keeps changing in the archive; try again")
 
     async def _known(self, path: str) -> ChosenHead:
-        """The head of a path. A deletion that only this replica remembers would wait for the archive for ever."""
+        """The head of a path. A deletion that only this replica remembers would wait for the archive forever."""
         known = await self._reader.known(path)
         if known.head is not None:
             return known

@@ -62,7 +62,7 @@ class ArchiveMonitor:
             self._was_there = True
 
     def failed(self, error: ArchiveError) -> None:
-        """Record that a request got no answer, or that the archive refuses all requests."""
+        """Record that a request got no response, or that the archive refuses all requests."""
         if self.trouble is None:
             log.error("the archive does not answer; writes wait for it on the disks", reason=str(error))
         self.trouble = str(error)

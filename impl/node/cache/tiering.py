@@ -146,7 +146,7 @@ class Tiering(Job):
         except (ArchiveChanged, NotInArchive, RangeNotSatisfiable) as error:
             now = await self.head_or_import(path)
             if now is not None and now.is_imported:
-                # a client would take the archive's 404 or 412 for the answer to its own request
+                # a client would take the archive's 404 or 412 for the response to its own request
                 raise ChecksumMismatch(
                     f"{path!r} was replaced or deleted in the archive after its import ({error}); write it again"
                 ) from error

@@ -155,7 +155,7 @@ class WriteBackScheduler:
         self._store.registers.backlog.grew.clear()
         after = NOTHING_AFTER
         waiting: set[str] = set()
-        # under steady writes the queue has no end, yet what is passed over must get another turn
+        # under steady writes the queue has no end, yet what is skipped must get another turn
         # (the total falls below 0 as registers change that were written before their path had a mode)
         for _ in range(max(0, self._store.registers.backlog.registers) // self._advanced.job_page_rows + 2):
             page = await self._store.queries.unshipped(after, self._advanced.job_page_rows)
@@ -307,7 +307,7 @@ class WriteBackScheduler:
         return min(self._settings.request_lifetime_s / 4, 60.0)
 
     async def finalize_due(self) -> None:
-        """Check again what was recorded as archived longer ago than any request lives. Raises AmberioError."""
+        """Check again what was recorded as archived more than a request lifetime ago. Raises AmberioError."""
         after = ""
         seen: set[str] = set()
         while True:

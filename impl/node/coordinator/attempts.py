@@ -107,7 +107,7 @@ def _size_bytes(lease: Lease) -> int:
 
 
 class QuorumWait:
-    """The answers of `nodes` to one request; `decided` waits for the decision: did a quorum agree?"""
+    """The responses of `nodes` to one request; `decided` waits for the decision: did a quorum agree?"""
 
     def __init__(self, peers: Peers, nodes: Iterable[str], quorum: int, last_s: float, responded: int = 0) -> None:
         """`responded` is the number of replicas that have answered beforehand."""
@@ -121,7 +121,7 @@ class QuorumWait:
         self._decision: asyncio.Future[bool] = self._loop.create_future()
 
     def count(self, node: str, *, has_responded: bool, agreed: bool | None) -> None:
-        """Count a node's answer or failure; `agreed` is the decision if this decides it, else None."""
+        """Count a node's response or failure; `agreed` is the decision if this decides it, else None."""
         self._waiting.discard(node)
         self._responded += has_responded  # a node that is down has not disagreed
         if self._decision.done():

@@ -1,7 +1,7 @@
-"""One operation on one path, from the request to a quorum's answer. Spec: Prepare, Propose, Claim, Acknowledge.
+"""One operation on one path, from the request to a quorum's response. Spec: Prepare, Propose, Claim, Acknowledge.
 
 The decisions are in `impl/protocol/proposer.py`; this module sends, waits and retries. Any node may coordinate any
-path. If two do so at once, the higher ballot wins, and the other backs off.
+path. If two do so concurrently, the higher ballot wins, and the other backs off.
 """
 
 from collections.abc import Awaitable, Callable
@@ -202,7 +202,7 @@ class Coordinator:
             states = await self._prepare(operation, ballot, is_lost=True)
         elif operation.change.operation == "read":
             raise ChecksumMismatch(f"the only copy of {path!r} is corrupt; write it again, or delete it")
-        else:  # there is nobody to ask, and a write need not wait for ever
+        else:  # there is nobody to ask, and a write need not wait forever
             states = {self._node_id: State(ballot, NO_BALLOT, None)}
         decide = partial(on_rejoin, path=path, ballot=ballot, states=states, group=group)
         recover = partial(on_recover, ballot=ballot, rejoin=decide)
@@ -287,7 +287,7 @@ class Coordinator:
         return await self._accept(operation, proposal, tally, event, operation.group.nodes)
 
     async def _claim(self, operation: _Operation) -> Chosen | None:
-        """Propose at the register's lowest ballot; None if our own replica is not unpromised, or lacks parts."""
+        """Propose at the register's lowest ballot; None if our own replica has already promised, or lacks parts."""
         if not operation.group.is_claimable:
             return None
         ballot = Ballot(0, self._node_id)
@@ -374,7 +374,7 @@ class Coordinator:
             raise _Lost(NO_BALLOT)
 
     async def _ask(self, operation: _Operation, request: Request, tally: Tally, nodes: tuple[str, ...]) -> bool:
-        """Send to each of `nodes`, which may include this one, and count answers; True if enough took the step."""
+        """Send to each of `nodes`, which may include this one, and count responses; True if enough took the step."""
         self._check_epoch(operation)
         self.metrics.rounds[type(request)] += 1
         # our own replica may have taken the step already, and may suffice

@@ -1,4 +1,4 @@
-"""Lists paths: asks every node for its part of the range in one round trip, and merges the answers path by path.
+"""Lists paths: asks every node for its part of the range in one round trip, and merges the responses path by path.
 
 A path is listed as a quorum of its replicas reports it. If they disagree, it is read like any other path. So a list
 shows every write acknowledged before it began. A page is traced as it was answered (`node.py`).
@@ -124,8 +124,8 @@ class Lister:
         return await self._merge(wire.Scan(prefix, after, limit + 1, with_older, include_deleted))
 
     async def objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        """As `page` without deleted paths and older versions, and faster where all answers have the same ballots."""
-        may_be_alike = self._holds_all and bool(prefix)  # else the answers have other slots, or system paths
+        """As `page` without deleted paths and older versions, and faster where all responses have the same ballots."""
+        may_be_alike = self._holds_all and bool(prefix)  # else the responses have other slots, or system paths
         scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=True)
         epoch = self._fence.epoch
         pages = await self._scan(scan, by_share=True)
@@ -136,7 +136,7 @@ class Lister:
         return ObjectListing(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
 
     def _packed_alike(self, pages: dict[str, _Page]) -> list[Summary] | None:
-        """This node's objects, if all answers are packed, and have the same ballots (spec: MayList)."""
+        """This node's objects, if all responses are packed, and have the same ballots (spec: MayList)."""
         own = pages[self._node_id].rows.packed if self._node_id in pages else None
         if own is None or len(pages) < self._quorum or not pages.keys() <= self._has_only_own:
             return None
@@ -223,7 +223,7 @@ class Lister:
         raise NoQuorum(f"only {', '.join(responses) or 'none'} of the nodes answered the list: {'; '.join(reasons)}")
 
     async def _late(self, own: asyncio.Task[tuple[str, _Page | AmberioError]]) -> dict[str, _Page]:
-        """This node's own answer, unless its disk fails or hangs. Then the others are asked for their heads."""
+        """This node's own response, unless its disk fails or hangs. Then the others are asked for their heads."""
         await asyncio.wait((own,), timeout=OWN_DISK_S)
         response = own.result()[1] if own.done() else None
         return {self._node_id: response} if isinstance(response, _Page) else {}
@@ -351,7 +351,7 @@ class Lister:
 
 
 def _likely_most(paths: int, share: float) -> int:
-    """How many of so many paths a node with this share of the slots has at most, in all but rare cases.
+    """How many of these paths a node with this share of the slots has at most, in all but rare cases.
 
     Paths are hashed to slots, so the number is binomial. If there are more, the page takes another round trip.
     """
@@ -360,9 +360,9 @@ def _likely_most(paths: int, share: float) -> int:
 
 
 def _alike(responses: Collection[_Response], quorum: int) -> dict[str, Head | None]:
-    """The objects that a quorum reports at one ballot, if an answer has their heads (spec: MayList).
+    """The objects that a quorum reports at one ballot, if a response has their heads (spec: MayList).
 
-    Only the answers of its replicas have a path. This is what `_agreed` would find, at a fraction of its cost.
+    Only the responses of its replicas have a path. This is what `_agreed` would find, at a fraction of its cost.
     """
     first = max(responses, key=lambda response: len(response.registers))
     found: Iterable[tuple[str, Register]]

@@ -9,7 +9,7 @@ from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
 
 
 def guard_event(path: str, change: Change, result: Result) -> events.Guard:
-    """The event of a change that has met a lock."""
+    """The event of a change that was checked against a lock."""
     wanted = lock_of(change.attributes) if change.keeps_version else NO_LOCK
     return events.Guard(
         path=path,

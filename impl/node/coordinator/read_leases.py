@@ -47,7 +47,7 @@ class ReadLeases(Job):
         self._renewals: dict[asyncio.Task[None], None] = {}
 
     async def head(self, path: str, reader: LeaseReader) -> Head | None:
-        """The head of a path; mostly the same object while it does not change. Raises NoQuorum."""
+        """The head of a path; usually the same object while it does not change. Raises NoQuorum."""
         lease = self._held.get(path)
         if lease is None or (age_s := self._age_s(lease)) >= LEASE_S:
             return await self._ask(path, reader)

@@ -22,7 +22,7 @@ from impl.protocol.messages import Read, Reply, State
 from impl.protocol.proposer import ReadTally, read_tally
 
 AGAIN_S: Final = (0.005, 0.02)
-"""The delays before asking again if replicas disagree. Mostly a write is still on its way to one of them, and arrives.
+"""The delays before asking again if replicas disagree. Usually a write is still on its way to one of them, and arrives.
 A full round would stop it, and force its coordinator to start again."""
 
 OnBehind = Callable[[str, str, str, Ballot], None]

@@ -21,7 +21,7 @@ class StripeQuery(msgspec.Struct, frozen=True, array_like=True):
 
 
 class FoundShards(msgspec.Struct, frozen=True, array_like=True):
-    """The shards of a stripe that a node has, and its trace event for saying so."""
+    """The shards of a stripe that a node has, and the trace event of that report."""
 
     indexes: tuple[int, ...]
     event: str = ""
@@ -64,7 +64,7 @@ class ListShards(_ShardCall, frozen=True):
 
 
 class DenyStripes(_ShardCall, frozen=True):
-    """Answered by a replica in `epoch`: for each ask, its trace event if it has no use for the stripe, else None."""
+    """Answered by a replica in `epoch`: per query, its trace event if it does not reference the stripe, else None."""
 
     asks: list[StripeQuery]
     epoch: int

@@ -1,7 +1,7 @@
-"""Fetches as few shards of a stripe as give the wanted ones, around holders that are down, slow or without theirs.
+"""Fetches the fewest shards that yield the wanted ones, avoiding holders that are down, slow or missing a shard.
 
 It begins with the copies that are expected. If one of them is not there, it asks all nodes what they have: after a
-change of membership, a shard need not be where a writer would put it today.
+membership change, a shard need not be where a writer would put it today.
 """
 
 import asyncio
@@ -17,11 +17,11 @@ from impl.node.erasure.holders import Holders
 from impl.protocol.striping import Copy, sources
 
 HEDGE_S: Final = 0.25
-"""If no answer has come for this long, other shards are asked for in the place of those that are still awaited."""
+"""If no response has come for this long, other shards are asked for in the place of those that are still awaited."""
 
 
 class Gathering:
-    """One attempt. Afterwards `was_hedged` and `has_missed` tell whether a holder was slow, or without its shard."""
+    """One attempt. Afterwards `was_hedged` and `has_missed` tell whether a holder was slow, or lacked its shard."""
 
     def __init__(self, holders: Holders, slot: int, stripe: PartRef, expected: Iterable[Copy]) -> None:
         self._holders = holders

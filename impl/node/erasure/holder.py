@@ -1,7 +1,7 @@
 """The shards on this node's disks. Spec: StoreShard, FindShards, VerifyShards, MarkShard and Delete.
 
 A shard is deleted only under a mark, which was set before the reasons to delete it were gathered. Telling any task that
-the shard is here removes the mark, and none is set while such an answer is being prepared. Marks are in memory, and
+the shard is here removes the mark, and none is set while such a response is being prepared. Marks are in memory, and
 change only on the event loop.
 """
 
@@ -128,7 +128,7 @@ class ShardHolder:
     def is_corrupt(self, slot: int, name: str) -> None:
         """Have a shard rebuilt that does not match its digest, or is on a sector that cannot be read.
 
-        The latter stays until it is replaced, as the fault may pass; it is only not reported as being here.
+        The latter stays until it is replaced, as the error may be transient; it is just not reported as present.
         """
         self._totals.shards["corrupt"] += 1
         if len(self._unreadable) < UNREADABLE_MAX:
@@ -232,7 +232,7 @@ def _all_names(ask: StripeQuery) -> dict[str, int]:
 
 
 def _among(asks: Sequence[StripeQuery], files: Sequence[Key]) -> list[dict[str, int]]:
-    """The same for many stripes, and only of the files that there are."""
+    """The same for many stripes, and only for files that exist."""
     here: dict[PartRef, dict[str, int]] = defaultdict(dict)
     for _, name in files:
         if found := shard.named(name):

@@ -1,4 +1,4 @@
-"""The holders of all nodes, this one included, as those who write, read and repair stripes reach them."""
+"""The client through which stripe writes, reads and repairs reach the holders on all nodes, including this one."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -51,7 +51,7 @@ class Holders:
 
     async def put(self, node: str, slot: int, one: Shard, task: Task) -> str:
         """Store a shard on a node; returns its trace event once that has fsynced. Raises DiskFull, PeerError."""
-        chunks = cast(Sequence[bytes], one.chunks())  # a view does as well
+        chunks = cast(Sequence[bytes], one.chunks())  # a view works too
         if node == self._node_id:
             return await self.own.put(slot, one.name, chunks, task, verified=True)
         header = wire.PartHeader(slot, shard.seal_of(one.name, chunks), sum(map(len, chunks)), one.name, task)
@@ -86,7 +86,7 @@ class Holders:
             raise PeerError(f"{node} sent an invalid response: {error}; check its version") from None
 
     async def ask_all(self, nodes: Iterable[str], call: ShardCall, result: type[Result]) -> dict[str, Result]:
-        """The answers of those nodes that are up, and give one."""
+        """The responses of those nodes that are up, and give one."""
         up = [node for node in dict.fromkeys(nodes) if self.is_up(node)]
         responses = await asyncio.gather(*(or_error(self.ask(node, call, result)) for node in up))
         return {node: each for node, each in zip(up, responses, strict=True) if not isinstance(each, AmberioError)}

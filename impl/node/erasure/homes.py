@@ -11,7 +11,7 @@ from impl.protocol.striping import is_durable
 
 
 class StripeLayout(NamedTuple):
-    """The node of each shard, and the failure domain of each node: its rack, if the code can bear to lose one."""
+    """The node of each shard, and the failure domain of each node: its rack, if the code tolerates losing one."""
 
     nodes: tuple[str, ...]
     domain: Callable[[str], str]

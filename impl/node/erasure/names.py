@@ -1,7 +1,7 @@
 """This node as a replica of heads that name stripes. Spec: PinStripe, AdmitStripe, NameStripe, DenyStripe.
 
-It accepts such a head only once it has found enough shards itself, however long ago they were written. From before it
-looks until the head is durable, the stripes are pinned: it tells no holder that it has no use for them.
+It accepts such a head only once it has found enough shards itself, however long ago they were written. From before that
+check until the head is durable, the stripes are pinned: it does not report them to any holder as unreferenced.
 """
 
 import asyncio
@@ -66,7 +66,7 @@ class StripePinning:
                 self._trace(events.UnpinStripe, slot, stripe, task)
 
     async def admit(self, asks: Sequence[StripeQuery], source: Source | None, *, may_be_lost: bool) -> None:
-        """Return once these pinned stripes were found decodable, if need be by way of `source`. Raises NotReady.
+        """Return once these pinned stripes were found decodable, if necessary by way of `source`. Raises NotReady.
 
         With `may_be_lost`, a stripe that no node can give any more is not required.
         """
@@ -113,7 +113,7 @@ class StripePinning:
         ]
 
     async def _named(self) -> AsyncIterator[tuple[int, list[PartRef] | None]]:
-        """The slot and the stripes of each head here; None for a corrupt row, and may name any."""
+        """The slot and the stripes of each head here; None for a corrupt row, which may name any."""
         after: str | None = ""
         while after is not None:
             page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)

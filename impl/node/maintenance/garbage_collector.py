@@ -11,23 +11,23 @@ What makes it safe:
   written): any such use takes it off the list of unused parts. Only parts on the list are deleted, and both happen
   under one lock (impl/storage/uses.py). A part enters the list when it is seen unused, and is deleted only after a
   later pass. So the registers were read again after it entered, and it was not used since.
-- *The disk is ahead of the node*: a pass reads a commit before its thread has reported it. Until then the node goes by
-  the head before it, and takes that one's parts for granted. So nothing is deleted until such commits are reported.
+- *The disk is ahead of the node*: a pass reads a commit before its thread has reported it. Until then the node uses the
+  previous head, and assumes that its parts exist. So nothing is deleted until such commits are reported.
 - *Uploads in progress*: parts are stored before anything refers to them. For the registered parts of multipart uploads
-  (/p/...), all nodes are asked, by quorum, in the same pass that deletes, and their answer is used for at most half of
-  the grace period. All other parts are covered by the grace period. For objects, it limits extra work and is not needed
-  for safety: a head that arrives later has its parts fetched again, or is refused, and was not written. The register of
-  an upload's part, however, is accepted without a check. If a coordinator stalls for more than half of the grace period
-  between storing such a part and registering it, it may acknowledge a part that is gone, and completing that upload
-  fails. No object is lost by that.
+  (/p/...), all nodes are asked, by quorum, in the same pass that deletes, and their response is used for at most half
+  of the grace period. All other parts are covered by the grace period. For objects, it limits extra work and is not
+  needed for safety: a head that arrives later has its parts fetched again, or is refused, and was not written. The
+  register of an upload's part, however, is accepted without a check. If a coordinator stalls for more than half of the
+  grace period between storing such a part and registering it, it may acknowledge a part that is gone, and completing
+  that upload fails. No object is lost by that.
 - *Time* is this process's monotonic clock. A jump of the wall clock deletes nothing, and a restart begins the grace
   period again.
 - *A crash at any point*: a file exists or it does not, and a power cut may bring one back; nothing else is durable
   here.
 - *A read in progress* of an object that is overwritten has the grace period to finish.
 - *A corrupt row* may name any part of its slot, so all of these stay until it is recovered. Without another
-  replica, an operator has to see to that.
-- *A disk that has failed*, of several, no longer says what its registers refer to, so its parts are not checked, nor
+  replica, an operator must do that.
+- *A failed disk*, one of several, no longer shows what its registers refer to, so its parts are not checked, nor
   deleted if it fails during a pass.
 
 Bounds: a pass holds about `parts_batch` names, reads the registers in pages, and pauses between them.
@@ -122,7 +122,7 @@ class GarbageCollector(Job):
         return min(self._usual_grace_s, FULL_GRACE_S) if self._free_space.full else self._usual_grace_s
 
     async def until_due(self) -> None:
-        """Wait for the next pass; less long if a disk is or becomes full."""
+        """Wait for the next pass; a shorter time if a disk is or becomes full."""
         left_s = self._every_s
         while left_s > FULL_EVERY_S:
             await self._clock.sleep(FULL_EVERY_S)
@@ -136,7 +136,7 @@ class GarbageCollector(Job):
         try:
             if await self._lister.has_here(UPLOADS_START) or await self._lister.has_here(UPLOAD_PARTS_START):
                 await self._end_uploads()
-        except AmberioError as error:  # the next pass tries again, and the parts can be checked all the same
+        except AmberioError as error:  # the next pass tries again, and the parts can be checked anyway
             log.warning("could not clean up finished uploads", reason=str(error))
         slots: list[int] = []
         present: set[Part] = set()
@@ -168,7 +168,7 @@ class GarbageCollector(Job):
                 missing[part] = ref
         unused = {(slot, digest) for slot, digest in unused if slot not in self._unreadable}
         now_s = self._clock.monotonic_s()
-        # Sorted, as only so many are remembered: the order of a set would make two runs of one seed differ.
+        # Sorted, as only this many are remembered: the order of a set would make two runs of one seed differ.
         since_s = self._parts.uses.seen(present - unused, sorted(unused), now_s)
         over = [part for part in grace_is_over(since_s, now_s, self.grace_s) if self._store.disks.is_serving(part[0])]
         if over:

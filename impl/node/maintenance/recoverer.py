@@ -1,7 +1,7 @@
 """Recovers registers whose rows are corrupt on this node's disk, as soon as they are found.
 
 Such a register is lost to this node: it neither promises, accepts nor reports there (impl/storage/registers.py), until
-it has taken over what the others have, as after a lost disk. Spec: Rejoin of spec/register/Healing.tla.
+it has recovered it from the others, as after a lost disk. Spec: Rejoin of spec/register/Healing.tla.
 """
 
 import asyncio

@@ -3,7 +3,7 @@
 Parts are checked against their digests. A corrupt part is quarantined (parts.py) and fetched from another replica. Rows
 are checked against their checksums, from the first path to the last. A register whose row is corrupt is rewritten from
 memory, or is lost and recovered from others (recoverer.py). Then all pages of the databases are checked: indexes, small
-tables, free pages. Parts and rows are scrubbed side by side, each at a rate of its own: after each read, the scrubber
+tables, free pages. Parts and rows are scrubbed concurrently, each at its own rate: after each read, the scrubber
 sleeps for as long as that many bytes may take, and it pauses after each pass.
 
 The position in the parts is stored with the registers, slot by slot, so that a pass continues after a restart, at the
@@ -26,7 +26,7 @@ from impl.node.parts.uploads import Uploads
 from impl.storage.sqlite.pages import PAGE_BYTES
 
 ROW_BYTES_MIN: Final = 1024
-"""What a row counts as at least: the cost of a small one is that of decoding it."""
+"""The minimum size charged for a row: the cost of a small one is that of decoding it."""
 PAGE_CONCURRENCY: Final = 256
 
 log = structlog.get_logger(__name__)

@@ -1,6 +1,6 @@
 """Deletes this node's shards that nothing needs. Spec: MarkShard, CollectShard and RetireShard.
 
-A shard is garbage once every replica of its slot has no use for its stripe, and no unfinished upload names it. It is
+A shard is garbage once no replica of its slot references its stripe, and no unfinished upload names it. It is
 marked in one pass, and deleted in a later one if that still holds. The grace period in between gives a write the time
 to get its head accepted with all its shards. If a write takes longer, it has fewer spare shards until they are
 repaired, or is refused (names.py). Nothing is collected while the membership changes.
@@ -21,7 +21,7 @@ from impl.node.maintenance.garbage_collector import uploaded
 from impl.protocol import stripe_events as events
 
 Denials = dict[str, str]
-"""The replicas that have no use for a stripe, with their trace events."""
+"""The replicas that do not reference a stripe, with their trace events."""
 
 
 class Garbage:

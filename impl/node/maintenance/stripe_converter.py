@@ -23,7 +23,7 @@ from impl.node.parts.uploads import Uploads
 from impl.protocol.change import Change
 
 REGISTER_BYTES: Final = 512
-"""What reading a register counts against the rate."""
+"""The cost charged to the rate limit for reading a register."""
 
 log = structlog.get_logger(__name__)
 
@@ -92,7 +92,7 @@ class Converter:
         return list({ref.digest: ref for each in head.versions for ref in each.parts if ref.code != code}.values())
 
     async def _try(self, path: str, slot: int, head: Head | None) -> bool:
-        """False if it fails. While a node is down nothing is tried, as its return brings a pass."""
+        """False if it fails. While a node is down nothing is tried, as its return triggers a pass."""
         others, group = self._others(path, slot, head), self._topology.groups[slot]
         if not others or self._liveness.first_live(group.nodes) != self._topology.node_id:
             return True
@@ -116,7 +116,7 @@ class Converter:
         return is_done
 
     async def _recode(self, path: str, slot: int, refs: Sequence[PartRef], code: Code | None) -> bool:
-        """False if a part is lost; the others are converted all the same."""
+        """False if a part is lost; the others are converted anyway."""
         recoded = []
         for ref in refs:
             await self._pace.spend(ref.size_bytes)

@@ -1,7 +1,7 @@
 """Makes stripes whole at their homes: rebuilds lost shards, and moves those of other nodes. Spec: RebuildShards.
 
 The first live replica of a slot asks all nodes for the names of their shards there, and repairs the stripes with the
-fewest spare shards first. Any node also repairs a stripe in which it has come across a gap. If two repair the same one,
+fewest spare shards first. Any node also repairs a stripe in which it has found a gap. If two repair the same one,
 that costs only time. Nothing is recorded: after a restart, what was repaired no longer shows up.
 """
 
@@ -37,7 +37,7 @@ log = structlog.get_logger(__name__)
 
 
 class RepairPacer:
-    """Keeps all that repair and conversion read below a rate."""
+    """Limits the read rate of repair and conversion."""
 
     def __init__(self, clock: Clock, bytes_per_s: int) -> None:
         self._clock = clock
@@ -68,7 +68,7 @@ class PassSchedule:
 
     @property
     def is_behind(self) -> bool:
-        """Has a node come or gone since the last finished pass began?"""
+        """Has a node gone up or down since the last finished pass began?"""
         return self._passed != self._now()
 
     async def run_if_due(self, one_pass: Callable[[], Awaitable[bool]]) -> None:
@@ -88,7 +88,7 @@ class PassSchedule:
 
     def _now(self) -> object:
         others = [self._liveness.status(node) for node in self._topology.others]
-        # the slots of a node that drains, or has a failed disk, fall to others
+        # the slots of a node that drains, or has a failed disk, go to others
         ranks = [self._liveness.rank(node) for node in self._topology.nodes]
         return self._topology.epoch, ranks, others
 

@@ -35,7 +35,7 @@ from impl.node.maintenance.stripe_repairer import PassSchedule, Repairer, Repair
 from impl.node.parts.uploads import Uploads
 
 POLL_S: Final = 1.0
-"""How often to see whether a pass is due, at the least."""
+"""The longest interval between checks for a due pass."""
 
 
 class ShardScrubber(Scrubber):
@@ -114,7 +114,7 @@ class Striping(Job):
         self._is_started = False
 
     def start(self) -> None:
-        """Start the background tasks, if this node has anything to do with stripes."""
+        """Start the background tasks, if this node uses stripes."""
         if self._context.settings.bodies.codes or self._context.shards.is_used:
             self._start()
 
@@ -187,7 +187,7 @@ class Striping(Job):
                 return self._repairer.report
 
     def _start(self) -> None:
-        """Without healing, shards are moved for a change of membership, and nothing else is done."""
+        """Without healing, shards are moved for a membership change, and nothing else is done."""
         if not self._is_started:
             self._is_started = True
             for task in self.tasks if self._context.settings.healing.enabled else self.tasks[:1]:

@@ -1,7 +1,7 @@
 """Collecting tombstones: this node forgets a deletion once no replica needs to learn of it any more.
 
-Each node forgets for itself. It asks every replica for what it would report to a reader, and the replies decide
-(`impl/protocol/garbage.py`). The minimum age of a tombstone is for people and their retries; safety does not depend
+Each node collects independently. It asks every replica for what it would report to a reader, and the replies decide
+(`impl/protocol/garbage.py`). The minimum age of a tombstone is for clients' retries; safety does not depend
 on it. A replica that is down keeps all others from forgetting what it may hold. Spec: Collect.
 """
 

@@ -1,4 +1,4 @@
-"""Changes of membership: how nodes follow epochs, copy and drop slots, and count copies.
+"""Membership changes: how nodes follow epochs, copy and drop slots, and count copies.
 
 See docs/operate/membership.md.
 """

@@ -85,10 +85,10 @@ class PathPage(NamedTuple):
 
 
 class MoveProgress(msgspec.Struct):
-    """How far a node has come.
+    """A node's progress.
 
     `swept` is the last epoch in which it had nothing of others' slots, and `received` the last move that it has copied.
-    The counts are of its latest move. `trouble` is why it does not get on, `waits_for` the same for its driver.
+    The counts are of its latest move. `trouble` is why it is stalled, `waits_for` the same for its driver.
     """
 
     swept: int = 0
@@ -100,7 +100,7 @@ class MoveProgress(msgspec.Struct):
 
     @property
     def notes(self) -> list[str]:
-        """What holds the node up, for an operator."""
+        """What blocks the node, for an operator."""
         return [text for text in (self.trouble, self.waits_for) if text]
 
 
@@ -147,7 +147,7 @@ class MoveCalls:
             raise PeerError(f"{node} sent an invalid response: {error}; check its version") from None
 
     async def ask_all(self, nodes: Iterable[str], call: MoveCall, result: type[Result]) -> dict[str, Result]:
-        """The answers of those nodes that give one."""
+        """The responses of those nodes that give one."""
         return (await outcomes({node: self.ask(node, call, result) for node in nodes}))[0]
 
     async def serve(self, payload: bytes) -> bytes:
@@ -156,7 +156,7 @@ class MoveCalls:
 
 
 async def outcomes(work: Mapping[str, Awaitable[Result]]) -> tuple[dict[str, Result], list[str]]:
-    """Await all at once, each to its end. Returns the results by name, and a line for each AmberioError."""
+    """Await all concurrently, to completion. Returns the results by name, and a line for each AmberioError."""
     results, failures = {}, []
     for name, outcome in zip(work, await asyncio.gather(*work.values(), return_exceptions=True), strict=True):
         if isinstance(outcome, AmberioError):

@@ -23,7 +23,7 @@ Copies = Annotated[int, Meta(ge=1, le=16)]
 
 
 class NodeChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What is to be different about a node. A new one needs an address, and the state `active`.
+    """Changes to a node. A new one needs an address, and the state `active`.
 
     One that `replaces` another takes over just its slots, once that is no longer active.
     """
@@ -47,7 +47,7 @@ class MembershipChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PaceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What is to be different about the pace of moves; see `Pace`."""
+    """Changes to the pace of moves; see `Pace`."""
 
     bytes_per_s: Annotated[int, Meta(ge=1024, le=2**50)] | None = None
     is_paused: bool | None = None

@@ -1,4 +1,4 @@
-"""Takes the cluster from one epoch to the next until it is finalized. Spec: Begin and Finish of Membership.tla.
+"""Takes the cluster from one epoch to the next until it is stable. Spec: Begin and Finish of Membership.tla.
 
 The first live node drives. If several believe that they are the first, the register lets one of them take each step.
 """
@@ -61,7 +61,7 @@ class MoveDriver:
         now_s = self._context.clock.monotonic_s()
         down = [node for node in now.serving if self._context.liveness.status(node).status == "down"]
         if 2 * len(down) >= len(now.serving):
-            self._down_since_s.clear()  # the fault may be the network's, and the last node to reconnect is not dead
+            self._down_since_s.clear()  # the network may be the cause, and the last node to reconnect is not dead
         self._down_since_s = {node: self._down_since_s.get(node, now_s) for node in down}
         if not now.pace.dead_after_s or len(set(now.nodes("active")).difference(down)) < now.factor:
             return None

@@ -1,4 +1,4 @@
-"""Answers what this node holds, for receivers and for the ledger (`calls.py`)."""
+"""Reports what this node holds, for receivers and for the ledger (`calls.py`)."""
 
 import asyncio
 from collections.abc import Sequence
@@ -20,7 +20,7 @@ from impl.storage import engines
 
 
 class Inventory:
-    """The answers of one node."""
+    """The responses of one node."""
 
     def __init__(self, context: NodeContext, replica: Replica, progress: MoveProgress) -> None:
         self._advanced = context.settings.advanced
@@ -32,7 +32,7 @@ class Inventory:
         self._progress = progress
 
     async def respond(self, call: calls.MoveCall) -> object:
-        """The answer that the call's class describes. Raises AmberioError."""
+        """The response that the call's class describes. Raises AmberioError."""
         match call:
             case calls.GetProgress():
                 return self._progress
@@ -58,7 +58,7 @@ class Inventory:
                 return await self._is_good(slot, digest)
 
     async def _report(self, read: str, rows: Sequence[tuple[str, bool]]) -> calls.States:
-        """As for as many reads (spec: Report), which the store fetches with one query."""
+        """Equivalent to one read per path (spec: Report), which the store fetches with one query."""
         replies: dict[str, Reply] = {}
         are_all_in = asyncio.Event()
 

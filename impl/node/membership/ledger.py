@@ -160,7 +160,7 @@ class Ledger:
 
     async def of_path(self, path: str) -> LedgerEntry | None:
         """The entry of one object; None if there is no such object. Raises NoQuorum."""
-        # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are dealt with.
+        # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are handled.
         await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), RowCopies)
         responses = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
         return next(iter(await self._entries([path], responses, is_full=True, repairs=False)), None)
@@ -239,7 +239,7 @@ class Ledger:
         return LedgerEntry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
 
     async def _with_archive(self, entry: LedgerEntry, generation: int, repairs: bool) -> LedgerEntry:
-        """Unless the archive's copy is verified, only the replicas count that have the whole body themselves."""
+        """Unless the archive's copy is verified, only replicas that hold the whole body count."""
         archive = await self._in_archive(entry.path, generation)
         # the rows again: the path may have been written, or its parts evicted, since they were read
         responses = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), RowCopies)

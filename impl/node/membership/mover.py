@@ -1,4 +1,4 @@
-"""What each node does for a change of membership: it records the epoch, copies what it gains, and drops what it lost.
+"""What each node does for a membership change: it records the epoch, copies what it gains, and drops what it lost.
 
 A node begins a move with nothing of the slots that it gains. An old row would bring back what was deleted and forgotten
 while the slot was elsewhere. Spec: Drop, and the guard of Begin, in spec/membership/Membership.tla.
@@ -21,7 +21,7 @@ PAUSE_S: Final = 0.01
 
 
 class Mover:
-    """Follows the membership with one node's data. `new_transfer` makes its share of the current move."""
+    """Keeps one node's data in line with the membership. `new_transfer` makes its share of the current move."""
 
     def __init__(
         self,

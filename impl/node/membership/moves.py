@@ -36,7 +36,7 @@ log = structlog.get_logger(__name__)
 
 
 class Moves(Job):
-    """One node's part in changes of membership. Its tasks start with the first epoch that it follows."""
+    """One node's part in membership changes. Its tasks start with the first epoch that it follows."""
 
     def __init__(
         self,

@@ -114,7 +114,7 @@ class Rejoiner(Job):
     async def trace_loss(self) -> str:
         """Trace the start of a disk generation after the first, once; returns the event's id, "" without tracing.
 
-        This must be the first event of the disk generation, also on a node that is no replica: it lost the ballot
+        This must be the first event of the disk generation, also on a node that is not a replica: it lost the ballot
         rounds it had used.
         """
         store, disk_generation = self._store, self._store.records.disk_generation

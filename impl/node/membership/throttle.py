@@ -1,4 +1,4 @@
-"""Keeps copying and verifying below the rate that operators have set, and to the time that clients leave.
+"""Keeps copying and verifying below the rate that operators have set, and yields to client requests.
 
 Work comes in short batches, one at a time. After each, the worker pauses: not at all in an idle cluster, and for longer
 the busier the busiest node is with requests. It never stops, as missing copies are a risk, too.
@@ -15,13 +15,13 @@ from impl.environment import Clock
 BURST_S: Final = 0.05
 POLL_S: Final = 0.5
 SHARE_MIN: Final = 0.15
-"""The share of the time that a worker takes even from clients that leave none."""
+"""The minimum share of time that a worker gets, even under full client load."""
 PAUSE_S_MAX: Final = 0.5
 """A batch that took long has waited for a node or a slow disk, and used little."""
 
 
 class Throttle:
-    """One budget for all that a node moves. A new rate applies at once. `ask_load` finds the highest load."""
+    """One budget for all that a node moves. A new rate applies immediately. `ask_load` finds the highest load."""
 
     def __init__(self, epochs: Epochs, clock: Clock, ask_load: Callable[[], Awaitable[float]]) -> None:
         self._epochs = epochs
@@ -41,7 +41,7 @@ class Throttle:
 
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[None]:
-        """A context for one batch, which ends with the pause that clients are due. Call `spend` outside of it."""
+        """A context for one batch, which ends with a pause in favour of clients. Call `spend` outside of it."""
         began_s = self._clock.monotonic_s()
         if began_s >= self._ask_at_s and (self._asking is None or self._asking.done()):
             self._ask_at_s = began_s + POLL_S

@@ -3,11 +3,11 @@
 It asks a quorum of each slot's source, whose nodes answer only once they are in the move's epoch permanently. So
 whatever was or will be decided in an earlier epoch is on one of their disks. From them it takes
 
-1. the floors, so that what was forgotten stays so, and generations go on;
+1. the floors, so that what was forgotten stays forgotten, and generations continue;
 2. all parts, named by a head or not: an upload may be in progress;
-3. each path: in batches, if a quorum agrees on its head (`transfer.py`), and otherwise by a full round of its register.
+3. each path: in batches, if a quorum agrees on its head, and otherwise by a full round of its register.
 
-Nothing of this is recorded. After an error it goes on where it was; after a restart it begins again, and keeps parts.
+None of this is recorded. After an error it resumes where it stopped; after a restart it begins again, and keeps parts.
 
 The source only reads for a batch, with one message to each replica. The rule is `on_copy` in
 `impl/protocol/membership.py`.
@@ -43,9 +43,9 @@ from impl.protocol.membership import AgreedCopy, agreed_on, on_copy, receivers
 from impl.protocol.messages import GRANT_MS, State
 
 FAILED_MAX: Final = 10_000
-"""How many paths that cannot be copied are passed over, and tried again at the end."""
+"""How many paths that cannot be copied are skipped, and tried again at the end."""
 PATH_BYTES_MIN: Final = 4 * 1024
-"""What a path counts against the rate at least: a page of the database."""
+"""The minimum charged to the rate limit for a path: a page of the database."""
 
 
 class Copier:
@@ -61,7 +61,7 @@ class Copier:
         self._calls = calls
 
     async def copy(self, paths: Sequence[str], fenced: Mapping[str, Collection[int]]) -> dict[str, Head | None]:
-        """Copy those of the paths that are at rest, and return their heads.
+        """Copy those of the paths that are quiescent, and return their heads.
 
         `fenced` has the nodes that have recorded the current move, each with the slots whose floors it has given.
         """
@@ -228,7 +228,7 @@ class SlotTransfer:
         return until
 
     async def _take_failed(self) -> None:
-        """Try again what was passed over, so that an object that is lost keeps no other from being copied."""
+        """Try again what was skipped, so that one lost object does not block the others."""
         paths, failures = sorted(self._failed), []
         for first in range(0, len(paths), self._advanced.read_concurrency):
             failures += await self._take_batch(paths[first : first + self._advanced.read_concurrency], self._slots_of)

@@ -1,7 +1,7 @@
-"""Cuts the body of an upload into parts as it arrives, and sends each part on while more of the body comes in.
+"""Splits the body of an upload into parts as it arrives, and forwards each part while the rest is received.
 
-A part has `part_bytes`, or fewer if others need the memory that a slow upload holds. The cuts are not visible from
-outside: the ETag is computed from the digests of blocks of `part_bytes` each.
+A part has `part_bytes`, or fewer if others need the memory that a slow upload holds. The boundaries are not visible
+from outside: the ETag is computed from the digests of blocks of `part_bytes` each.
 """
 
 import asyncio

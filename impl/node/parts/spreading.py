@@ -1,4 +1,4 @@
-"""Sends a part to its replicas; done once a write quorum has it, whatever becomes of the others.
+"""Sends a part to its replicas; done once a write quorum has it, regardless of the other replicas.
 
 A replica that hangs or lags may have up to `replica_lag_bytes_max` in flight; what exceeds that is not sent to it. It
 gets the part when it has to accept a head that refers to it (`part_pinning.py`), or when it heals.

@@ -306,7 +306,7 @@ class Uploads:
 async def _hedged(
     nodes: Sequence[str], fetch: Callable[[str], Awaitable[list[bytes]]]
 ) -> AsyncGenerator[tuple[str, list[bytes] | AmberioError], None]:
-    """Yield the nodes' answers as they arrive. Each node is asked once those before it failed, or took HEDGE_S."""
+    """Yield the nodes' responses as they arrive. Each node is asked once those before it failed, or took HEDGE_S."""
 
     async def ask(node: str) -> tuple[str, list[bytes] | AmberioError]:
         try:

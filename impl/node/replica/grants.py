@@ -20,7 +20,7 @@ from impl.trace import Tracer
 ASK_AGAIN_S: Final = 0.05
 
 Release = Callable[[str, str, float], Awaitable[None]]
-"""Has a node give up its lease of a path, within so many seconds; raises AmberioError."""
+"""Makes a node give up its lease of a path, within this many seconds; raises AmberioError."""
 
 
 class Grants:

@@ -13,7 +13,7 @@ when. And a node can tell from its own registers alone which of its parts are ga
 - *A crash at any point*: holds, and the record of what was seen unused, are in memory only; both start afresh.
 - *A part is referred to, but no longer exists anywhere* (bit rot, a lost disk): parts of the replica's own current head
   are not required again, so the path can still be overwritten and deleted. Repair is left to the scrubber. A replica
-  that lost its disk takes the head over without the part: otherwise one lost body would keep it out for ever.
+  that lost its disk takes the head over without the part: otherwise one lost body would keep it out forever.
 - *A part was evicted*: it is only in the archive, which keeps one body for each path. Only a head that keeps this body
   as it is can do without the part. For any other, such as that of a new version, the part is brought back first.
 

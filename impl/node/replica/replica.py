@@ -1,7 +1,7 @@
 """The node as a replica: answers coordinators from its own disk.
 
-A step is durable, and its event is flushed, before its answer is sent. The rules are in `impl/protocol/acceptor.py`. A
-head that refers to parts is accepted once these are here (`part_pinning.py`); meanwhile it does not block other
+A step is durable, and its event is flushed, before its response is sent. The rules are in `impl/protocol/acceptor.py`.
+A head that refers to parts is accepted once these are here (`part_pinning.py`); meanwhile it does not block other
 requests.
 """
 
@@ -95,7 +95,7 @@ class Replica(Job):
                 raise NotReady("the slot has just moved away")
             async with self._pinning.held(request.path, request.head, RECHECKS):
                 committed = await self._store.registers.apply(request.path, self._slot_of(request.path), decide)
-        except Exception as error:  # the coordinator must get an answer, whatever failed
+        except Exception as error:  # the coordinator must get a response, whatever failed
             if not isinstance(error, AmberioError):
                 log.exception("a head could not be accepted", path=request.path)
             respond(failure(as_ours(error)))
@@ -182,7 +182,7 @@ class Replica(Job):
         return bool(behind) and self._slot_of(path) in behind
 
     def failure(self, error: AmberioError) -> Failure:
-        """The answer that reports an error to another node."""
+        """The response that reports an error to another node."""
         return failure(error)
 
     def _read(self, request: Read, respond: Respond) -> None:
@@ -253,7 +253,7 @@ async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> 
 
 
 def failure(error: AmberioError) -> Failure:
-    """The answer that reports an error to another node."""
+    """The response that reports an error to another node."""
     reasons = {DiskFull: "disk_full", Overloaded: "overloaded", NotReady: "draining", NeverWritten: "not_found"}
     return Failure(reasons.get(type(error), "io_error"), str(error))
 

@@ -1,17 +1,17 @@
 """Decides a starting node's disk generation: is its disk new, or was an earlier one lost?
 
 *A disk with data* may have been rolled back to a backup that lacks recent promises and accepted heads. So a
-starting node asks all others how far its disks had come (impl/storage/watermarks.py). A rolled-back disk is
+starting node asks all others for its disks' last known watermarks (impl/storage/watermarks.py). A rolled-back disk is
 quarantined, which leaves an empty disk. The node waits only briefly for nodes that do not answer: most starts are
-normal, and some node may be down. So a rolled-back disk goes undetected while all nodes that know better are
-unreachable.
+normal, and some node may be down. So a rolled-back disk goes undetected while all nodes that know a higher watermark
+are unreachable.
 
-*An empty disk* holds no answer. Its node is `Uninitialised`: it serves no requests, does not vote, and asks all others
-which of its disk generations they know. They know every disk generation in which it may have voted, as a link records
-the disk generation before it carries any message (impl/cluster/disk_generations.py). Once enough have answered
+*An empty disk* gives no evidence. Its node is `Uninitialised`: it serves no requests, does not vote, and asks all
+others which of its disk generations they know. They know every disk generation in which it may have voted, as a link
+records the disk generation before it carries any message (impl/cluster/disk_generations.py). Once enough have answered
 (`rejoining.may_decide`), the node begins the disk generation after the highest one reported, or the first if none was.
-In a later disk generation, the slots that were lost are behind. If the node has other disks with data, the same answers
-show whether those were rolled back.
+In a later disk generation, the slots that were lost are behind. If the node has other disks with data, the same
+responses show whether those were rolled back.
 
 Uninitialised nodes answer as well, so to create a cluster it is enough to start all its nodes. An operator who knows
 that a disk is new may say so instead (`start --init`). If a start is killed here, its decision is either durable or
@@ -179,7 +179,7 @@ class Uninitialised:
         await self._ask_until(lambda: self.has_agreed_settings)
 
     async def has_compared(self, within_s: float) -> bool:
-        """Ask the others how far this node's disks had come; False if some still may answer after `within_s`."""
+        """Ask the others for the watermarks of this node's disks; False if some still may answer after `within_s`."""
         end_s = self._clock.monotonic_s() + within_s
         while not self._have_all_responded:
             left_s = end_s - self._clock.monotonic_s()

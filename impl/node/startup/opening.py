@@ -32,8 +32,8 @@ from impl.trace import FileTrace, NoTrace, Tracer, complete
 
 QUICK_COMPARE_S: Final = 0.1
 COMPARE_S: Final = 1.0
-"""How long a starting node waits for others to report how far its disks had come. After `QUICK_COMPARE_S` it also
-accepts links from them. The nodes that it needs for a quorum answer sooner, or it could not serve anyway."""
+"""How long a starting node waits for others to report the watermarks of its disks. After `QUICK_COMPARE_S` it
+also accepts links from them. The nodes that it needs for a quorum answer sooner, or it could not serve anyway."""
 
 log = structlog.get_logger(__name__)
 Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
@@ -42,7 +42,7 @@ Receive = Callable[[Uninitialised], AbstractAsyncContextManager[object]]
 
 @dataclass(frozen=True)
 class _Startup:
-    """The node that is to be started, and with what."""
+    """The node to start, and its inputs."""
 
     settings: Settings
     cluster: Cluster
@@ -189,7 +189,7 @@ async def _open_current_disks(start: _Startup, undo: ExitStack) -> Store:
 
 
 async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
-    """The disks of this node that were further ahead by what other nodes last learned of them."""
+    """The disks of this node whose watermarks are below those that other nodes last saw."""
     node_id = start.node_id
     if start.record.epochs.current.serving == (node_id,):
         return ()

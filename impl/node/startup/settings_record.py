@@ -88,7 +88,7 @@ class Presenting:
     """The peers that present this node's values at the same time, found by a double collect.
 
     A link ends with either process. So peers that answer two consecutive polls, each over one link, all ran with these
-    values between the polls. A peer that serves counts at once: its values cannot be changed without this node.
+    values between the polls. A peer that serves counts immediately: its values cannot be changed without this node.
     """
 
     def __init__(self) -> None:

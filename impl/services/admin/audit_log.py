@@ -2,7 +2,7 @@
 
 Each kind of event has its own bound, so a flood of denials never pushes out a change. Within a kind, space is taken
 from the source with the most events: one operation of one account. While the disk takes no writes, events wait in
-memory and requests go on: a key must be revocable on a full disk. Each change is a line of the node's log then, too.
+memory and requests continue: a key must be revocable on a full disk. Each change is a line of the node's log then, too.
 """
 
 import asyncio
@@ -135,7 +135,7 @@ class AuditLog(Job):
         log.warning("audit event not on disk", reason=self.trouble or "slow disk", **msgspec.structs.asdict(event))
 
     async def flush(self) -> None:
-        """Write all waiting events in one transaction. If that fails, they go on waiting, and `trouble` says why."""
+        """Write all waiting events in one transaction. If that fails, they stay queued, and `trouble` says why."""
         async with self._writing:
             events = [event for waiting in self._waiting.values() for event in waiting]
             if not events:
@@ -187,7 +187,7 @@ class _Database:
         self._counts: dict[AuditKind, Counter[str]] = {}
 
     def insert(self, events: Sequence[AuditEvent]) -> None:
-        counts, self._counts = self._counts, {}  # counted anew if the transaction fails
+        counts, self._counts = self._counts, {}  # counted again if the transaction fails
         with self._opened() as connection:
             for kind in {event.kind for event in events} - counts.keys():
                 counts[kind] = Counter(dict(connection.execute(_COUNT, (kind,))))

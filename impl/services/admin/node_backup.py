@@ -58,7 +58,7 @@ def back_up(node: NodeSettings, file: Path, on_file: OnFile) -> None:
 
 
 def has_stripes(node: NodeSettings) -> bool:
-    """Has the node ever had to do with erasure coding? Then its copy fits only those that others make at that time."""
+    """Has the node ever used erasure coding? Then all nodes must be backed up at the same point in time."""
     # The marker is written in the background, so a node that stopped early may have shards without it.
     return any((disk.path / STRIPING).exists() or any(disk.path.glob("slots/*/shards/*")) for disk in node.disks)
 

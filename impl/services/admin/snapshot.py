@@ -1,6 +1,6 @@
 """A consistent copy of the traces of a running cluster.
 
-Nodes write on while their files are copied, so a copy may have an event without its cause. Therefore the files are
+Nodes keep writing while their files are copied, so a copy may have an event without its cause. Therefore the files are
 measured twice. An event is written before any message that depends on it, so the causes of all that the first round
 saw are within the second. Only lines between the two sizes are ever cut off, and a hole before them is still found by
 the checker. What remains is a consistent cut: a prefix of some order in which the events may have happened.
@@ -33,7 +33,7 @@ class TraceSource(Protocol):
 
 
 class Line(msgspec.Struct, frozen=True):
-    """What is needed here of an event."""
+    """The fields of an event that are needed here."""
 
     seq: int
     time_ms: int

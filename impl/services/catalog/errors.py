@@ -1,4 +1,4 @@
-"""Errors as the Iceberg REST specification has them: clients read the status, people the type and message."""
+"""Errors as the Iceberg REST specification defines them: clients read the status, people the type and message."""
 
 from typing import ClassVar
 
@@ -84,7 +84,7 @@ class CommitFailed(CatalogError):
 
 
 class Unprocessable(CatalogError):
-    """A property is to be set and removed at once."""
+    """A property would be both set and removed."""
 
     type, code, status = "UnprocessableEntityException", "Unprocessable", 422
     remedy = "Name it only once."

@@ -26,7 +26,7 @@ from impl.services.rules.bucket import Bucket
 SCHEME: Final = "s3://"
 METADATA_BYTES_MAX: Final = 32 * 1024 * 1024
 LISTED_BYTES: Final = 128
-"""The memory of an entry of a listing, beside its location."""
+"""The memory of an entry of a listing, excluding its location."""
 
 
 @dataclass(frozen=True)

@@ -29,7 +29,7 @@ log = structlog.get_logger(__name__)
 
 
 async def run_pass(catalog: Catalog, documents: DocumentBudget) -> None:
-    """One pass over the registers that fall to this node. A table that fails does not hold up the others."""
+    """One pass over the registers that are assigned to this node. A table that fails does not hold up the others."""
     async for path, head in walk(catalog.node, START):
         if is_ours(catalog.node, path):
             is_account("")
@@ -69,7 +69,7 @@ async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:
 
 async def _maintain(warehouse: Warehouse, path: str, now_ms: int) -> None:
     """The node that moves the due time does the work."""
-    from impl.services.catalog.compaction import maintain  # late: it needs pyiceberg
+    from impl.services.catalog.compaction import maintain  # lazy import: it needs pyiceberg
 
     async def take(transaction: Transaction[CatalogEntry]) -> MaintenanceSchedule | None:
         entry = await transaction.get(path)

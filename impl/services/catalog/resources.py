@@ -96,7 +96,7 @@ class Resource:
         )
 
     def decide(self, action: str) -> Evaluation:
-        """Rules 1 to 3. The owner can always replace a policy, so that none locks a warehouse for ever."""
+        """Rules 1 to 3. The owner can always replace a policy, so that none locks a warehouse forever."""
         warehouse, verdict, s3_action = self.warehouse, self._by_catalog(action), policies.S3_ACTION[action]
         if warehouse.authorizer.may_all or (warehouse.is_owner and action in ("GetPolicy", "PutPolicy")):
             return Evaluation("allowed", verdict.request, why="the warehouse is the caller's own")

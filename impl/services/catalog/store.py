@@ -234,7 +234,7 @@ class TransactionalStore(Generic[V]):
         raise Overloaded("one transaction after another holds this table; try again")
 
     async def _await_decision(self, path: str, record: Head) -> None:
-        """Give a pending transaction its time, and then abort it (spec: Abort)."""
+        """Wait for a pending transaction to time out, and then abort it (spec: Abort)."""
         deadline_s = self._clock.monotonic_s() + TIMEOUT_S * len(await self._paths_of(path, record))
         while self._clock.monotonic_s() < deadline_s:
             await self._clock.sleep(PAUSE_S)

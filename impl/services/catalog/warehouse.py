@@ -109,7 +109,7 @@ class Catalog:
 
     async def run(self, job: Callable[[Host], Awaitable[T]], files: Host, *, is_long: bool = False) -> T:
         """Run a job of `formats/jobs.py` in a worker. If it fails, the files that it has written are deleted."""
-        from impl.services.catalog.formats.jobs import refusing_malformed  # late: it needs pyiceberg
+        from impl.services.catalog.formats.jobs import refusing_malformed  # lazy import: it needs pyiceberg
 
         try:
             return await self._workers.run(partial(refusing_malformed, job), files, is_long=is_long)
@@ -144,7 +144,7 @@ class Warehouse:
 
     @property
     def is_owner(self) -> bool:
-        """Has the caller all rights of the bucket's account, or more? Its users and roles have not."""
+        """Does the caller have all rights of the bucket's account, or more? Its users and roles do not."""
         is_account = self.identity.principal.is_account and self.identity.owner == self.bucket.owner != ""
         return is_account or self.authorizer.may_all
 

@@ -1,7 +1,7 @@
 """Checks a node's master keys against the canary, and rotates them. Spec: KeyRotation.
 
-A rotation seals every data key and credential anew; bodies stay as they are. Its only state is in the canary, so any
-node can resume it, and several may run it at once.
+A rotation reseals every data key and credential; bodies stay as they are. Its only state is in the canary, so any
+node can resume it, and several may run it concurrently.
 
 A key is retired only after a pass over all stores (impl/services/stores.py) in which every path, and its copy in the
 archive, was found not to need it. A path that fails is named and retried, and does not hold up the others.
@@ -46,7 +46,7 @@ from impl.services.stores import require_complete, walk_stores
 AGAIN_S: Final = 2.0
 BLOCKED_AGAIN_S: Final = 30.0
 FAILURES_MAX: Final = 2
-"""After so many attempts in a row have failed, the reasons are reported, and the next come BLOCKED_AGAIN_S apart."""
+"""After this many attempts in a row have failed, the reasons are reported, and the next come BLOCKED_AGAIN_S apart."""
 FAILED_PATHS_MAX: Final = 1000
 """If more paths fail, the whole pass is repeated instead of only those."""
 NAMED_MAX: Final = 20
@@ -139,7 +139,7 @@ class Rotation(Job):
         return head_of(head.generation, tuple(versions), head.recent, head.updated_at_ms)
 
     async def run_pass(self) -> None:
-        """Report missing keys; otherwise, finish the rotation that is under way, if any."""
+        """Report missing keys; otherwise, finish the rotation that is in progress, if any."""
         self._is_done = False
         self._requested.clear()
         if self._node.no_quorum() is not None:
@@ -226,7 +226,7 @@ class Rotation(Job):
             del work.left[store, prefix]
 
     async def _try_path(self, work: _Pass, store: ObjectNode, path: str) -> None:
-        """Reseal a path, or note why that failed. Raises the error instead if all other paths would meet it, too."""
+        """Reseal a path, or note why that failed. Raises the error instead if it would affect all other paths, too."""
         try:
             await self._reseal_path(store, path, work.key_ids)
         except AmberioError as error:

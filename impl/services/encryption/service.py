@@ -80,7 +80,7 @@ class Encryption:
     async def attributes(self, envelope: Envelope, segments: Iterable[tuple[int, int]]) -> Attributes:
         """The attributes of a version whose segments have these numbers and sizes. Call it just before the write.
 
-        An upload may outlast a rotation of its master key, so the data key is sealed anew (spec: KeyRotation, Seal).
+        An upload may outlast a rotation of its master key, so the data key is resealed (spec: KeyRotation, Seal).
         """
         wrapped = await self._keys.resealed(envelope.wrapped_key)
         return replace(envelope, wrapped_key=wrapped, layout=runs_of(segments)).attributes

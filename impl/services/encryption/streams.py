@@ -59,7 +59,7 @@ class Content(NamedTuple):
         return self._stored(start, end) if self.key is None else self._decrypted(self.key, start, end)
 
     async def read(self, start: int, end: int) -> bytes:
-        """The same at once, for a range that fits in memory."""
+        """The same in one piece, for a range that fits in memory."""
         return b"".join([piece async for piece in self.pieces(start, end)])
 
     async def for_response(self, start: int, end: int) -> bytes | AsyncIterator[bytes | memoryview]:

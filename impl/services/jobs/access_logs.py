@@ -33,7 +33,7 @@ from impl.services.rules.elements import DAY_MS
 BUFFER_BYTES_MAX: Final = 32 * 1024 * 1024
 """An account's records are dropped once it holds more of this than is still free."""
 FLUSH_BYTES: Final = 4 * 1024 * 1024
-"""So many new records are written without waiting."""
+"""This many new records are written without waiting."""
 
 log = structlog.get_logger(__name__)
 

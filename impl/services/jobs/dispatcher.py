@@ -1,7 +1,7 @@
-"""Empties outboxes: each target gets the changes of a key at least once, and in order. Spec: Outbox.tla.
+"""Drains outboxes: each target gets the changes of a key at least once, and in order. Spec: Outbox.tla.
 
-An outbox falls to the first live node of its slot. If two nodes both take it, a change is only delivered twice. Each
-target has a task of its own, so that one which hangs delays no other.
+An outbox is assigned to the first live node of its slot. If two nodes both take it, a change is only delivered twice.
+Each target has a task of its own, so that one which hangs delays no other.
 """
 
 import asyncio
@@ -46,7 +46,7 @@ class _Lane:
 
 
 class Dispatcher(Job):
-    """Delivers what falls to one node."""
+    """Delivers the outboxes assigned to one node."""
 
     def __init__(self, buckets: Buckets, delivery_client: DeliveryClient, remote_of: RemoteOf) -> None:
         self._buckets = buckets

@@ -1,8 +1,8 @@
 """Executes lifecycle rules. Spec: Select and Expire of Retention.tla.
 
-A bucket falls to the first live node of its register's slot, which lists it page by page. A list only suggests keys:
-before each step, rules and head are read and checked again, and the step is conditional on the generation that was
-checked. So it does no harm if two nodes work on one bucket, or if a page is done twice.
+A bucket is assigned to the first live node of its register's slot, which lists it page by page. A list only suggests
+keys: before each step, rules and head are read and checked again, and the step is conditional on the generation that
+was checked. So it does no harm if two nodes work on one bucket, or if a page is done twice.
 """
 
 import asyncio
@@ -33,11 +33,11 @@ from impl.services.rules.lifecycle import STORAGE_CLASS, Schedule, Step
 from impl.services.rules.replication import STATUS
 
 WORK_MAX: Final = 2000
-"""After evaluating so many rules, which takes milliseconds, other tasks get their turn."""
+"""After evaluating this many rules, which takes milliseconds, other tasks get their turn."""
 FIRST_PASS_S: Final = 300.0
 """The longest wait for the first lifecycle pass, so that a node that often restarts still makes one."""
 CURSORS: Final = SYSTEM_START + "l/"
-"""The prefix of registers that say how far the pass over a bucket has come, for whichever node goes on with it."""
+"""The prefix of registers that record the progress of the pass over a bucket, so that any node can resume it."""
 
 log = structlog.get_logger(__name__)
 
@@ -59,7 +59,7 @@ class Lifecycle(Job):
         yield metrics.LIFECYCLE_ERRORS.of(self.errors)
 
     async def run_pass(self) -> None:
-        """Make one pass over the buckets that fall to this node. Raises NoQuorum."""
+        """Make one pass over the buckets that are assigned to this node. Raises NoQuorum."""
         if self._node.cold_tier is not None:
             self._node.cold_tier.evict_transitioned()
         async for path, _ in walk(self._node, START):
@@ -81,7 +81,7 @@ class Lifecycle(Job):
         )
 
     async def due(self, bucket: Bucket, path: str, head: Head, now_ms: int) -> AsyncGenerator[tuple[Step, str], None]:
-        """The steps that are due for a path, each with what holds it up; "" if nothing does."""
+        """The steps that are due for a path, each with what blocks it; "" if nothing does."""
         schedule = self.schedule(bucket)
         for version, step in zip(head.versions, schedule.due(path.partition("/")[2], head, now_ms), strict=True):
             await self._pace(schedule, attributes := version.attributes)

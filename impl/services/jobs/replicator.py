@@ -1,4 +1,4 @@
-"""Repeats one change of an outbox in the destination bucket, and records the result in the version."""
+"""Replays one change of an outbox in the destination bucket, and records the result in the version."""
 
 from collections import Counter
 from collections.abc import Callable
@@ -65,7 +65,7 @@ class Replicator:
         self.sent_bytes: Counter[tuple[str]] = Counter()
 
     async def replicate(self, target: TargetSettings, destination: Destination, path: str, entry: OutboxEntry) -> bool:
-        """False if the destination refuses the change for good. Raises AmberioError if it must be tried again.
+        """False if the destination refuses the change permanently. Raises AmberioError if it must be tried again.
 
         A version that was deleted meanwhile is skipped.
         """

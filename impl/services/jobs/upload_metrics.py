@@ -1,7 +1,8 @@
 """The metrics of multipart uploads.
 
 An upload may begin at one node and end at another, or outlive a process, so requests cannot count the active ones. Each
-node counts those of its own registers that fall to it. That needs no message, but misses what it has yet to heal.
+node counts those of its own registers that are assigned to it. That needs no message, but misses what it has yet to
+heal.
 """
 
 from collections.abc import Iterator

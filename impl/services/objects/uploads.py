@@ -88,7 +88,7 @@ class UploadRegisters:
                 await self.end(path)
 
     async def end_leftovers(self) -> None:
-        """Delete what is left of uploads that are over, as far as it falls to this node. Raises AmberioError.
+        """Delete what is left of uploads that are over, if this node is responsible. Raises AmberioError.
 
         An upload is registered before its first part, and a list has every write that was acknowledged before it began.
         So if a list of uploads lacks that of a part which was seen before, it is over.
@@ -126,7 +126,7 @@ class UploadRegisters:
                 yield first
             if page.next_after is None or not firsts:
                 return
-            after = f"{UPLOAD_PARTS_START}{next(reversed(firsts))}/{_ABOVE}"  # passes over its other parts
+            after = f"{UPLOAD_PARTS_START}{next(reversed(firsts))}/{_ABOVE}"  # skips its other parts
 
     async def _id_start(self, bucket: str) -> str:
         """The start of the ids of the current bucket's uploads; "" if there is no bucket of this name."""

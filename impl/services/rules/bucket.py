@@ -156,7 +156,7 @@ class Bucket(msgspec.Struct, frozen=True):
         return msgspec.structs.replace(self, documents=msgspec.structs.replace(self.documents, **changed))
 
     def inherited(self, head: Head) -> bool:
-        """Is this a tombstone from before the bucket was created? Its key is the business of a former owner."""
+        """Is this a tombstone from before the bucket was created? Its key belongs to a former owner."""
         return head.deleted and not head.marker and head.updated_at_ms < self.created_ms
 
     @property

@@ -41,7 +41,7 @@ class FilterTag(Element, frozen=True):
 
 
 class Conditions(Element, frozen=True):
-    """What a version must all satisfy. Sizes are in bytes, and exclusive."""
+    """Conditions that a version must all satisfy. Sizes are in bytes, and exclusive."""
 
     prefix: str | None = None
     tag: tuple[FilterTag, ...] = ()

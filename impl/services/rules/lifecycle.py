@@ -67,7 +67,7 @@ class LifecycleConfiguration(Element, frozen=True):
 
 
 class Step(NamedTuple):
-    """What the rule with this id does to a version, and from when on. Steps sort by time."""
+    """What the rule with this id does to a version, and when. Steps sort by time."""
 
     due_ms: int
     action: Action
@@ -160,7 +160,7 @@ class Schedule(NamedTuple):
 
 
 def end_of_days(start_ms: int, days: int, day_ms: int) -> int:
-    """When a period ends: as in S3, at the first midnight in UTC after so many days."""
+    """When a period ends: as in S3, at the first midnight in UTC after this many days."""
     return (start_ms // day_ms + days + 1) * day_ms
 
 

@@ -38,7 +38,7 @@ class FilterRule(Element, frozen=True):
     value: str = ""
 
     def holds(self, key: str) -> bool:
-        """Does this key?"""
+        """Does this key match?"""
         return key.startswith(self.value) if self.name.lower() == "prefix" else key.endswith(self.value)
 
 
@@ -71,7 +71,7 @@ class Subscription(Element, frozen=True):
 
     @property
     def filter_rules(self) -> tuple[FilterRule, ...]:
-        """What a key must all satisfy."""
+        """The conditions that a key must satisfy."""
         return self.filter.s3_key.filter_rule if self.filter else ()
 
     def selects(self, event: EventName, key: str) -> bool:

@@ -92,7 +92,7 @@ class ReplicationConfiguration(Element, frozen=True):
 
 
 def identity_of(version: Version) -> str:
-    """Identifies a version for ever. Its id does not: generations repeat after a restore or a rebuild."""
+    """Identifies a version forever. Its id does not: generations repeat after a restore or a rebuild."""
     return hashlib.sha256(f"{version.id} {version.updated_at_ms} {version.etag}".encode()).hexdigest()[:32]
 
 

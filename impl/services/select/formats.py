@@ -118,7 +118,7 @@ def _documents(whole: str) -> Iterator[object]:
 
 
 def _parquet(whole: bytes) -> Iterator[object]:
-    from pyarrow import parquet  # late: only this format needs it
+    from pyarrow import parquet  # lazy import: only this format needs it
 
     for batch in parquet.ParquetFile(io.BytesIO(whole), pre_buffer=False).iter_batches(1024, use_threads=False):
         yield from batch.to_pylist()

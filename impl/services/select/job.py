@@ -10,6 +10,6 @@ if TYPE_CHECKING:
 
 async def run_in_worker(job: SelectJob, content: "Content") -> tuple[Ending, bytes]:
     """How a query ended, and its result."""
-    from impl.services.select.execution import run_on_object  # late: the node does without the SQL parser
+    from impl.services.select.execution import run_on_object  # lazy import: the node does without the SQL parser
 
     return run_on_object(job, content)

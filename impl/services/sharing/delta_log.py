@@ -1,4 +1,4 @@
-"""A shared table in the terms of the Delta Transaction Log Protocol, and the replay of a Delta log. All of it blocks.
+"""A shared table in the terms of the Delta Transaction Log Protocol, and the replay of a Delta log. All calls block.
 
 See "Action Reconciliation" in that protocol.
 
@@ -99,7 +99,7 @@ class DeltaLog:
         return times
 
     def _replay(self, version: int) -> tuple[Json, dict[str, Json]]:
-        """The latest action of each kind, and the live files. Goes on from the last call where that is shorter."""
+        """The latest action of each kind, and the live files. Continues from the last call where that is shorter."""
         at, latest, live = self._replayed if self._replayed[0] <= version else (-1, {}, {})
         whole = {start: names for (start, count), names in self._checkpoints.items() if len(names) == count}
         names = []
@@ -119,7 +119,7 @@ class DeltaLog:
         return latest, live
 
     def _actions(self, name: str) -> Iterator[tuple[Any, Json]]:
-        from pyarrow import parquet  # late: it takes a while, and few requests need it
+        from pyarrow import parquet  # lazy import: it takes a while, and few requests need it
 
         with self._io.new_input(f"{self._log}/{name}").open() as file:
             if name.endswith(".json"):

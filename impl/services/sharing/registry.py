@@ -43,7 +43,7 @@ class SharedTable(msgspec.Struct, frozen=True):
 
 
 class _Named(msgspec.Struct, frozen=True):
-    """`id` tells it from earlier ones of its name."""
+    """`id` distinguishes it from earlier ones of its name."""
 
     name: str
     id: str
@@ -128,7 +128,7 @@ class Records(Generic[R]):
 
 
 class Registry:
-    """The cluster's shares and recipients. Every request reads them anew, so a revocation takes effect at once."""
+    """The cluster's shares and recipients. Every request reads them again, so a revocation takes effect immediately."""
 
     def __init__(self, catalog: Catalog) -> None:
         self.catalog = catalog

@@ -18,7 +18,7 @@ from impl.services.volumes.log.journal import JOURNALS_START, Journal
 from impl.services.volumes.log.objects import OBJECTS_START, each, origin_of
 
 CANDIDATES_MAX: Final = 200_000
-"""Paths that are judged at a time; the maps of a family that has more are read several times."""
+"""Paths that are checked at a time; the maps of a family that has more are read several times."""
 
 
 class Collected(msgspec.Struct):
@@ -29,7 +29,7 @@ class Collected(msgspec.Struct):
 
 
 class VolumeCollector:
-    """Any number of them may run at once, on any nodes."""
+    """Any number of them may run concurrently, on any nodes."""
 
     def __init__(self, catalog: VolumeCatalog) -> None:
         self._catalog = VolumeCatalog(
@@ -39,7 +39,7 @@ class VolumeCollector:
         self.collected_bytes = 0
 
     async def collect(self) -> Collected:
-        """Judge everything once. Raises ChecksumMismatch if a map cannot be read: what lies below it is unknown."""
+        """Check everything once. Raises ChecksumMismatch if a map cannot be read: what lies below it is unknown."""
         collected = Collected()
         async for paths in self._candidates():
             garbage = await self._garbage(paths)

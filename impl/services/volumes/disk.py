@@ -50,7 +50,7 @@ class VolumeMeter:
                 qos = await limits()
 
     def _refill(self, qos: Qos) -> float:
-        """Give back the tokens of the time that has passed. Returns how long it takes until no bucket is overdrawn."""
+        """Refill the tokens for the elapsed time. Returns how long it takes until no bucket is overdrawn."""
         now_s = self._clock.monotonic_s()
         passed_s, self._refilled_s = now_s - self._refilled_s, now_s
         wait_s = 0.0
@@ -198,7 +198,7 @@ class VolumeDevice:
 
     @contextlib.asynccontextmanager
     async def _request(self, operation: str, span: Range, size_bytes: int = 0) -> AsyncIterator[None]:
-        """Admit a request that transfers so many bytes, and count it."""
+        """Admit a request that transfers this many bytes, and count it."""
         meter, began_s = self._meter, self.catalog.clock.monotonic_s()
         try:
             qos = await self._limits()

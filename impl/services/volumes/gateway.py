@@ -1,4 +1,4 @@
-"""Attaches volumes to this node while clients use them, and looks after them meanwhile. Spec: Claim of Volume.tla.
+"""Attaches volumes to this node while clients use them, and maintains them meanwhile. Spec: Claim of Volume.tla.
 
 A node takes a volume over by itself only if the holder seems dead. That guess decides who gets to write, and no promise
 depends on it: the new epoch stops the former holder's reads, and the journal stops its writes.
@@ -31,7 +31,7 @@ WAIT_S: Final = 5.0
 """How long a client waits for another node to give a volume up, or to be found dead."""
 POLL_S: Final = 0.1
 QUIET_S: Final = 5.0
-"""A volume that is not written to for so long gets a checkpoint."""
+"""A volume that is not written to for this long gets a checkpoint."""
 COMPACT_BYTES_MIN: Final = 64 * MIB
 """A volume is compacted whenever a quarter of its content has changed, and at least this much."""
 
@@ -107,7 +107,7 @@ class Gateway:
             return
 
     async def detach(self, name: str) -> None:
-        """Take a volume away from its node, whose clients lose their unflushed writes."""
+        """Detach a volume from its node, whose clients lose their unflushed writes."""
 
         async def edit(volumes: Volumes) -> None:
             volumes.hand_over(name, None)
@@ -140,7 +140,7 @@ class Gateway:
         return await cleaning.compact(writer, max(shared, default=0))
 
     async def maintain(self) -> None:
-        """Call this every LOOK_EVERY_S. It only starts work, so that one volume cannot hold up the others."""
+        """Call this periodically. It only starts work, so that one volume cannot hold up the others."""
         for attachment in list(self._attachments.values()):
             if attachment.writer is not None:
                 attachment.writer.begin_flush()
@@ -180,7 +180,7 @@ class Gateway:
             attachment.kept_until_s = self._clock.monotonic_s() + linger_s
 
     async def _writer(self, attachment: _Attachment, is_forced: bool) -> VolumeWriter:
-        """The volume's writer on this node; a new one, unless the present one is still in charge."""
+        """The volume's writer on this node; a new one, unless the current one is still valid."""
         name = attachment.name
 
         async def claim(volumes: Volumes) -> Volume:

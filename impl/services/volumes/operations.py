@@ -73,7 +73,7 @@ class Operations:
         await self._catalog.change(edit)
 
     async def snapshot(self, volume: str, name: str) -> Snapshot:
-        """Keep the volume as it is at one instant, with at least all writes that were flushed before this call."""
+        """Take a point-in-time snapshot, with at least all writes that were flushed before this call."""
         _check_name(name)
         if name == LIVE:
             raise InvalidArgument(f"{volume}@{LIVE} stands for the volume itself; choose another name")

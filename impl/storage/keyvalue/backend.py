@@ -25,7 +25,7 @@ class KeyValueBackend(Protocol):
         ...
 
     def get(self, key: str) -> bytes | None:
-        """The value as of the last `apply`; None if there is none. It may run beside `log` and `checkpoint`."""
+        """The value as of the last `apply`; None if there is none. It may overlap `log` and `checkpoint`."""
         ...
 
     def log(self, changes: Changes) -> None:

@@ -197,7 +197,7 @@ class KeyValueEngine(KeyValueView):
         return Digest(FORMAT, keys, values)
 
     def _note(self, batch: Batch, changes: Changes, entries: dict[str, IndexEntry | None]) -> None:
-        """Bring what is in memory up to a commit."""
+        """Apply a commit to the in-memory state."""
         contents = self._contents
         for key, value in changes.items():
             if value is None:

@@ -69,7 +69,7 @@ class NodeRecord(msgspec.Struct, frozen=True):
 class Digest(msgspec.Struct, frozen=True):
     """The XOR of the hashes of all other keys, and that of their values' checksums. Each commit writes it.
 
-    A register that has vanished, or gone back to an older value, would be a promise forgotten in silence.
+    A register that has vanished, or gone back to an older value, would be a silently forgotten promise.
     """
 
     format: int

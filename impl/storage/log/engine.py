@@ -22,7 +22,7 @@ from impl.storage.log.pager import PageLayout, Pager
 from impl.storage.log.wal import MAGIC
 
 CHECKPOINT_SEGMENTS: Final = 2
-"""A checkpoint is taken after so many segments of WAL. That bounds the WAL, and the time of redo."""
+"""A checkpoint is taken after this many segments of WAL. That bounds the WAL, and the time of redo."""
 _STATE: Final = struct.Struct("<5Q")
 _ROW: Final = struct.Struct("<QQHI")
 _SEQ: Final = attrgetter("seq")
@@ -95,7 +95,7 @@ class HotEngine:
             self._append(rows, self.state._replace(applied=rows[-1].seq, token=rows[-1].token))
 
     def keep(self, rows: Sequence[LogRow], purged: int) -> list[LogRow]:
-        """Take back the newest purged versions of keys, as looked up while `purged` was the mark (spec: Keep).
+        """Take back the newest purged versions of keys, as looked up while `purged` was the watermark (spec: Keep).
 
         Returns those taken: none of a key that has a version here, nor if a newer one may have come and gone.
         """

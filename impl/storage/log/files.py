@@ -91,7 +91,7 @@ class RealFiles:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other processes away. Raises BlockingIOError if one is there."""
+        """Lock out other processes. Raises BlockingIOError if one holds the lock."""
         make_directory_durably(self._directory)
         with (self._directory / "lock").open("ab") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

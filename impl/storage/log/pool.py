@@ -52,7 +52,7 @@ class Pool:
         return len(self._frames) * self._page_bytes
 
     def frame(self, page: int) -> PoolFrame:
-        """The page, read from the disk if need be. Unless it is pinned, the next call may evict it."""
+        """The page, read from the disk if necessary. Unless it is pinned, the next call may evict it."""
         frame = self._frames.get(page)
         if frame is None:
             self.misses += 1

@@ -1,7 +1,7 @@
 """A write-ahead log: records in segment files, each named by its log sequence number (LSN), which is its position.
 
-A record is its length, a flag, a CRC32C and its bytes, compressed by zstd if that pays. The checksum covers the LSN, so
-a record is valid in one place only. A segment is synced before the next one exists: only the last can be torn.
+A record is its length, a flag, a CRC32C and its bytes, compressed by zstd if that saves space. The checksum covers the
+LSN, so a record is valid in one place only. A segment is synced before the next one exists: only the last can be torn.
 """
 
 import struct
@@ -19,7 +19,7 @@ MAGIC: Final = b"AMBWAL01"
 COMPRESSED_BYTES_MIN: Final = 512
 BUFFER_BYTES_MAX: Final = 1024 * 1024
 CANDIDATES_MAX: Final = 1024
-"""So many places that look like the start of the last record are checked: a client's bytes can all look so."""
+"""The most candidate offsets checked for the last record: client data can make every offset look like one."""
 _HEADER: Final = struct.Struct("<I?I")
 _COVERED: Final = struct.Struct("<QI?")
 
@@ -95,7 +95,7 @@ class Wal:
         return next(self.records(lsn))[1]
 
     def records(self, lsn: int) -> Iterator[tuple[int, bytes]]:
-        """The records from this LSN to the present end, each with its LSN."""
+        """The records from this LSN to the current end, each with its LSN."""
         self.write()
         end = self.end
         if not self._bases[0] <= lsn <= end:

@@ -1,10 +1,10 @@
-"""Checks the log that a killed node left, as SQLite takes a corrupt log for one that ends there; and makes it durable.
+"""Checks the log that a killed node left, and makes it durable. SQLite mistakes corruption for the log's end.
 
 Each entry of the log (a frame: a header and a page) has a checksum over everything before it. So for SQLite the log
-ends at the first wrong frame, whether that is corrupt, or belongs to a commit that a power cut broke off. But no commit
-begins before the last one is on disk. So if a frame beyond that end continues a whole commit, the log is corrupt. It is
-not enough to count the commits there: several may have been broken off, at earlier starts or by failed syncs.
-Format: https://sqlite.org/fileformat2.html#walformat
+ends at the first wrong frame, whether that is corrupt, or belongs to a commit that a power cut interrupted. But no
+commit begins before the last one is on disk. So if a frame beyond that end continues a whole commit, the log is
+corrupt. It is not enough to count the commits there: several may have been interrupted, at earlier starts or by failed
+syncs. Format: https://sqlite.org/fileformat2.html#walformat
 """
 
 import struct
@@ -31,7 +31,7 @@ Checksum = tuple[int, int]
 def is_corrupt(log: Path, vfs: str | None, taken: int) -> bool:
     """Did SQLite ignore whole commits of this log, of which it accepted `taken` frames? Raises apsw.Error.
 
-    Call it before anything is written. The very last commit may be corrupt unnoticed: it looks like one broken off.
+    Call it before anything is written. The very last commit may be corrupt unnoticed: it looks like a torn one.
     """
     with _opened(log, vfs, apsw.SQLITE_OPEN_READONLY) as file:
         return file is not None and file.xFileSize() >= HEADER_BYTES and _Frames(file).go_on_after(taken)

@@ -1,8 +1,9 @@
 """The schema of a node's database, and its migrations from older formats.
 
-Formats are numbered; `user_version` records which one a file has. STEPS[n] makes format n of the one before, and a new
-database goes through all steps, so its schema is identical to that of a migrated one. To change the schema, add a step;
-never edit one that was released. Numbers below OLDEST_FORMAT belong to development versions, and are refused.
+Formats are numbered; `user_version` records which one a file has. STEPS[n] migrates to format n from the one before,
+and a new database goes through all steps, so its schema is identical to that of a migrated one. To change the schema,
+add a step; never edit one that was released. Numbers below OLDEST_FORMAT belong to development versions, and are
+refused.
 
 An older database is first copied to `registers.db.format-<n>.backup`: complete, fsynced, read back and compared. Then
 all steps and the new number are one transaction, so a crash leaves either the old format or the new one.

@@ -69,7 +69,7 @@ def need_checksums() -> None:
 def check_file(file: Path, vfs: str | None, first: int, count: int) -> PageCheck:
     """Read `count` pages of a database from its file, starting with page `first` (0, 1…).
 
-    It can run beside a writer. SQLite opens the file, because closing it in any other way would release
+    Safe during writes. SQLite opens the file, because closing it in any other way would release
     SQLite's locks.
     """
     read, is_right, has_gaps = 0, True, False

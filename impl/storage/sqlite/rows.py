@@ -179,7 +179,7 @@ def _corrupt(row: Sequence[Any]) -> CorruptRow:
 def each(rows: Iterable[Sequence[Any]], read: Callable[[Sequence[Any]], T]) -> Iterator[T]:
     """Apply `read` to each row.
 
-    Raises CorruptRows with all corrupt ones after the last row: callers must go on to it.
+    Raises CorruptRows with all corrupt ones after the last row: callers must read them all.
     """
     corrupt: list[CorruptRow] = []
     for row in rows:

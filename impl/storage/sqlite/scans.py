@@ -4,7 +4,7 @@ A bucket may have many more deleted paths than objects, so lists read objects th
 that are known to be on a write quorum are skipped; for the others there is only the ballot. Blocking; for threads only.
 
 Objects are read in bulk where possible: SQLite joins the rows of a page into one. Row by row, Python takes ten times as
-long, and hands the interpreter's lock back and forth for each. That is left for corrupt rows and very long heads.
+long, and hands the GIL back and forth for each. That is left for corrupt rows and very long heads.
 """
 
 import struct

@@ -81,7 +81,7 @@ class Login:
         self._text = b""
 
     async def run(self, admit: Callable[[], Awaitable[None]]) -> None:
-        """Lead the connection into its full feature phase; `admit` has the last word. Raises Violation."""
+        """Lead the connection into its full feature phase; `admit` makes the final check. Raises Violation."""
         while True:
             request = await self._link.receive()
             if request.opcode != Opcode.LOGIN:

@@ -16,7 +16,7 @@ FLUSH, WRITE, READ, COMPARE, WRITE_ZEROES, DATASET_MANAGEMENT = 0, 1, 2, 5, 8, 9
 DEALLOCATE: Final = 4
 ALL_NAMESPACES: Final = 0xFFFFFFFF
 CUT_OFF_S: Final = 3.0
-"""A node that cannot read the catalog for so long reports its path as inaccessible."""
+"""A node that cannot read the catalog for this long reports its path as inaccessible."""
 _STATUSES: Final[dict[type, Status]] = {
     RangeNotSatisfiable: Status.OUT_OF_RANGE,
     ChecksumMismatch: Status.UNRECOVERED_READ_ERROR,

@@ -69,7 +69,7 @@ class Command(NamedTuple):
 
     @property
     def lacks_data(self) -> bool:
-        """Has it data for the controller that did not come in its capsule?"""
+        """Does it have data for the controller that did not come in its capsule?"""
         return self.opcode & 3 == 1 and self.size_bytes > 0 and not self.received
 
     def dword(self, index: int) -> int:

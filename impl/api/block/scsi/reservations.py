@@ -20,7 +20,7 @@ SPEC_I_PT: Final = 0x08
 
 
 class Access(Enum):
-    """What a command does, as far as reservations care."""
+    """What a command does, with respect to reservations."""
 
     ALWAYS = auto()
     DESCRIBES = auto()
@@ -85,7 +85,7 @@ async def read_reservation(task: Task) -> bytes:
 
 
 async def report_capabilities(task: Task) -> bytes:
-    """PERSISTENT RESERVE IN: REPORT CAPABILITIES. All types, on all target ports, also through a loss of power."""
+    """PERSISTENT RESERVE IN: REPORT CAPABILITIES. All types, on all target ports, also through a power loss."""
     return struct.pack(">HBBH2x", 8, 0x05, 0x81, 0xEA01)[: task.number(7, 9)]
 
 

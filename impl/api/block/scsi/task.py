@@ -109,7 +109,7 @@ class Task:
         return int.from_bytes(self.cdb[start:end])
 
     def take(self, size_bytes: int) -> bytes:
-        """The received bytes, of which there should be so many; there may be fewer."""
+        """The received bytes, up to the expected count; there may be fewer."""
         self.wanted_bytes = size_bytes
         return self.received[:size_bytes]
 

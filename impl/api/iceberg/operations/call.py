@@ -119,7 +119,7 @@ class IcebergCall:
             raise CatalogError("pageToken was not issued by this catalog; restart the listing") from None
 
     async def page(self, field: str, items: AsyncIterator[tuple[str, object]]) -> Response:
-        """A page of items, each of which comes with its position. A client that knows no pages gets all."""
+        """A page of items, each of which comes with its position. A client without pagination gets all."""
         size = self.query.get("pageSize", str(PAGE_MAX if "pageToken" in self.query else UNPAGED_MAX))
         if not arguments.is_number(size, 1):
             raise CatalogError(f"pageSize is {size[:20]!r}; use a positive number")

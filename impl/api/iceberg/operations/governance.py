@@ -1,4 +1,4 @@
-"""Our endpoints beside the specification's: policies, roles, tags, quotas, encryption prefixes and data filters.
+"""Our extensions to the specification: policies, roles, tags, quotas, encryption prefixes and data filters.
 
 The operations that maintain a table, now or on a schedule, are here too.
 """

@@ -38,7 +38,7 @@ log = structlog.get_logger(__name__)
 
 
 async def one(call: S3Call) -> Response:
-    """DeleteObject. Deleting a missing object is no error; with versioning, it adds a delete marker."""
+    """DeleteObject. Deleting a missing object is not an error; with versioning, it adds a delete marker."""
     target = _target(call)
     version = versions.requested(call.arguments)
     written = await _delete(call, target, version, write_condition(call), call.write_id(target))

@@ -32,7 +32,7 @@ from impl.services.rules.bucket import object_path
 from impl.summary import Summary
 
 _LISTED_BYTES: Final = 1024
-"""The memory of a listed upload, beside its attributes."""
+"""The memory of a listed upload, excluding its attributes."""
 _ABOVE: Final = "\U0010ffff"
 
 Versions = Sequence[tuple[str, tuple[Version, bool]]]

@@ -1,6 +1,6 @@
 """The retention and the legal hold of a version ("Locking objects with Object Lock", Amazon S3 User Guide).
 
-These operations only ask for a lock. Whether it may replace the present one is decided in `impl/protocol/retention.py`.
+These operations only ask for a lock. Whether it may replace the current one is decided in `impl/protocol/retention.py`.
 """
 
 from typing import Final

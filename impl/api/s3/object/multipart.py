@@ -250,7 +250,7 @@ def _completed(call: S3Call, written: WriteResult, checksum: Checksum | None, at
 
 
 async def abort(call: S3Call) -> Response:
-    """AbortMultipartUpload. With a condition on its initiation time, a missing upload is no error."""
+    """AbortMultipartUpload. With a condition on its initiation time, a missing upload is not an error."""
     begun = call.headers.get(_BEGUN)
     if begun is not None and conditions.http_date_s(begun) is None:
         raise InvalidArgument(f"{_BEGUN} must be an HTTP date", ArgumentName=_BEGUN, ArgumentValue=begun[:80])

@@ -56,7 +56,7 @@ async def of(call: S3Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) ->
 
 
 async def enveloped(call: S3Call, key: DataKey, stored: Stored, attributes: Attributes) -> tuple[Stored, Attributes]:
-    """A body and its attributes as the head of an encrypted version has them."""
+    """A body and its attributes as stored in the head of an encrypted version."""
     private = tuple(pair for pair in attributes if key.hides_digests and pair[0].startswith(CHECKSUM_START))
     envelope = replace(key.envelope, private=key.hidden(private))
     sealed = await call.buckets.encryption.attributes(envelope, [(WHOLE, stored.size_bytes)])
@@ -100,6 +100,6 @@ def headers_of_envelope(call: S3Call, attributes: Attributes) -> HeaderPairs:
 
 
 def covering_encryption(call: S3Call, write_id: str | None) -> str | None:
-    """The write id, such that a request for another key or mode is no retry of this one."""
+    """The write id, such that a request for another key or mode is not a retry of this one."""
     requested = [call.headers.get(name) for name in sse.OF_WRITES]
     return write_id_of(write_id, requested) if write_id is not None and any(requested) else write_id

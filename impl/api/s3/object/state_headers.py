@@ -1,4 +1,4 @@
-"""The headers that report what the rules of a bucket have made of a version, or will."""
+"""The headers that report how a bucket's rules have affected a version, or will."""
 
 from urllib.parse import quote
 

@@ -51,7 +51,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.ArchiveThrottled: ErrorCode("SlowDown", 503),
     node.ArchiveChanged: ErrorCode("OperationAborted", 409),
 }
-"""The nearest base class applies, so a new subclass of one of these errors has a code at once."""
+"""The nearest base class applies, so a new subclass of one of these errors has a code immediately."""
 
 
 class ErrorDescription(NamedTuple):

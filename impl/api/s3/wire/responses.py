@@ -242,7 +242,7 @@ class ListTagsForResourceResult(Element, frozen=True):
 
 
 def contents_of(objects: Sequence[tuple[str, Summary]], owner: Owner | None, encoding_type: EncodingType) -> str:
-    """The Contents of a listing, by key. A page has a thousand, so each is written with as few calls as it can be."""
+    """The Contents of a listing, by key. A page has a thousand, so each is written with as few calls as possible."""
     keys = _escaped([key for key, _ in objects], url_encoded if encoding_type else str)
     etags = _escaped([each.etag for _, each in objects], str)
     times = iso_times([each.updated_at_ms for _, each in objects])

@@ -218,7 +218,7 @@ _SCALARS: Final[dict[type, tuple[Callable[[str], object], Callable[[Any], str]]]
 
 
 class _Builder(TreeBuilder):
-    """Refuses what takes much more memory than it has bytes, before the rest of the document is read."""
+    """Rejects input that needs far more memory than its size, before the rest of the document is read."""
 
     def __init__(self) -> None:
         super().__init__()

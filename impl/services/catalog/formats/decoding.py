@@ -68,7 +68,7 @@ def plain_avro(content: bytes) -> bytes:
 
 def modest_rows(content: bytes) -> bytes:
     """The same bytes. Raises ValueError if they are Parquet that is too large decoded, as far as its footer tells."""
-    from pyarrow import parquet  # late: it takes a while, and few requests need it
+    from pyarrow import parquet  # lazy import: it takes a while, and few requests need it
 
     if content.endswith(b"PAR1"):
         footer = parquet.read_metadata(pyarrow.BufferReader(content))

@@ -1,4 +1,4 @@
-"""Lets pyiceberg, in a worker process, use the files of its job. It gets no other way to a disk or a network."""
+"""Lets pyiceberg, in a worker process, use the files of its job. It has no other access to a disk or a network."""
 
 import copy
 import io

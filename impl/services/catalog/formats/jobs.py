@@ -117,7 +117,7 @@ async def plan_scan(file: str, asked: Json, plan_id: str, files: JobFiles) -> by
 
 async def check_filter(file: str, condition: str, files: JobFiles) -> tuple[tuple[str, ...], dict[str, int]]:
     """The names of the table's columns, and the ids of all fields. Raises CatalogError unless the condition fits."""
-    from impl.services.catalog.formats import rewriting  # late: it imports most of pyarrow
+    from impl.services.catalog.formats import rewriting  # lazy import: it imports most of pyarrow
 
     schema = (await open_table(file, files)).model.schema()
     rewriting.row_filter(condition, schema)
@@ -126,14 +126,14 @@ async def check_filter(file: str, condition: str, files: JobFiles) -> tuple[tupl
 
 async def write_filtered(file: str, filters: Sequence[DataFilter], directory: str, files: JobFiles) -> bytes:
     """Copy what the filters let through to `directory`, and return the metadata of the copy."""
-    from impl.services.catalog.formats import rewriting  # late, as above
+    from impl.services.catalog.formats import rewriting  # lazy import, as above
 
     return msgspec.json.encode(rewriting.filtered(await open_table(file, files), filters, directory))
 
 
 async def merge_files(file: str, below_bytes: int, files: JobFiles) -> tuple[list[Any], set[str]]:
     """See `rewriting.merged`."""
-    from impl.services.catalog.formats import rewriting  # late, as above
+    from impl.services.catalog.formats import rewriting  # lazy import, as above
 
     return rewriting.merged(await open_table(file, files), below_bytes)
 
@@ -142,7 +142,7 @@ async def replace_files(
     file: str, added: list[Any], removed: set[str], now_ms: int, files: JobFiles
 ) -> TableChange | None:
     """See `rewriting.replacing`."""
-    from impl.services.catalog.formats import rewriting  # late, as above
+    from impl.services.catalog.formats import rewriting  # lazy import, as above
 
     return rewriting.replacing(await open_table(file, files), added, removed, now_ms)
 

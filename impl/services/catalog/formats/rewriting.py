@@ -1,4 +1,4 @@
-"""Writes a table's rows again: small files as larger ones, or what data filters let through as a table of its own."""
+"""Rewrites a table's rows: merges small files, or copies the rows that pass data filters into a separate table."""
 
 import uuid
 from collections import defaultdict
@@ -26,7 +26,7 @@ from impl.services.catalog.formats.tables import Json, TableChange, as_json, com
 GROUP_BYTES_MAX: Final = 32 * 1024 * 1024
 """How much Parquet is merged into one file, by the sizes that manifests claim."""
 ROWS_BYTES_MAX: Final = 48 * 1024 * 1024
-"""Rows are written out once so many bytes of them are in memory."""
+"""Rows are written out once this many bytes of them are in memory."""
 REWRITTEN_BYTES_MAX: Final = 1024 * 1024 * 1024
 """For one compaction, or one filtered copy."""
 _OF_DATA_FILE: Final = (

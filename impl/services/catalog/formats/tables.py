@@ -123,7 +123,7 @@ def committed(change: TableChange, base: Json, base_location: str, now_ms: int) 
 
 
 def is_applied(change: TableChange, base: Json) -> bool:
-    """Has the table the snapshots of this commit already? Their random ids serve clients that send no key."""
+    """Does the table already have this commit's snapshots? Their random ids serve clients that send no key."""
     with refusing("Cannot apply the commit"):
         added, known = [update["snapshot"] for update in change.all("add-snapshot")], snapshots_of(base)
         return bool(added) and all(

@@ -1,7 +1,8 @@
 """The map from a volume's ranges to extents: a radix tree that is copied on write.
 
-A root names one image of the volume for good. So a checkpoint, a snapshot and the start of a clone are all just roots,
-which share the pages that have not changed between them. Pages are read on demand, and only the cache holds them.
+A root names one image of the volume permanently. So a checkpoint, a snapshot and the start of a clone are all just
+roots, which share the pages that have not changed between them. Pages are read on demand, and only the cache holds
+them.
 """
 
 from collections.abc import AsyncIterator, Iterable, Sequence

@@ -91,7 +91,7 @@ class VolumeWriter:
         await self._reach(self._next_seq)
 
     def fail(self, reason: str) -> None:
-        """Stop for good; unflushed changes are lost."""
+        """Stop permanently; unflushed changes are lost."""
         self.failure = self.failure or reason
         self._progress.set()
         for task in (self._committer, self._checkpointer):
