@@ -39,7 +39,7 @@ def _beside_a_light_client(nodes: Nodes) -> None:
     began_s, cpu_s = time.monotonic(), nodes.cpu_s()
     with under_load(nodes, ("n1", "n2"), THINK_S) as during:
         _set_paused(nodes, is_paused=False)
-        while not nodes.request("GET /_admin/v1/membership").json["is_finalized"]:
+        while not nodes.request("GET /_admin/v1/membership").json["is_stable"]:
             time.sleep(1)
     print(f"{OBJECTS:,} objects of 4 KiB: {time.monotonic() - began_s:.1f} s, {nodes.cpu_s() - cpu_s:.1f} CPU-s")
     with under_load(nodes, ("n1", "n2"), THINK_S) as after:

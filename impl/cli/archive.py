@@ -7,7 +7,7 @@ import msgspec
 import typer
 
 from impl.api.native import api, archive
-from impl.cli.declaring import command, group
+from impl.cli.declarations import command, group
 from impl.cli.http import CommandError, Unavailable
 from impl.cli.nodes import reports
 from impl.cli.output import size, table

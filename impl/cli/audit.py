@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from impl.api.admin.endpoints import PREFIX
-from impl.cli.declaring import command, group, parse_duration
+from impl.cli.declarations import command, group, parse_duration
 from impl.cli.output import moment, print_json, table
 from impl.cli.program import warn
 from impl.cli.session import Session

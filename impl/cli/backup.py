@@ -9,7 +9,7 @@ import msgspec
 import typer
 
 from impl.api.admin.configuration import Backup
-from impl.cli.declaring import AsJson, command, group
+from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, size, table
 from impl.cli.program import Config, LocalNode, warn

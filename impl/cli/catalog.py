@@ -8,7 +8,7 @@ from urllib.parse import quote
 import msgspec
 import typer
 
-from impl.cli.declaring import command, group, parse_duration, parse_size, subgroup
+from impl.cli.declarations import command, group, parse_duration, parse_size, subgroup
 from impl.cli.http import CommandError
 from impl.cli.output import moment, table
 from impl.cli.session import Session

@@ -9,7 +9,7 @@ import msgspec
 import typer
 from rich.text import Text
 
-from impl.cli.declaring import command, group
+from impl.cli.declarations import command, group
 from impl.cli.durability import count_copies, exit_code, notes
 from impl.cli.http import CommandError, Unavailable
 from impl.cli.nodes import WAIT_S, Wait, cluster_status, nodes_table, report_of, reports, restart_and_wait, wait_until

@@ -9,7 +9,7 @@ import msgspec
 import typer
 
 from impl.api.internal.membership import DRAIN, DrainRequest, DrainResponse
-from impl.cli.declaring import AsJson, command, group
+from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import call_internal_api
 from impl.cli.nodes import Wait
 from impl.cli.program import Config, LocalNode

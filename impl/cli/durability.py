@@ -7,7 +7,7 @@ import msgspec
 import typer
 
 from impl.api.admin.durability import ObjectDurability
-from impl.cli.declaring import command, group
+from impl.cli.declarations import command, group
 from impl.cli.http import CommandError
 from impl.cli.members import membership
 from impl.cli.nodes import Wait, wait_until

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import typer
 
-from impl.cli.declaring import command, group
+from impl.cli.declarations import command, group
 from impl.cli.output import table
 from impl.cli.session import Session
 from impl.host.progress import progress

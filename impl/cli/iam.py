@@ -9,7 +9,7 @@ from botocore.exceptions import ClientError
 
 from impl.access.names import S3_ARN
 from impl.api.iam.policies import VERSIONS_MAX
-from impl.cli.declaring import command, group, subgroup
+from impl.cli.declarations import command, group, subgroup
 from impl.cli.http import CommandError
 from impl.cli.iam_client import Force, ForGroup, ForRole, ForUser, Iam, Tenant, exports, holder_of, listing, read_policy
 from impl.cli.session import Session

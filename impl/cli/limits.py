@@ -5,7 +5,7 @@ from typing import Annotated
 
 import typer
 
-from impl.cli.declaring import command, group, parse_size
+from impl.cli.declarations import command, group, parse_size
 from impl.cli.output import size, table
 from impl.cli.session import Session
 

@@ -10,7 +10,7 @@ from typing import Annotated
 import typer
 
 from impl.archive.opening import open_archive
-from impl.cli.declaring import AsJson, command, group
+from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, size, table
 from impl.cli.program import Config

@@ -7,7 +7,7 @@ import msgspec
 import typer
 
 from impl.api.admin.membership import MembershipStatus, MemberStatus
-from impl.cli.declaring import command, group, parse_duration, parse_size
+from impl.cli.declarations import command, group, parse_duration, parse_size
 from impl.cli.http import CommandError
 from impl.cli.nodes import NodeId, wait_until
 from impl.cli.output import print_for_people, size, table
@@ -48,12 +48,12 @@ def status(session: Session) -> None:
         for each in present
         for text in (each.progress.notes if each.progress else ["does not answer"])
     ]
-    stuck = [each.member.node for each in present if found.is_finalized and each.member.state != "active"]
+    stuck = [each.member.node for each in present if found.is_stable and each.member.state != "active"]
     unfinalized = f"{found.slots_moving} slots are moving" if found.slots_moving else "the next move has not begun"
     dead_after_s = 0 if pace.is_paused else pace.dead_after_s
     session.show(
         found,
-        f"epoch {found.epoch}: {'stable' if found.is_finalized else unfinalized}; "
+        f"epoch {found.epoch}: {'stable' if found.is_stable else unfinalized}; "
         f"{found.factor} replicas, write quorum {found.write_quorum}",
         f"moves: {'paused' if pace.is_paused else f'up to {size(pace.bytes_per_s)}/s for each node'}; a node that is "
         f"down is {f'declared dead after {dead_after_s:g} s' if dead_after_s else 'waited for'}\n",
@@ -62,7 +62,7 @@ def status(session: Session) -> None:
         *(f"{node}: no node can take its slots; add one" for node in stuck),
         *(() if found.is_current else (f"{found.seen_from} reaches no quorum, so all this may be out of date",)),
     )
-    raise typer.Exit(0 if found.is_current and found.is_finalized and not stuck else 1)
+    raise typer.Exit(0 if found.is_current and found.is_stable and not stuck else 1)
 
 
 @command(app, "members wait")
@@ -71,13 +71,13 @@ def wait(
 ) -> None:
     """Wait until all slots have moved, and their new copies are verified."""
 
-    def is_finalized() -> bool:
+    def is_stable() -> bool:
         found = membership(session)
         if any(each.member.node == found.seen_from and each.member.state in _OUT for each in found.members):
             raise CommandError(f"{found.seen_from} is no longer a member, and receives no updates; use another node")
-        return found.is_current and found.is_finalized
+        return found.is_current and found.is_stable
 
-    wait_until("all slots have moved", is_finalized, timeout)
+    wait_until("all slots have moved", is_stable, timeout)
     status(session)
 
 

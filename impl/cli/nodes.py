@@ -11,7 +11,7 @@ import typer
 from rich.table import Table
 
 from impl.api.admin.reports import ClusterStatus, NodeReport, NodeStatus
-from impl.cli.declaring import command, group
+from impl.cli.declarations import command, group
 from impl.cli.http import Unavailable
 from impl.cli.output import size, state, table
 from impl.cli.program import warn

@@ -5,7 +5,7 @@ from typing import Annotated, Final
 import typer
 
 from impl.cli.catalog import levels_of
-from impl.cli.declaring import command, group, parse_duration, subgroup
+from impl.cli.declarations import command, group, parse_duration, subgroup
 from impl.cli.output import moment, print_json, table
 from impl.cli.session import Session
 

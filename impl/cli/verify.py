@@ -12,7 +12,7 @@ import msgspec
 import typer
 from rich.text import Text
 
-from impl.cli.declaring import command, group
+from impl.cli.declarations import command, group
 from impl.cli.output import state
 from impl.cli.session import Session
 from impl.host.progress import progress

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from impl.cli.declaring import command, group, parse_size, subgroup
+from impl.cli.declarations import command, group, parse_size, subgroup
 from impl.cli.http import CommandError
 from impl.cli.output import moment, size, table
 from impl.cli.session import Session

@@ -117,7 +117,7 @@ class NodeContext:
 
     def is_epoch_final(self) -> bool:
         """Has the node recorded an epoch in which no move can begin? Otherwise any node may hold any path."""
-        return self.record.is_kept and self.epochs.current.is_finalized
+        return self.record.is_kept and self.epochs.current.is_stable
 
     def slots_behind(self) -> int:
         """How many of its slots this node has lost, and not recovered yet."""

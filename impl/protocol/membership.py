@@ -61,7 +61,7 @@ class Pace(msgspec.Struct, frozen=True):
 
 
 class Membership(msgspec.Struct, frozen=True, dict=True):
-    """The cluster in one epoch. `factor` and `write_quorum` are what is wanted; it `is_finalized` once all that holds.
+    """The cluster in one epoch. `factor` and `write_quorum` are what is wanted; it `is_stable` once all that holds.
 
     During a move there is a `target`, and `move` is the epoch in which it began. `unclaimed` are the slots that their
     first preferred replica has left.
@@ -75,7 +75,7 @@ class Membership(msgspec.Struct, frozen=True, dict=True):
     target: Placement | None = None
     move: int = 0
     unclaimed: tuple[int, ...] = ()
-    is_finalized: bool = True
+    is_stable: bool = True
     pace: Pace = Pace()
 
     def nodes(self, *states: MemberState) -> tuple[str, ...]:
@@ -169,7 +169,7 @@ def wanting(now: Membership, members: Sequence[Member], factor: int, write_quoru
     wanted = replace(now, members=merged, factor=factor, write_quorum=write_quorum)
     if wanted == now:
         return now
-    wanted = replace(wanted, target=None, move=0, is_finalized=False)
+    wanted = replace(wanted, target=None, move=0, is_stable=False)
     _check(wanted)
     return wanted
 
@@ -199,7 +199,7 @@ def advanced(now: Membership) -> Membership:
         return replace(now, target=target, move=now.epoch + 1)
     kept = {*now.nodes("active"), *(node for nodes in table for node in nodes)}
     members = tuple(each if each.node in kept else replace(each, state="removed") for each in now.members)
-    return replace(now, members=members, is_finalized=True)
+    return replace(now, members=members, is_stable=True)
 
 
 def repairing(now: Membership, absent: Collection[str]) -> Membership | None:
@@ -258,7 +258,7 @@ def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) 
         was_accepted=known(register.accepted),
         was_generation=register.generation,
     )
-    return Step(Register(promised, ballot, head, register.archived, register.is_finalized), True, copy)
+    return Step(Register(promised, ballot, head, register.archived, register.is_stable), True, copy)
 
 
 def on_drop(register: Register, path: str) -> Step:

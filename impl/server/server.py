@@ -30,8 +30,8 @@ from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.log import LogAdmin
 from impl.api.admin.membership import MembershipAdmin
+from impl.api.admin.middleware import Middleware
 from impl.api.admin.nodes import NodesAdmin
-from impl.api.admin.oversight import Oversight
 from impl.api.admin.relay import Relay
 from impl.api.admin.sharing import SharingAdmin
 from impl.api.admin.traces import TracesAdmin
@@ -263,11 +263,11 @@ class Server(Collector):
             *self._relay.routes(nodes_only),
         )
         has_console = settings.console.enabled
-        oversight = Oversight(
+        middleware = Middleware(
             self._audit, self._rate_limits, audits_objects=settings.audit.objects, has_console=has_console
         )
         console = ConsoleApi(settings.s3.region, clock, random).routes() if has_console else ()
-        return (*console, *oversight.around(self.services.routes(for_clients, for_nodes)))
+        return (*console, *middleware.around(self.services.routes(for_clients, for_nodes)))
 
     async def _post_to(self, node_id: str, body: bytes) -> bytes:
         address = addresses(self._config.settings, self.runtime.node.membership(), [node_id])[node_id]

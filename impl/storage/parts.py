@@ -68,7 +68,7 @@ class PartStore(Collector):
         # how many writes of each part are in progress, or failed and left a name that a power cut may remove
         self._unfinalized: Counter[Part] = Counter()
         self._lock = threading.Lock()
-        self._finalized: set[int] = set()
+        self._synced_slots: set[int] = set()
 
     async def put(self, slot: int, digest: str, chunks: Sequence[bytes], *, verified: bool = False) -> bool:
         """Store a part, fsynced on return; True if it was here already.
@@ -155,7 +155,7 @@ class PartStore(Collector):
         self.uses.used((slot, digest))  # before looking for it, so that it is not collected meanwhile
         try:
             # the name alone proves nothing: a part that is corrupt is written again
-            if self._is_whole(file, size_bytes, digest) and self._is_finalized(slot, digest):
+            if self._is_whole(file, size_bytes, digest) and self._is_durable(slot, digest):
                 return True
             if not self._has_free_space(slot):
                 raise DiskFull(f"the disk is full; part {digest} was not stored here")
@@ -222,20 +222,20 @@ class PartStore(Collector):
             return [
                 digest
                 for digest in digests
-                if self._disk.size_bytes(directory / digest) is None or not self._is_finalized(slot, digest)
+                if self._disk.size_bytes(directory / digest) is None or not self._is_durable(slot, digest)
             ]
         except OSError as error:
             raise InternalError(f"the disk failed on the parts of slot {slot}: {error.strerror}") from error
 
-    def _is_finalized(self, slot: int, digest: str) -> bool:
+    def _is_durable(self, slot: int, digest: str) -> bool:
         """Would this part, which is here now, survive a power cut?
 
         Not while another thread is still writing it, or if the sync of its directory failed. Files of an earlier
         process are made durable when they are first relied on.
         """
-        if slot not in self._finalized:
+        if slot not in self._synced_slots:
             self._disk.keep_names(self._layout.parts(slot))
-            self._finalized.add(slot)
+            self._synced_slots.add(slot)
         return (slot, digest) not in self._unfinalized
 
     def _names(self, slots: Sequence[int]) -> list[tuple[int, str]]:

@@ -44,7 +44,7 @@ def nodes_agree(place: ClusterUnderTest, bucket: str) -> set[str]:
     return first
 
 
-def at_once(job: str, urls: list[str], each: list[dict[str, Any]], **arguments: Any) -> list[Any]:
+def concurrently(job: str, urls: list[str], each: list[dict[str, Any]], **arguments: Any) -> list[Any]:
     """Run a job in several processes at once, spread over these nodes; `each` has the arguments that differ."""
     with ThreadPoolExecutor(len(each)) as processes:
         jobs = [
@@ -154,7 +154,7 @@ def test_deltalake_processes_that_append_through_several_nodes_lose_no_row_and_n
     engine("deltalake.make", url=place.urls[0], uri=uri)
     with place.midway(bucket, log, 40_000 * turns) as url, place.figure("deltalake", "appends", 0, len(names)):
         writers = [{"writer": number, "turns": turns, "count": count} for number in range(2)]
-        for versions in at_once("deltalake.append", [url, *place.spared], writers, uri=uri):
+        for versions in concurrently("deltalake.append", [url, *place.spared], writers, uri=uri):
             assert versions == sorted(set(versions)), "a writer went back in time"
     if place.kills:
         assert engine("deltalake.read", url=place.urls[0], uri=uri)["commits"] == dict.fromkeys(names, count)
@@ -186,7 +186,7 @@ def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_wha
     engine("lance.make", url=place.urls[0], uri=uri)
     with place.midway(bucket, manifests, 15_000 * turns) as url, place.figure("lance", "appends", 0, commits):
         writers = [{"first": first, "turns": turns, "count": count} for first in (0, other)]
-        seen = at_once("lance.append", [url, *place.spared], writers, uri=uri)
+        seen = concurrently("lance.append", [url, *place.spared], writers, uri=uri)
     assert sorted(version for versions in seen for version in versions) == list(range(2, commits + 2))
     if place.kills:
         assert engine("lance.read", url=place.urls[0], uri=uri)["versions"] == list(range(1, commits + 2))

@@ -26,7 +26,7 @@ BODY = b"acknowledged"
 _names = (f"race-{number}" for number in itertools.count(1))
 
 
-def at_once(*calls: Callable[[], object]) -> list[str]:
+def concurrently(*calls: Callable[[], object]) -> list[str]:
     """Run all calls at the same time; return the code of S3's error for each, or "" if there is none."""
     barrier = Barrier(len(calls))
 
@@ -52,7 +52,7 @@ def test_a_write_beside_delete_bucket_is_readable_or_was_refused(nodes: Nodes, s
         writers = [clients[(round_number + at) % len(clients)] for at in range(2)]
         calls = [_write(way, writer, name, f"k{at}", bucket) for at, writer in enumerate(writers)]
         deleters = [clients[(round_number + 2 + at) % len(clients)] for at in range(1 + round_number % 2)]
-        codes = at_once(*calls, *(partial(_delete, by, name, after=round_number % 4) for by in deleters))
+        codes = concurrently(*calls, *(partial(_delete, by, name, after=round_number % 4) for by in deleters))
         acknowledged = [f"k{at}" for at, code in enumerate(codes[: len(calls)]) if not code]
         assert set(codes) <= {"", "404", "NoSuchBucket", "NoSuchUpload", "BucketNotEmpty"}, codes
         was_deleted = "" in codes[len(calls) :]
@@ -97,7 +97,7 @@ def test_a_version_beside_delete_bucket_is_there_or_was_refused(nodes: Nodes, s3
         writers = [clients[(round_number + at) % len(clients)] for at in range(2)]
         calls = [partial(_make_version, way, writer, name, responses) for writer in writers]
         deleter = clients[(round_number + 2) % len(clients)]
-        codes = at_once(*calls, partial(_delete, deleter, name, after=round_number % 4))
+        codes = concurrently(*calls, partial(_delete, deleter, name, after=round_number % 4))
         assert set(codes) <= {"", "404", "NoSuchBucket", "BucketNotEmpty"}, codes
         assert len(responses) == codes[:2].count("")
         if not codes[2]:
@@ -122,7 +122,7 @@ def test_of_two_that_delete_a_bucket_at_once_one_does(nodes: Nodes, s3: Any) -> 
     for _ in range(10):
         name = next(_names)
         s3.create_bucket(Bucket=name)
-        codes = at_once(*(partial(by.delete_bucket, Bucket=name) for by in (clients[0], clients[-1])))
+        codes = concurrently(*(partial(by.delete_bucket, Bucket=name) for by in (clients[0], clients[-1])))
         assert sorted(codes) == ["", "NoSuchBucket"]
 
 

@@ -88,7 +88,7 @@ class ClusterAdmin:
             return self._event
 
     async def _moving(self) -> dict[str, Moving]:
-        if self._node.membership().is_finalized:
+        if self._node.membership().is_stable:
             return {}
         progress, now = await self._ask_progress(), self._node.membership()
         found = {}

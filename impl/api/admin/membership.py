@@ -23,7 +23,7 @@ class MemberStatus(msgspec.Struct, frozen=True):
 
 
 class MembershipStatus(msgspec.Struct, frozen=True):
-    """The membership as the node `seen_from` knows it. It `is_finalized` if nothing is left that can move.
+    """The membership as the node `seen_from` knows it. It `is_stable` if nothing is left that can move.
 
     Unless it `is_current`, that node has reached no quorum, and there may be later epochs.
     """
@@ -31,7 +31,7 @@ class MembershipStatus(msgspec.Struct, frozen=True):
     seen_from: str
     is_current: bool
     epoch: int
-    is_finalized: bool
+    is_stable: bool
     slots_moving: int
     factor: int
     write_quorum: int
@@ -65,7 +65,7 @@ class MembershipAdmin:
             self._node_id,
             is_current,
             now.epoch,
-            now.is_finalized,
+            now.is_stable,
             now.slots_moving,
             now.factor,
             now.write_quorum,

@@ -18,7 +18,7 @@ from impl.node.erasure.gathering import HEDGE_S, Gathering
 from impl.node.erasure.holder import StripeTotals, causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen
 from impl.node.erasure.homes import Homes
-from impl.node.parts.spreading import Lanes
+from impl.node.parts.replication import Lanes
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import Copy, is_durable
 

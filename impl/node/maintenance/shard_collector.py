@@ -49,7 +49,7 @@ class Garbage:
                     if event is not None:
                         denials[at][node] = event
 
-        if asks and membership.is_finalized:
+        if asks and membership.is_stable:
             await asyncio.gather(*map(ask_replica, membership.serving))
         is_denied = [len(of) == len(membership.groups[ask.slot].nodes) for ask, of in zip(asks, denials, strict=True)]
         unnamed, listed_s = {ask.stripe for at, ask in enumerate(asks) if is_denied[at]}, self._clock.monotonic_s()

@@ -65,7 +65,7 @@ class Converter:
     async def follow_hints(self) -> None:
         """Convert the bodies of those heads. Raises AmberioError."""
         hints, self._hints = self._hints, {}
-        for path in hints if self._epochs.current.is_finalized else ():
+        for path in hints if self._epochs.current.is_stable else ():
             await self._try(
                 path,
                 self._topology.locate(path)[0],
@@ -76,7 +76,7 @@ class Converter:
         """Make one pass; False if a body could not be converted. Raises InternalError."""
         is_done = True
         after: str | None = ""
-        while after is not None and self._epochs.current.is_finalized:
+        while after is not None and self._epochs.current.is_stable:
             page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
             after = page.next_after
             for path, slot, register in page.registers:

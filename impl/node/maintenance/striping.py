@@ -194,7 +194,7 @@ class Striping(Job):
                 task.start()
 
     def _may_repair(self) -> bool:
-        is_wanted = self._context.settings.healing.enabled or not self._context.epochs.current.is_finalized
+        is_wanted = self._context.settings.healing.enabled or not self._context.epochs.current.is_stable
         return is_wanted and self._context.topology.is_serving
 
     async def _convert(self) -> None:

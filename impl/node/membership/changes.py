@@ -114,7 +114,7 @@ class Changes:
 
 def differences(now: Membership) -> tuple[dict[str, int], dict[str, int]]:
     """How many slots each node has yet to gain, and to lose."""
-    pairs = [] if now.is_finalized else list(zip(now.table(now.placement), goal(now), strict=True))
+    pairs = [] if now.is_stable else list(zip(now.table(now.placement), goal(now), strict=True))
     gains = Counter(node for old, new in pairs for node in new if node not in old)
     return dict(gains), dict(Counter(node for old, new in pairs for node in old if node not in new))
 

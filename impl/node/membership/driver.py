@@ -46,7 +46,7 @@ class MoveDriver:
         """Take the next step, if it is due."""
         context, now, waits_for = self._context, self._epochs.current, ""
         overdue = self._overdue(now)
-        is_due = (overdue or not now.is_finalized) and not now.pace.is_paused
+        is_due = (overdue or not now.is_stable) and not now.pace.is_paused
         if is_due and context.liveness.first_live(now.serving) == context.topology.node_id:
             try:
                 if await self._register.read() is now:
@@ -84,7 +84,7 @@ class MoveDriver:
         # these never return to an epoch in which tombstones are collected, and that takes all replicas
         if not all(group.is_quorum(ready) for group in self._next.slots_of if group.sides):
             raise NotReady(f"waiting for {', '.join(node for node in now.serving if node not in ready)}")
-        if self._next.is_finalized:
+        if self._next.is_stable:
             await self._striping.check_placed()
         return self._next
 

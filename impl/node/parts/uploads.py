@@ -31,8 +31,8 @@ from impl.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, S
 from impl.node.context import NodeContext
 from impl.node.interface import BodySource
 from impl.node.limits import USUAL_MEMORY, MemoryLimits
-from impl.node.parts.cutting import Cutter
-from impl.node.parts.spreading import Spreading
+from impl.node.parts.replication import PartReplicator
+from impl.node.parts.splitter import PartSplitter
 from impl.storage.parts import sha256
 
 HEDGE_S: Final = 1.0
@@ -40,7 +40,7 @@ HEDGE_S: Final = 1.0
 
 Source = Callable[[PartRef], Awaitable[bytes]]
 """Fetches a part that no replica has from elsewhere; its digest is verified already."""
-GOING_ON_S: Final = 60.0
+MID_STREAM_WAIT_S: Final = 60.0
 """How long a download that has begun may wait for memory: it is too late for a 503, it can only be cut off."""
 
 
@@ -95,7 +95,7 @@ class Uploads:
         self._prefer = context.liveness.by_preference
         self._groups = context.topology.groups  # they change in place: a slot may move while a body is in transit
         self._stripes = stripes
-        self._spreading = Spreading(self._put_at, context.timing.part_s, context.settings.advanced)
+        self._replicator = PartReplicator(self._put_at, context.timing.part_s, context.settings.advanced)
         self._write_budget = Budget(memory.uploads_bytes_max, "bytes for uploads")
         self._read_budget = Budget(memory.downloads_bytes_max, "bytes for downloads")
 
@@ -104,7 +104,7 @@ class Uploads:
         return {
             "upload_bytes": self._write_budget.held_bytes,
             "download_bytes": self._read_budget.held_bytes,
-            "bytes_to_replicas": self._spreading.in_flight_bytes,
+            "bytes_to_replicas": self._replicator.in_flight_bytes,
         }
 
     async def store(
@@ -127,25 +127,25 @@ class Uploads:
                 return code
             stored_on = None
             while stored_on != (now := self._groups[slot]):
-                await self._spreading.put(slot, now, digest, chunks, size_bytes)
+                await self._replicator.put(slot, now, digest, chunks, size_bytes)
                 stored_on = now
             return None
 
-        cutter = Cutter(self._write_budget, self._timing.request_s, put, inline_bytes_max, self._advanced)
+        splitter = PartSplitter(self._write_budget, self._timing.request_s, put, inline_bytes_max, self._advanced)
         try:
             while chunk := await source.read():
-                if cutter.size_bytes + len(chunk) > self._object_bytes_max:
+                if splitter.size_bytes + len(chunk) > self._object_bytes_max:
                     raise TooLarge(f"the body is over {self._object_bytes_max} bytes; raise limits.object_bytes_max")
-                await cutter.add(chunk)
-            size_bytes = cutter.size_bytes
+                await splitter.add(chunk)
+            size_bytes = splitter.size_bytes
             if source.size_bytes is not None and source.size_bytes != size_bytes:
                 raise BodyCutShort(
                     f"the body ended after {size_bytes} of {source.size_bytes} bytes; nothing was written"
                 )
-            whole = cutter.whole
-            return await cutter.finish() if whole is None else inline(whole)
+            whole = splitter.whole
+            return await splitter.finish() if whole is None else inline(whole)
         finally:
-            cutter.close()
+            splitter.close()
 
     async def _put_at(self, node: str, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
         if node == self._node_id:
@@ -159,8 +159,8 @@ class Uploads:
         """The bytes [start, end) of a body in parts; each part is verified, and the next one read ahead.
 
         A part that no replica has any more comes from `source`, and is stored here again. Raises Overloaded if there is
-        no memory for a part: soon for the first piece, later only after GOING_ON_S, when the client would have given
-        up.
+        no memory for a part: soon for the first piece, later only after MID_STREAM_WAIT_S, when the client would have
+        given up.
         """
         wanted = _overlapping(head.parts, start, end)
         wait_s = self._timing.request_s
@@ -185,7 +185,7 @@ class Uploads:
                 current, ahead = ahead or lend(ref, first, last), None
                 for at in range(first, last, self._advanced.piece_bytes):
                     piece = await current.piece(at, min(at + self._advanced.piece_bytes, last), wait_s)
-                    wait_s = GOING_ON_S
+                    wait_s = MID_STREAM_WAIT_S
                     if ahead is None and index + 1 < len(wanted):
                         ahead = lend(*wanted[index + 1])
                         ahead.read_ahead()
@@ -219,7 +219,7 @@ class Uploads:
             await loan.take(self._advanced.part_bytes, self._timing.part_s)
             if ref.code is None:
                 part = await self._part(slot, group, ref, source)
-                await self._spreading.put(slot, self._groups[slot], ref.digest, [part], len(part))
+                await self._replicator.put(slot, self._groups[slot], ref.digest, [part], len(part))
             else:
                 await self._stripes.store(
                     slot, ref, [await self._stripes.read(slot, ref, range(ref.size_bytes), source)]
@@ -240,7 +240,7 @@ class Uploads:
                 raise ChecksumMismatch(f"the shards of part {ref.digest} do not match its digest")
         recoded = PartRef(ref.digest, ref.size_bytes, code)
         if code is None:
-            await self._spreading.put(slot, group, ref.digest, [part], len(part))
+            await self._replicator.put(slot, group, ref.digest, [part], len(part))
         else:
             await self._stripes.store(slot, recoded, [part], whole=True)
         return recoded

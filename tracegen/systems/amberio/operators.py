@@ -195,13 +195,13 @@ class RemoteOperators(Operators):
     def __init__(self, cluster: Cluster, shape: ClusterShape, seed: str) -> None:
         super().__init__(shape, seed)
         self._cluster = cluster
-        self._latest: Mapping[str, Any] = {"epoch": 0, "is_finalized": True, "members": []}
+        self._latest: Mapping[str, Any] = {"epoch": 0, "is_stable": True, "members": []}
 
     async def send(self, topic: Topic, request: Request) -> bool:
         method, target = ("POST", MEMBERSHIP) if topic == "members" else ("PUT", f"{MEMBERSHIP}/pace")
         response = await self._request(self.rng.choice(self._cluster.nodes), method, target, request)
         if response is not None and response.get("epoch", 0) > self._latest["epoch"]:
-            self._latest = {**self._latest, "epoch": response["epoch"], "is_finalized": False}
+            self._latest = {**self._latest, "epoch": response["epoch"], "is_stable": False}
         return response is not None
 
     async def present(self) -> Collection[str]:
@@ -211,11 +211,11 @@ class RemoteOperators(Operators):
 
     async def unfinalized(self) -> list[str]:
         await self._refresh()
-        if self._latest["is_finalized"]:
+        if self._latest["is_stable"]:
             return []
         progress = {each["member"]["node"]: each["progress"] for each in self._latest["members"] if each["progress"]}
         reasons = (f"{node}: {of[key]}" for node, of in progress.items() for key in ("trouble", "waits_for") if of[key])
-        return [f"epoch {self._latest['epoch']} is not finalized", *reasons]
+        return [f"epoch {self._latest['epoch']} is not stable", *reasons]
 
     async def _refresh(self) -> None:
         """A node that is out, or cut off, may answer from an earlier epoch."""

@@ -149,7 +149,7 @@ class SimCluster:
         self._names = shape.node_ids
         self._audits_detector = shape.feature == "failure_detector"
         self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
-        self._finalized_epoch = 0
+        self._stable_epoch = 0
         self._problems: list[str] = []
         self._paths: dict[str, None] = {}
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
@@ -294,9 +294,9 @@ class SimCluster:
     def _watch_removals(self) -> None:
         insides = [inside for node in self._nodes.values() if (inside := node.inside())]
         for membership in (inside.running.node.membership() for inside in insides):
-            if membership.is_finalized and membership.epoch > self._finalized_epoch:
-                self._finalized_epoch = membership.epoch
-                self._problems += stripes.when_finalized(self._disks, insides, membership)
+            if membership.is_stable and membership.epoch > self._stable_epoch:
+                self._stable_epoch = membership.epoch
+                self._problems += stripes.when_stable(self._disks, insides, membership)
 
     def _may_lack_parts(self, node: str, path: str, generation: int) -> bool:
         """A node that recovers a register may take over a head that was replaced, and collected, meanwhile."""

@@ -174,9 +174,9 @@ class Inside:
                 yield f"lends more or less memory for {budget._what} than it counts, or than it has"
             if budget._waiting and not budget._is_recalling:
                 yield f"lets requests wait for memory for {budget._what}, and asks nobody to give it back"
-        spreading = uploads._spreading
-        if sum(lane.size_bytes > 0 for lane in spreading._lanes.values()) > len(spreading._sending) or any(
-            lane.size_bytes < bool(lane._waiting) for lane in spreading._lanes.values()
+        replicator = uploads._replicator
+        if sum(lane.size_bytes > 0 for lane in replicator._lanes.values()) > len(replicator._sending) or any(
+            lane.size_bytes < bool(lane._waiting) for lane in replicator._lanes.values()
         ):
             yield "counts other parts as being sent than there are"
 

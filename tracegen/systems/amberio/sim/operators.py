@@ -185,8 +185,8 @@ class SimOperators(Operators):
         return max(known, key=lambda membership: membership.epoch)
 
     def _unfinalized(self) -> Iterator[str]:
-        if not (latest := self._latest()).is_finalized:
-            yield f"epoch {latest.epoch} is not finalized"
+        if not (latest := self._latest()).is_stable:
+            yield f"epoch {latest.epoch} is not stable"
             for node in self._nodes:
                 if inside := node.inside():
                     yield from (f"{node.name}: {text}" for text in inside.running.moves.progress.notes)

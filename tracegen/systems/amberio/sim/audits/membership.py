@@ -42,7 +42,7 @@ def misplaced(first: Membership, now: Membership) -> Iterator[str]:
             yield f"the slot {slot} swaps a live replica before a dead one"
         if not group.sides and group.is_claimable and group.preferred != first.groups[slot].preferred:
             yield f"{group.preferred} may claim paths of the slot {slot}, as another node could before"
-    if now.is_finalized and len(now.nodes("active")) >= now.factor:
+    if now.is_stable and len(now.nodes("active")) >= now.factor:
         yield from _short_of_goal(now)
 
 
@@ -68,15 +68,15 @@ def unfair_shares(now: Membership) -> Iterator[str]:
 
 def _short_of_goal(now: Membership) -> Iterator[str]:
     racks = {member.node: member.rack for member in now.members if member.state == "active"}
-    yield from (f"it is finalized, and {node} is not removed" for node in now.nodes("leaving", "dead"))
+    yield from (f"it is stable, and {node} is not removed" for node in now.nodes("leaving", "dead"))
     for slot, group in enumerate(now.groups):
         nodes = ", ".join(group.nodes)
         if len(group.nodes) != now.factor or len(racks.keys() & set(group.nodes)) != now.factor:
-            yield f"it is finalized with the factor {now.factor}, and the slot {slot} is on {nodes}"
+            yield f"it is stable with the factor {now.factor}, and the slot {slot} is on {nodes}"
         elif len({racks[node] for node in group.nodes}) < min(now.factor, len(set(racks.values()))):
             yield f"the slot {slot} is on {nodes}, which share a rack while another has no replica"
         if group.write_quorum != now.write_quorum:
-            yield f"it is finalized with the write quorum {now.write_quorum}, and slots have {group.write_quorum}"
+            yield f"it is stable with the write quorum {now.write_quorum}, and slots have {group.write_quorum}"
 
 
 # -- plans: nothing else may change the membership meanwhile, and no fault may be injected
@@ -117,7 +117,7 @@ def slot_bytes(nodes: Sequence[SimNode], membership: Membership) -> float:
 
 
 def false_promises(plan: ChangePlan, before: Membership, after: Membership, least_slot_bytes: float) -> Iterator[str]:
-    """`after` is the membership once the planned change has finalized."""
+    """`after` is the membership once the planned change has finished."""
     pairs = [(set(old.nodes), set(new.nodes)) for old, new in zip(before.groups, after.groups, strict=True)]
     gains = Counter(node for old, new in pairs for node in new - old)
     losses = Counter(node for old, new in pairs for node in old - new)

@@ -67,7 +67,7 @@ def after_deletion(disks: Disks, insides: Iterable[Inside], node: str, file: str
             yield f"{node} has deleted the shard {index} of {stripe.digest[:12]}, without which {path} cannot be read"
 
 
-def when_finalized(disks: Disks, insides: Sequence[Inside], membership: Membership) -> Iterator[str]:
+def when_stable(disks: Disks, insides: Sequence[Inside], membership: Membership) -> Iterator[str]:
     """A change of membership has just ended."""
     if not (copies := _copies(disks, "/shards/")) or any(disk.is_replaced for disk in disks.values()):
         return

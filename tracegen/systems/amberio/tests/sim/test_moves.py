@@ -48,7 +48,7 @@ class Operated(SimCluster):
     async def change(self, *nodes: NodeChange) -> None:
         """Returns once the slots have moved."""
         await self.ask_for(*nodes)
-        await self.until(lambda now: now.is_finalized)
+        await self.until(lambda now: now.is_stable)
 
     async def ask_for(self, *nodes: NodeChange) -> None:
         await self.sim_node("n1").run(self.running().moves.changes.change(MembershipChange(nodes)))
@@ -195,7 +195,7 @@ def test_a_node_that_never_starts_does_not_hold_up_the_repair_of_a_dead_one(tmp_
         await cluster.ask_for(NodeChange("n4", "dead"))
         await cluster.until(lambda now: all(set(group.nodes) == {"n1", "n2", "n3"} for group in now.groups))
         await cluster.start_node("n5")
-        await cluster.until(lambda now: now.is_finalized)
+        await cluster.until(lambda now: now.is_stable)
 
     run(ClusterShape(nodes=5, spares=1, slots=4), tmp_path, script, AdvancedSettings(receiver_wait_s=1))
 
@@ -258,7 +258,7 @@ def test_the_only_receiver_comes_back_without_its_disk_if_the_source_has_all(
                 await cluster.head("n2", "kept")
             return
         await cluster.set_pace(PaceChange(is_paused=False))
-        await cluster.until(lambda now: now.is_finalized)
+        await cluster.until(lambda now: now.is_stable)
         await cluster.kill("n1")
         assert await cluster.head("n2", "kept") is not None
 

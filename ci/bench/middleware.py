@@ -1,6 +1,6 @@
 """What the audit log, rate limits and the sandbox add to each request while no limit is set, in CPU time.
 
-python -m ci.bench.oversight
+python -m ci.bench.middleware
 """
 
 import asyncio
@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 from impl.access.credentials import Identity
 from impl.api.admin.limits import LimitsAdmin
-from impl.api.admin.oversight import Oversight
+from impl.api.admin.middleware import Middleware
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.environment import RealClock
@@ -37,9 +37,9 @@ async def main() -> None:
     """Print the difference between the best rounds with and without."""
     limits = LimitsAdmin(MagicMock(head=AsyncMock(return_value=None)), MagicMock(), MagicMock(), RealClock())
     bare = Route("/.*", {"GET": Operation("s3_get_object", _handle), "PUT": Operation("s3_put_object", _handle)})
-    [overseen] = Oversight(MagicMock(), limits, audits_objects=False, has_console=True).around([bare])
+    [wrapped] = Middleware(MagicMock(), limits, audits_objects=False, has_console=True).around([bare])
     for method in bare.operations:
-        before, after = [min([await _cost_us(route, method) for _ in range(ROUNDS)]) for route in (bare, overseen)]
+        before, after = [min([await _cost_us(route, method) for _ in range(ROUNDS)]) for route in (bare, wrapped)]
         print(f"{method}: {after - before:.1f} µs more")
 
 

@@ -19,7 +19,7 @@ _WRITE_BY_GET: Final = ("iam_", "sts_", "sharing_")
 """AWS's query protocol takes any action by any method; and a query of a shared table hands out access."""
 
 
-class Oversight:
+class Middleware:
     """Wraps operations. Without a console, there are no credentials that a sandbox would have to protect."""
 
     def __init__(self, audit: AuditAdmin, limits: LimitsAdmin, *, audits_objects: bool, has_console: bool) -> None:

@@ -52,7 +52,7 @@ class _Block:
         return self.digest if self._hashed_parts == 1 else sha256(chunks)
 
 
-class Cutter:
+class PartSplitter:
     """Takes the chunks of one body in order. A body of up to `inline_bytes_max` is kept whole, for the head."""
 
     def __init__(

@@ -103,7 +103,7 @@ class Lanes:
         return None
 
 
-class Spreading(Lanes):
+class PartReplicator(Lanes):
     """Stores parts on replicas."""
 
     def __init__(self, send: Send, wait_s: float, advanced: AdvancedSettings) -> None:
