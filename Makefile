@@ -22,9 +22,9 @@ help:  ## list these targets
 	ci/setup "$(PYTHON)"
 	touch $@
 
-setup: .venv/.ready  ## make .venv with the pinned dependencies and the commands tracegen and checker
+setup: .venv/.ready  ## create .venv with the pinned dependencies and the commands tracegen and checker
 
-demo: .venv/.ready  ## break a three-node cluster on purpose and have TLC judge what happened
+demo: .venv/.ready  ## break a three-node cluster on purpose and have TLC check what happened
 	$(BIN)/tracegen demo
 
 test: .venv/.ready  ## test every package, with real parts; REPORTS=DIR keeps JUnit files
@@ -75,7 +75,7 @@ weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a
 clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; one node, and three with one killed
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/clients/test_$(CLIENT).py
 
-engines: .venv/.ready  ## engines that live on S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
+engines: .venv/.ready  ## engines that store their data in S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/lakehouse/test_engines.py
 
 volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)
@@ -91,7 +91,7 @@ log-tier: .venv/.ready  ## the log-authoritative tier: its models, 500 simulated
 guest: .venv/.ready  ## Linux in QEMU on volumes: a database loses power, and NVMe loses a node (Debian only)
 	$(BIN)/pytest integration/block/in_guest.py
 
-bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; wants wrk)
+bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; needs wrk)
 	$(BIN)/python -m ci.bench
 
 bench-peers: .venv/.ready  ## S3 side by side with Ceph RGW, Garage and moto; installs them by apt, and micromamba or cargo
@@ -101,10 +101,10 @@ bench-peers: .venv/.ready  ## S3 side by side with Ceph RGW, Garage and moto; in
 	  || cargo install --locked --root build/garage garage || true
 	$(BIN)/python -m ci.bench server
 
-containers: .venv/.ready  ## fifty runs in containers: nothing of them stays; how many an hour, how soon they begin
+containers: .venv/.ready  ## fifty runs in containers: check for leftovers; measure runs per hour and startup time
 	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py
 
-image: .venv/.ready  ## build the node's image, amberio, at the Docker engine (a minute or two)
+image: .venv/.ready  ## build the node's image, amberio, with Docker (a minute or two)
 	$(BIN)/python -m tracegen.backends.docker.images amberio
 
 docs: .venv/.ready  ## build the manual as a website, in build/docs
@@ -127,5 +127,5 @@ lock:  ## pin the newest dependencies, with hashes
 	    --no-emit-index-url --no-emit-find-links --output-file "$${clients%.in}.lock" "$$clients"
 	done
 
-clean:  ## remove what was made here, except runs/
+clean:  ## remove generated files, except runs/
 	rm -rf .venv .venv-clients build *.egg-info .pytest_cache .mypy_cache .ruff_cache .hypothesis

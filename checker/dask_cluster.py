@@ -92,9 +92,9 @@ async def _see_scheduler(address: str) -> None:
             found = (await asked.identity())["type"]
         problem = "" if found == "Scheduler" else f"it is the address of a {found}"
     except TimeoutError:
-        problem = "what listens there says nothing"
+        problem = "the listener does not respond"
     except (OSError, ValueError, MemoryError) as error:
-        problem = str(error).partition("\n")[0] or "what listens there speaks another language"
+        problem = str(error).partition("\n")[0] or "the listener uses another protocol"
     if problem:
         raise CannotCheck(
             f"no Dask scheduler answers at {address} ({problem}); start one with `dask scheduler`, and name the "
@@ -172,7 +172,7 @@ class DaskCluster:
         except KilledWorker as error:
             raise CannotCheck(
                 f"{call.names}: given up after {error.allowed_failures + 1} deaths of workers at {self.address} "
-                f"that had this (the last: {error.last_worker.address}); out of memory perhaps"
+                f"that had this (the last: {error.last_worker.address}); possibly out of memory"
             ) from None
         except CancelledError:
             raise self._lost() from None
@@ -180,12 +180,12 @@ class DaskCluster:
             if not any(text in str(error) for text in NOT_INSTALLED):
                 raise
             raise CannotCheck(
-                f"the cluster at {self.address} does not know what is sent to it; install the same Amberio on the "
+                f"the cluster at {self.address} cannot deserialize the tasks; install the same Amberio on the "
                 "machines of the scheduler and of every worker"
             ) from error
 
     def _lost(self) -> CannotCheck:
-        return CannotCheck(f"the scheduler at {self.address} is gone, and with it all that was under way")
+        return CannotCheck(f"the scheduler at {self.address} is gone, and all running tasks are lost")
 
 
 @cache
@@ -214,7 +214,7 @@ def _make(packages: tuple[str, ...], digest: str, sent: bytes) -> Any:
     try:
         if code_digest(packages) != digest:
             raise CannotCheck(
-                "runs another Amberio or another Python than the machine that asks; install the same on both, as the "
+                "runs another Amberio or another Python than the client; install the same on both, as the "
                 "answers could differ"
             )
         function, arguments = pickle.loads(zlib.decompress(sent))

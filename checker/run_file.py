@@ -87,4 +87,4 @@ def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
         if node not in last:
             yield f"{node} ended cleanly, but has no trace"
         elif not last[node].has_stop:
-            yield f"{node} ended cleanly, but {last[node].path} has no end: it is not whole"
+            yield f"{node} ended cleanly, but {last[node].path} has no end: it is incomplete"

@@ -147,9 +147,9 @@ class _Verification:
         run = self._run_file = RunFile.read(self._run_dir)
         if manifest.log is None and not (self._run_dir / "run.json").is_file():
             self._notes.append(
-                "there is no run.json, so nothing shows that the records are whole, or how the run ended"
+                "there is no run.json, so nothing shows that the records are complete, or how the run ended"
             )
-        inadequate = run.inadequate or ([] if run.adequate else ["it says no more"])
+        inadequate = run.inadequate or ([] if run.adequate else ["no reason given"])
         self.checks.append(run_check(run.problems, (f"the run is inadequate: {reason}" for reason in inadequate)))
         self._notes += run.unchecked
 
@@ -176,7 +176,7 @@ class _Verification:
             self.checks += check_traced_history(TracedRun(self._run_dir, manifest, traces), str(model))
             self._notes.append(REAL_TIME)
             if not self._run_file.operations and (self._run_dir / "run.json").is_file():
-                self._notes.append("run.json counts no operations, so nothing shows that the history is whole")
+                self._notes.append("run.json counts no operations, so nothing shows that the history is complete")
 
     def _replay_also(self, manifest: Manifest, tool: tlc.Replayer, jvms: int) -> None:
         """Replay the same traces against another spec."""

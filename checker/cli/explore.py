@@ -62,7 +62,7 @@ def explore_command(
 
 def _chosen(found: Ends, count: int, seed: int) -> list[End]:
     if not found.ends:
-        raise CannotCheck("every trace of the run is refused, so there is no end state to go on from: checker verify")
+        raise CannotCheck("every trace of the run is refused, so there is no end state to start from: checker verify")
     return found.ends if len(found.ends) <= count else random.Random(seed).sample(found.ends, count)
 
 

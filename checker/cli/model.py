@@ -134,7 +134,7 @@ def _summarize(console: Console, report: SuiteResult, *, is_standalone: bool) ->
         if problem := mutant.error or mutant.problem:
             console.print(f"\ntwin {mutant.mutant}: {problem}")
     for check_name in report.unbroken:
-        console.print(f"\n{check_name}: no spec mutant breaks it, so that it holds is no evidence: add one")
+        console.print(f"\n{check_name}: no spec mutant breaks it, so it may hold vacuously: add one")
     console.print("", *(line for release in report.scope.tlc for line in release.lines()), sep="\n")
     if is_standalone and report.exit_code == 0:
         console.print(*report.scope.specs[0].lines(), sep="\n")

@@ -40,10 +40,10 @@ def weaken_command(
     only: Annotated[
         list[str] | None, typer.Option("--only", help="Only weakenings with this text in their name (repeatable).")
     ] = None,
-    sample: Annotated[int | None, typer.Option(min=1, help="Only so many, drawn at random.")] = None,
-    seed: Annotated[int, typer.Option(help="What to draw the sample from.")] = 0,
+    sample: Annotated[int | None, typer.Option(min=1, help="Try only this many, drawn at random.")] = None,
+    seed: Annotated[int, typer.Option(help="The seed for drawing the sample.")] = 0,
     each: Annotated[
-        bool, typer.Option("--each", help="Ask the models too about what the corpus has noticed: takes longer.")
+        bool, typer.Option("--each", help="Also run the models on weakenings that the corpus caught; slower.")
     ] = False,
     model_states: Annotated[
         int, typer.Option(min=0, help="Try only the models with at most this many states.")

@@ -365,7 +365,7 @@ class ModelOracle:
         outcome = self._check(model, model.module.parent)
         if outcome.violated is not None or outcome.error is not None or outcome.distinct != model.states:
             raise CannotCheck(
-                f"the model {model.name} is not as its head promises, with the spec as it is: "
+                f"the model {model.name} does not match its header on the unmodified spec: "
                 f"{outcome.violated or outcome.error or f'{outcome.distinct} distinct states'}; see `checker model`"
             )
         self._confirmed.add(model.name)
@@ -388,7 +388,7 @@ class ModelOracle:
         if outcome.error is None:
             return "", ""
         if not outcome.behaviour:
-            raise CannotCheck(f"{weakening.name}: that is no spec: {outcome.error}")
+            raise CannotCheck(f"{weakening.name}: not a valid spec: {outcome.error}")
         return NO_VERDICT + outcome.error.partition("\n")[0], ""
 
     def _check(self, model: BoundedModel, folder: Path) -> tlc.TlcResult:

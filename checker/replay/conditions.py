@@ -99,7 +99,7 @@ def operators(manifest: Manifest, source: tla_source.Source) -> list[tla_source.
         operator = source.definitions.get(name)
         if operator is None or not operator.conjuncts:
             raise CannotCheck(
-                f"{manifest.modules / manifest.trace_module}.tla: {name} is no flat list of conjuncts, so its "
+                f"{manifest.modules / manifest.trace_module}.tla: {name} is not a flat list of conjuncts, so its "
                 "conditions cannot be weakened one by one"
             )
         found[name] = operator

@@ -147,7 +147,7 @@ def _conditions(conjuncts: list[Conjunct]) -> Iterator[str]:
             yield f"               left:  {_cut(conjunct.left)}"
             yield f"               right: {_cut(conjunct.right)}"
     if conjuncts and all(conjunct.holds for conjunct in conjuncts):
-        yield "  every condition on the state before it holds: no action does what it says of the state after it"
+        yield "  every condition on the state before it holds: no action produces the logged next state"
 
 
 def _led_there(replay: Replay, key: int, position: int) -> list[Event]:

@@ -282,7 +282,7 @@ class Replay:
             events += len(self._segments[segment].indices)
             if events > LOCATED_EVENTS_MAX and located:
                 replayed.notes.append(
-                    f"{len(self._refused)} traces were refused; where, was looked for in the first {len(located)}"
+                    f"{len(self._refused)} traces were refused; the event was located in the first {len(located)}"
                 )
                 break
             located.append(segment)

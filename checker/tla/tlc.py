@@ -185,7 +185,7 @@ def _options_of(jar: Path, where: str) -> tuple[str, ...]:
     except FileNotFoundError:
         raise CannotCheck(f"{where}: no such file; name a tla2tools.jar") from None
     except KeyError:
-        raise CannotCheck(f"{where}: has no {TLC_CLASS} inside, so it is no TLC; name a tla2tools.jar") from None
+        raise CannotCheck(f"{where}: has no {TLC_CLASS} inside, so it is not TLC; name a tla2tools.jar") from None
     except (zipfile.BadZipFile, OSError) as error:
         raise CannotCheck(f"{where}: cannot be read as a jar ({error}); name a tla2tools.jar") from error
     return (NO_TRACE_MODULE,) if NO_TRACE_MODULE.encode() in main_class else ()

@@ -174,7 +174,7 @@ class CauseRules:
         traces = self._traces
         text = (
             f"{traces.kinds[traces.kind[index]]} may be caused by a {traces.kinds[traces.kind[cause]]} of its own node "
-            f"only; its cause {traces.id(cause)} is one of another"
+            f"only; its cause {traces.id(cause)} is on another node"
         )
         return BrokenRule(place, "causes", text)
 

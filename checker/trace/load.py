@@ -250,7 +250,7 @@ def run_events(folder: Path, kinds: Collection[str], view: type[_View]) -> Itera
 def _files(run_dir: Path) -> list[TraceFile]:
     folder = run_dir / "traces"
     if not folder.is_dir():
-        raise CannotCheck(f"{run_dir}: is no run directory: it has no folder traces/ with the nodes' files")
+        raise CannotCheck(f"{run_dir}: is not a run directory: it has no folder traces/ with the nodes' files")
     if not (files := trace_files(folder)):
         raise CannotCheck(f"{folder}: there is no *.ndjson file, so there is nothing to check")
     return files
@@ -343,7 +343,7 @@ class _Reader:
                 self._lines(file, lines, position)
             position = end
         if file.count == 0:
-            raise CannotCheck(f"{file.path}: has no whole line, so it says nothing of what this process did")
+            raise CannotCheck(f"{file.path}: has no complete line, so it does not show what this process did")
         self._check_ends(file)
         if not ends_with_newline:
             return
@@ -356,7 +356,7 @@ class _Reader:
         if start is not None and own.count(self._kind_numbers[start.event]) > 1:
             raise CannotCheck(f"{file.path}: has {start.event} again after its first line: these are two traces")
         if self._manifest.stop is not None and own.count(self._kind_numbers[self._manifest.stop]) > file.has_stop:
-            raise CannotCheck(f"{file.path}: has {self._manifest.stop} before its last line, so it is no clean end")
+            raise CannotCheck(f"{file.path}: has {self._manifest.stop} before its last line, so it did not end cleanly")
 
     def _lines(self, file: TraceFile, lines: Sequence[bytes], position: int) -> int:
         """Add these whole lines, the first of which begins at `position`; return where the next one would begin."""
@@ -405,7 +405,7 @@ class _Reader:
         assert self._manifest.durable is not None
         return _Misplaced(
             f"{self._manifest.durable.number} is {head.number}, but {self._numbers.get(head.numbered_by, 0) + 1} is "
-            "next: a durable event is missing, or here twice"
+            "next: a durable event is missing or duplicated"
         )
 
     def _key(self, head: _Head) -> int:
@@ -468,7 +468,7 @@ class _Reader:
         if isinstance(error, msgspec.ValidationError | _Misplaced):
             return CannotCheck(f"{where}: {error}")
         if isinstance(error, msgspec.DecodeError | UnicodeDecodeError):
-            return CannotCheck(f"{where}: is no JSON object ({error}): {line[:80]!r}")
+            return CannotCheck(f"{where}: is not a JSON object ({error}): {line[:80]!r}")
         head = cast(_Head, self._decode(line))
         if head.event not in self._kind_numbers:
             known = ", ".join(self._traces.kinds)
@@ -476,7 +476,7 @@ class _Reader:
         for cause in head.cause:
             prefix, _, cause_seq = cause.rpartition(".")
             if prefix not in self._prefixes or not cause_seq.isdecimal():
-                return CannotCheck(f"{where}: the cause {cause!r} is of no trace file of this run")
+                return CannotCheck(f"{where}: the cause {cause!r} is not in any trace file of this run")
         return CannotCheck(f"{where}: {error}")
 
 
@@ -487,7 +487,7 @@ class _Misplaced(ValueError):
 def _misplaced(head: _Head, file: TraceFile, seq: int) -> _Misplaced:
     if head.seq != seq:
         return _Misplaced(
-            f"seq is {head.seq}, but {seq} is next: the trace has a hole or a line twice, and cannot be checked"
+            f"seq is {head.seq}, but {seq} is next: the trace has a gap or a duplicate line, and cannot be checked"
         )
     return _Misplaced(
         f"is of node {head.node!r}, incarnation {head.incarnation}, in the file of {file.node}.{file.incarnation}"
@@ -506,6 +506,6 @@ def _resolve(traces: Traces, pending: "array[int]") -> None:
             effect = bisect_right(traces.cause_first, len(traces.causes)) - 1
             raise CannotCheck(
                 f"{traces.place(effect)}: its cause {file.node}.{file.incarnation}.{seq} is not in {file.path}, which "
-                f"has {counts[number]} lines: an event must be out before any message that it sends"
+                f"has {counts[number]} lines: an event must be written before any message that it sends"
             )
         append(firsts[number] + seq - 1)

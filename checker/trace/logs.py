@@ -234,7 +234,7 @@ def _join(entries: Sequence[_Entry], manifest: Manifest, log: Log, notes: list[s
         for name in entry.kind.selector.joins if entry.kind else ():
             part = waiting.pop(group(entry, name), None)
             if part is None:
-                raise CannotCheck(f"{entry.place}: joins an earlier {name!r}, but there is none; is the log whole?")
+                raise CannotCheck(f"{entry.place}: joins an earlier {name!r}, but there is none; is the log complete?")
             entry.record[name] = part.record
             unused -= 1
     if unused:

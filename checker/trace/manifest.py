@@ -528,9 +528,9 @@ def _kind_errors(manifest: Manifest, kind: EventKind) -> Iterator[str]:
             yield f"event.{kind.name}.fields.{field}: there is no domain {domain!r}; declare it"
     for field in kind.branches:
         if _type_of(manifest, kind, field) not in ("enum", "bool"):
-            yield f"event.{kind.name}.branches: {field!r} is no enum or bool field of the event"
+            yield f"event.{kind.name}.branches: {field!r} is not an enum or bool field of the event"
     if kind.causes.each is not None and _type_of(manifest, kind, kind.causes.each) != "set":
-        yield (f"event.{kind.name}.causes.each: {kind.causes.each!r} is no set field of the event")
+        yield (f"event.{kind.name}.causes.each: {kind.causes.each!r} is not a set field of the event")
     for cause, pairs in kind.causes.carries.items():
         if cause not in manifest.kinds:
             yield f"event.{kind.name}.causes: there is no event {cause!r}"
@@ -560,7 +560,7 @@ def _kind_errors(manifest: Manifest, kind: EventKind) -> Iterator[str]:
         if opened not in manifest.kinds or opened == kind.name:
             yield f"event.{kind.name}.opens: there is no other event {opened!r}"
     if kind.opens_as is not None and not (kind.opens_as in manifest.kinds and manifest.kinds[kind.opens_as].opens):
-        yield f"event.{kind.name}.opens_as: {kind.opens_as!r} is no event that opens others"
+        yield f"event.{kind.name}.opens_as: {kind.opens_as!r} is not an event that opens others"
 
 
 def _type_of(manifest: Manifest, kind: EventKind, field: str) -> DomainType | None:

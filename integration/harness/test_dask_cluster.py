@@ -181,7 +181,7 @@ def test_ctrl_c_ends_a_swarm_and_takes_back_its_seeds(two_workers: Farm, tmp_pat
 def test_a_scheduler_that_dies_ends_what_waits_for_it(tmp_path: Path) -> None:
     with farm(tmp_path) as own:
         own.add("one")
-        with connect(own.address) as cluster, pytest.raises(CannotCheck, match="is gone, and with it all"):
+        with connect(own.address) as cluster, pytest.raises(CannotCheck, match="is gone, and all running tasks"):
             killing = threading.Timer(0.5, own.scheduler.kill)
             killing.start()
             cluster.call(RemoteCall("a nap", time.sleep, (60,)))
@@ -205,7 +205,7 @@ def refused(lock: LockRun, tmp_path: Path, address: str, *more: str) -> list[str
     ("address", "why"),
     [
         ("tcp://127.0.0.1:{free}", "Timed out trying to connect to"),
-        ("127.0.0.1:{mute}", "what listens there says nothing"),
+        ("127.0.0.1:{mute}", "the listener does not respond"),
         ("smtp://there:1", "unknown address scheme 'smtp'"),
         ("no such host", "missing port number"),
     ],

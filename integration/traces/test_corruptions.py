@@ -207,7 +207,7 @@ def test_the_hole_of_a_lost_line_cannot_be_checked(kind: str, sources: list[Beha
     verdict = verify(run, Options())
     assert (verdict.status, verdict.exit_code) == ("unchecked", 2)
     [reason] = verdict.reasons
-    assert f"{file}:{lost}: seq is {lost + 1}, but {lost} is next: the trace has a hole" in reason
+    assert f"{file}:{lost}: seq is {lost + 1}, but {lost} is next: the trace has a gap" in reason
 
 
 def test_an_event_before_its_own_cause_cannot_be_checked(sources: list[Behaviour], tmp_path: Path) -> None:

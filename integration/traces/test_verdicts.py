@@ -186,17 +186,17 @@ def inadequate(run: Path) -> str:
 
 def garbled_line(run: Path) -> str:
     file = change_line(run, 9, lambda line: "\xff\x00{ no json\n")
-    return f"{file}:9: is no JSON object"
+    return f"{file}:9: is not a JSON object"
 
 
 def truncated_middle_line(run: Path) -> str:
     file = change_line(run, 9, lambda line: line[: len(line) // 2] + "\n")
-    return f"{file}:9: is no JSON object"
+    return f"{file}:9: is not a JSON object"
 
 
 def line_joined_with_the_next(run: Path) -> str:
     file = change_line(run, 9, lambda line: line.rstrip("\n"))
-    return f"{file}:9: is no JSON object"
+    return f"{file}:9: is not a JSON object"
 
 
 def other_schema_version(run: Path) -> str:
@@ -206,12 +206,12 @@ def other_schema_version(run: Path) -> str:
 
 def hole(run: Path) -> str:
     file = change_line(run, 9, lambda line: "")
-    return f"{file}:9: seq is 10, but 9 is next: the trace has a hole or a line twice"
+    return f"{file}:9: seq is 10, but 9 is next: the trace has a gap or a duplicate line"
 
 
 def line_twice(run: Path) -> str:
     file = change_line(run, 9, lambda line: line * 2)
-    return f"{file}:10: seq is 9, but 10 is next: the trace has a hole or a line twice"
+    return f"{file}:10: seq is 9, but 10 is next: the trace has a gap or a duplicate line"
 
 
 def beginning_that_is_missing(run: Path) -> str:
@@ -244,7 +244,7 @@ def missing_field(run: Path) -> str:
 def cause_of_no_trace(run: Path) -> str:
     number, line = next((n, line) for n, line in enumerate(_lines(run, DAMAGED), 1) if '"event":"Accept"' in line)
     file = change_line(run, number, lambda _: re.sub(r'"cause":\["[^"]+"\]', '"cause":["n9.1.5"]', line) + "\n")
-    return f"{file}:{number}: the cause 'n9.1.5' is of no trace file of this run"
+    return f"{file}:{number}: the cause 'n9.1.5' is not in any trace file of this run"
 
 
 def cause_after_the_end(run: Path) -> str:
@@ -260,12 +260,12 @@ def empty_file(run: Path) -> str:
 
 def file_that_is_missing(run: Path) -> str:
     (run / "traces" / DAMAGED).unlink()
-    return "is of no trace file of this run"
+    return "is not in any trace file of this run"
 
 
 def no_traces(run: Path) -> str:
     shutil.rmtree(run / "traces")
-    return f"{run}: is no run directory: it has no folder traces/ with the nodes' files"
+    return f"{run}: is not a run directory: it has no folder traces/ with the nodes' files"
 
 
 def no_history(run: Path) -> str:
@@ -353,7 +353,7 @@ def test_a_directory_that_is_not_there_cannot_be_checked(tmp_path: Path) -> None
         [BIN / "checker", "verify", tmp_path / "nowhere"], capture_output=True, text=True, timeout=TIMEOUT_S, cwd=ROOT
     )
     assert result.returncode == 2
-    assert f"could not check: {tmp_path / 'nowhere'}: is no run directory" in result.stdout
+    assert f"could not check: {tmp_path / 'nowhere'}: is not a run directory" in result.stdout
     assert not (tmp_path / "nowhere").exists()
 
 
@@ -369,7 +369,7 @@ def test_with_a_jar_that_is_no_tlc_nothing_can_be_checked(baseline: Path, tmp_pa
     with zipfile.ZipFile(tmp_path / "other.jar", "w") as jar:
         jar.writestr("META-INF/MANIFEST.MF", "Manifest-Version: 1.0\n")
     result = verify(baseline, "--tlc-jar", str(tmp_path / "other.jar"))
-    cannot_check(result, "other.jar: has no tlc2/TLC.class inside, so it is no TLC; name a tla2tools.jar")
+    cannot_check(result, "other.jar: has no tlc2/TLC.class inside, so it is not TLC; name a tla2tools.jar")
 
 
 # -- the format --------------------------------------------------------------------------------------------------------

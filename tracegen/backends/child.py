@@ -39,7 +39,7 @@ class Child:
             self._pipe.send((function, arguments))
             is_returned, returned = self._pipe.recv()
         except (EOFError, OSError):
-            raise HarnessError(f"a worker process died {self.end()}, out of memory perhaps") from None
+            raise HarnessError(f"a worker process died {self.end()}, possibly out of memory") from None
         if not is_returned:
             raise returned
         return returned

@@ -129,7 +129,7 @@ class RealCluster(PluginCluster):
         described = self.system.cluster[node]
         async with self._locks[node]:
             if self.state(node) != "gone":
-                raise HitByAnotherFault(f"{node} runs already; it cannot be started")
+                raise HitByAnotherFault(f"{node} is already running; it cannot be started")
             if node in self._started:
                 self._crashes += [] if node in self._may_die else [self._death(node)]
                 await self._end(node, signal.SIGKILL)  # the processes that it has left
@@ -303,7 +303,7 @@ class RealCluster(PluginCluster):
         reason = "its readiness check fails"
         while time.monotonic() < end_s:
             if name in self._may_die:
-                raise HitByAnotherFault(f"{name} was ended while it started")
+                raise HitByAnotherFault(f"{name} was stopped during startup")
             if self.state(name) == "gone":
                 raise HarnessError(f"a node does not start, or does not stay in the foreground: {self._death(name)}")
             try:

@@ -29,13 +29,15 @@ def block_command(
     crash: Annotated[
         str | None, typer.Option(metavar="COMMAND", help="Your own way to break the server, run in each round.")
     ] = None,
-    claim: Annotated[list[Guarantee] | None, typer.Option(help="A further promise to hold it to; repeatable.")] = None,
+    claim: Annotated[list[Guarantee] | None, typer.Option(help="An additional promise to check; repeatable.")] = None,
     rounds: Annotated[int, typer.Option(min=1, help="How many breaks.")] = BlockPlan.rounds,
     requests: Annotated[int, typer.Option(min=1, help="Requests before each.")] = BlockPlan.requests,
     depth: Annotated[int, typer.Option(min=1, max=256, help="Requests in flight.")] = BlockPlan.depth,
     blocks: Annotated[int, typer.Option(min=1, max=8192, help="How many blocks of 4 KiB to use.")] = BlockPlan.blocks,
     seed: Annotated[int, typer.Option(help="Decides the requests.")] = BlockPlan.seed,
-    timeout: Annotated[float, typer.Option(min=0, help="Seconds for a round, or to come back.")] = BlockPlan.timeout_s,
+    timeout: Annotated[
+        float, typer.Option(min=0, help="Timeout for a round or a restart, in seconds.")
+    ] = BlockPlan.timeout_s,
     runs: Runs = Path("runs"),
     as_json: AsJson = False,
 ) -> None:
@@ -49,7 +51,7 @@ def block_command(
     """
     connect = _connector(nbd or [], iscsi or [])
     if not overwrite:
-        raise HarnessError(f"this overwrites the first {4 * blocks} KiB of the device; give --overwrite if it may")
+        raise HarnessError(f"this overwrites the first {4 * blocks} KiB of the device; confirm with --overwrite")
     plan, run_paths = BlockPlan(rounds, requests, depth, blocks, seed, timeout, claim or ()), new_run(runs, "block")
     system = BlockServer(plan, connect, partial(_crash, crash, run_paths, timeout) if crash else None, server)
     exit_with(checked_run(system, system.scenario, run_paths), as_json)

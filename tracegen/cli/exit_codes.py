@@ -36,12 +36,12 @@ EXIT_CODES: Final = {
         "nothing was found (with --mutant: some seed shows it)",
         "something was found, or TLC and the simulator's checks disagree: shrink the kept run (with --mutant: no seed "
         "shows it)",
-        "some run could not be made",
+        "some run could not be executed",
     ),
     "soak": ExitCodes(
         "runs were accepted, and none failed",
         "some failed: they are kept, and `tracegen replay` runs them again",
-        "some could not be made, or none came to a verdict",
+        "some could not be executed, or none reached a verdict",
     ),
     "s3": ExitCodes(
         "no promise is broken",
@@ -53,5 +53,5 @@ EXIT_CODES: Final = {
         "one is: the output has the requests that show it",
         "no verdict: the device cannot be reached, written, or read back",
     ),
-    "new-system": ExitCodes("the plug-in was written", "", "its folder is there already, or the name is not valid"),
+    "new-system": ExitCodes("the plug-in was written", "", "its folder already exists, or the name is not valid"),
 }

@@ -65,7 +65,7 @@ def mutants_command(
     module: Annotated[
         list[str] | None, typer.Option(help="Of this directory or file (repeatable).", rich_help_panel=_AUTO)
     ] = None,
-    sample: Annotated[int | None, typer.Option(min=1, help="Try only so many.", rich_help_panel=_AUTO)] = None,
+    sample: Annotated[int | None, typer.Option(min=1, help="Try only this many.", rich_help_panel=_AUTO)] = None,
     seed: Annotated[int, typer.Option(min=0, help="Draws the sample.", rich_help_panel=_AUTO)] = 1,
 ) -> None:
     """Check that deliberate bugs of the server are caught.

@@ -67,7 +67,7 @@ def parse_seeds(text: str | None) -> tuple[int, ...]:
         raise HarnessError(f"--seeds is {text!r}; use a number such as 7, or a range such as 1..50")
     first, last = int(found[1]), int(found[2] or found[1])
     if not first <= last < first + SEEDS_MAX:
-        raise HarnessError(f"--seeds is {text!r}; use a range that goes up, with {SEEDS_MAX:,} seeds at most")
+        raise HarnessError(f"--seeds is {text!r}; use an ascending range, with {SEEDS_MAX:,} seeds at most")
     return tuple(range(first, last + 1))
 
 

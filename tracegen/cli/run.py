@@ -65,7 +65,7 @@ def run_command(
     faults: Annotated[
         str | None, _rotation_option(f"With commas: {', '.join(PRESETS)}, its own; or none.", "those it declares")
     ] = None,
-    seconds: Annotated[float | None, _rotation_option("The least duration of the load.", "20", min=0)] = None,
+    seconds: Annotated[float | None, _rotation_option("The minimum duration of the load.", "20", min=0)] = None,
     fault_seconds: Annotated[
         float | None, _rotation_option("How long a fault lasts. Exceed the election time-out.", "2", min=0.1)
     ] = None,
@@ -103,7 +103,7 @@ def run_command(
         raise HarnessError(f"give either a scenario, or --system with the options under '{_ROTATION}' in --help")
     found = found if seed is None else replace(found, seed=seed)
     if out is not None and out.exists() and (not out.is_dir() or any(out.iterdir())):
-        raise HarnessError(f"--out {out}: there is something already; name a directory that does not exist")
+        raise HarnessError(f"--out {out}: already exists; name a directory that does not exist")
     run_paths = RunPaths(out) if out else new_run(runs, f"{found.name}-{found.seed}")
     if checks:
         exit_with(checked_run(loaded, found, run_paths, backend=backend, keep=keep), as_json)
@@ -146,7 +146,7 @@ def new_system_command(
         shutil.copy(TOY / "server.py", file.parent)
     except OSError as error:
         raise HarnessError(f"cannot create {name}: {error.strerror}; choose another name") from None
-    echo(f"Wrote {file}, and a toy server beside it. It runs as it is: tracegen run --system {name}")
+    echo(f"Wrote {file}, and a toy server next to it. It runs as it is: tracegen run --system {name}")
 
 
 def checked_run(

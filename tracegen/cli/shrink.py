@@ -65,7 +65,7 @@ def summary_of(shrunk: Shrunk, file: Path) -> list[str]:
 def _confirm(shrunk: Shrunk, run_paths: RunPaths) -> int:
     """Run the small scenario once more, for TLC. Returns the exit code."""
     if run_paths.root.exists():
-        raise HarnessError(f"{run_paths.root}: there is something already; remove it, or use --no-check")
+        raise HarnessError(f"{run_paths.root}: already exists; remove it, or use --no-check")
     small = shrunk.scenario
 
     async def again() -> int:

@@ -85,7 +85,7 @@ class Control:
             except Exception as error:  # requests are expected to fail during a fault
                 reason = f"; the last error was {describe(error)}"
             time.sleep(POLL_S)
-        raise NoEffect(f"waited {self._timeout_s:g} s in vain for {what}{reason}")
+        raise NoEffect(f"timed out after {self._timeout_s:g} s waiting for {what}{reason}")
 
     def await_writes(self, count: int) -> None:
         """Wait until this many further writes of clients have been acknowledged. Raises NoEffect as `until` does."""

@@ -49,10 +49,10 @@ class TableReader:
         """A non-empty string; required if there is no default."""
         value = self._take(key, default)
         if value is None:
-            self._errors.append(f"{self.name(key)} is missing; give a text")
+            self._errors.append(f"{self.name(key)} is missing; give a string")
             return ""
         if not isinstance(value, str) or not value.strip():
-            self.error(key, f"is {value!r}", "use a text that is not empty")
+            self.error(key, f"is {value!r}", "use a non-empty string")
             return default or ""
         return value
 
@@ -85,7 +85,7 @@ class TableReader:
         value = self._take(key, None)
         if isinstance(value, str | int | float):
             return value
-        self.error(key, f"is {value!r}", "use a text, a number, or true or false")
+        self.error(key, f"is {value!r}", "use a string, a number, or true or false")
         return ""
 
     def pair(self, key: str, default: tuple[int, int], low: int, high: int) -> tuple[int, int]:

@@ -57,7 +57,7 @@ class ClockSkew(_ClockFault):
     """The clock runs too fast or too slow: it drifts in steps, and is corrected at the end."""
 
     name = "clock_skew"
-    predicate = "has a clock that goes wrong"
+    predicate = "has a drifting clock"
     parameters = ("skew_ms", "period_s")
 
     async def hold(self) -> Effect:

@@ -213,7 +213,7 @@ class Mangle(_LinkFault[WithFrames]):
     """
 
     name = "mangle"
-    predicate = "has links that lose, double, alter and reorder"
+    predicate = "has links that drop, duplicate, alter and reorder"
     needs = Capability.SIMULATION
     parameters = ("drop_share", "double_share", "overtake_share", "alter_share")
     may_hit_all = True

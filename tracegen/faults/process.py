@@ -90,7 +90,7 @@ class Restart(NodeOutage[Cluster]):
     """A graceful restart: the node drains and stops, and is started again after a while."""
 
     name = "restart"
-    predicate = "is asked to end and started again"
+    predicate = "is stopped gracefully and restarted"
 
     async def stop(self, node: str) -> int:
         return await self.cluster.terminate(node)

@@ -90,7 +90,7 @@ def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, s
     if len(nodes) < NODES_FOR[spec.shape]:
         yield "shape", f"is {spec.shape!r}", f"that takes {NODES_FOR[spec.shape]} nodes or more"
     if spec.shape == "ring" and spec.target != "all":
-        yield "target", f"is {spec.target!r}", 'a ring is of all nodes: use target = "all"'
+        yield "target", f"is {spec.target!r}", 'a ring includes all nodes: use target = "all"'
     if spec.target == "all" and not declaration(spec.nemesis).may_hit_all and spec.shape != "ring":
         able = ", ".join(each.name for each in _ALL if each.may_hit_all)
         yield "target", "is 'all'", f"only {able} can hit all; name a node or use random"

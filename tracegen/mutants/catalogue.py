@@ -100,7 +100,7 @@ def find(name: str) -> Mutant:
             return Mutant(tuple(of_diff(text)))
         return msgspec.toml.decode(text, type=Mutant)
     except (OSError, ValueError) as error:
-        raise HarnessError(f"{file} is no mutant that can be used: {error}") from error
+        raise HarnessError(f"{file} is not a usable mutant: {error}") from error
 
 
 def write_mutant(changes: Sequence[SourceChange], file: Path) -> None:
@@ -152,5 +152,5 @@ def of_diff(text: str) -> Iterator[SourceChange]:
                 after.append(rest or "\n")
                 left[1] -= 1
             if min(left) < 0 or sign not in " -+\\\n":
-                raise ValueError(f"the hunk {hunk[0]} of {file} is not as long as it says")
+                raise ValueError(f"the hunk {hunk[0]} of {file} does not match its declared length")
         yield SourceChange(file, "".join(before), "".join(after))

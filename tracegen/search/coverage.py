@@ -21,7 +21,7 @@ Branch = tuple[str, str]
 """An action, and `field=value`, or "" for the action itself."""
 
 UNREACHABLE: Final[dict[Branch, str]] = {
-    ("Claim", "outcome=replayed"): "a claim finds nothing, so no write of its was recorded",
+    ("Claim", "outcome=replayed"): "a claim finds nothing, so none of its writes was recorded",
     (
         "Claim",
         "operation=read",

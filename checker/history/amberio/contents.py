@@ -23,7 +23,7 @@ def check(served: TracedResponses, operations: Sequence[ObjectOperation]) -> Ite
         elif read.of_version == NULL_VERSION and proposals:
             yield from _check_null_version(read, proposals, null_makers[read.path, read.generation or 0])
             if read.sha256 and bodies.get((read.path, read.etag)) not in (None, read.sha256):
-                yield read, f"it got other bytes than those of the etag {read.etag}"
+                yield read, f"it got bytes that do not match the etag {read.etag}"
 
 
 def _check_content(read: ObjectOperation, proposals: Sequence[TracedEvent]) -> Iterator[tuple[ObjectOperation, str]]:

@@ -49,7 +49,7 @@ def _check_objects(checked: Orders, operation: ObjectOperation, etags: Mapping[s
             what = "not there" if etag is None else f"there with etag {etag}"
             order.known.report(
                 "listed-rightly",
-                f"{operation.id} (list) reported that the path is {what}, which it was not at any moment meanwhile",
+                f"{operation.id} (list) reported that the path is {what}, which was never true during the request",
                 operation,
             )
 
@@ -97,6 +97,6 @@ def check_copies(checked: Orders, copies: Sequence[ObjectOperation]) -> None:
             checked[copy.path].known.report(
                 "copied-rightly",
                 f"{copy.id} (copy) made generation {copy.generation} with etag {made.etag}, {made.size_bytes} bytes "
-                f"and sha256 {made.sha256}, which {copy.source} had not at any moment meanwhile",
+                f"and sha256 {made.sha256}, which {copy.source} never had during the request",
                 copy,
             )

@@ -224,7 +224,7 @@ def _miscounted(run: ClusterRunFile, operations: Sequence[ObjectOperation]) -> I
         if found[outcome] != count:
             yield (
                 f"run.json counts {count:,} operations ({outcome}), but {HISTORY_FILE} has {found[outcome]:,}: "
-                "they are of two runs, or the history is not whole"
+                "they are from different runs, or the history is incomplete"
             )
     last = {operation.client: operation.op for operation in operations}
     for client in sorted(run.clients.keys() | last.keys() if run.clients else ()):

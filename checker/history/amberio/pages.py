@@ -149,7 +149,7 @@ def _reordered(operation: ObjectOperation, pages: Mapping[int, Page]) -> str:
         traced = {item.versions for page in pages.values() for item in page.items if item.path == path}
         is_whole = len(traced) == 1 and set(listed) == set(*traced)
         if NULL_VERSION in listed and is_whole and tuple(reversed(listed)) not in traced:
-            return f"{path} is listed with the versions {listed}, and no page has them so"
+            return f"{path} is listed with the versions {listed}, which matches no page"
     return ""
 
 

@@ -30,7 +30,7 @@ def _check_applied(known: PathHistory, number: int) -> None:
     elif maker.condition == "etag_is" and not _may_have_etag(was_live, before, maker.condition_etag):
         _fault(known, number, f"asked for etag {maker.condition_etag}", before)
     elif maker.condition == "etag_is_not" and was_live and before.etag == maker.condition_etag:
-        _fault(known, number, f"asked for another etag than {maker.condition_etag}", before)
+        _fault(known, number, f"asked for an etag other than {maker.condition_etag}", before)
     elif maker.condition == "generation_is" and not _is_generation(known, number - 1, maker.condition_generation):
         _fault(known, number, f"asked for generation {maker.condition_generation}", before)
 
@@ -62,7 +62,7 @@ def _check_refusals(order: GenerationOrder) -> None:
             order.known.report(
                 "refused-rightly",
                 f"{operation.id} ({operation.kind}, condition {operation.condition}) was refused with status "
-                f"{operation.status}, but generation {number} satisfied it all the while",
+                f"{operation.status}, but generation {number} satisfied it throughout",
                 operation,
                 *([scenario] if scenario is not None else []),
             )

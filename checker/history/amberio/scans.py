@@ -154,7 +154,7 @@ def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str |
         responses = [merged[cause] for cause in line.cause if cause in merged]
         missing = _left_out(line, responses, internal, node, deleted)
         if missing is not None:
-            wrong = f"{node} left {missing} out of a page, though all responses that it was merged from had it alike"
+            wrong = f"{node} left {missing} out of a page, though all responses that it was merged from agreed on it"
             yield Anomaly("merged", wrong, key=missing)
 
 

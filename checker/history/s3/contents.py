@@ -99,7 +99,9 @@ def _is_range_of(put: S3Exchange, read: S3Exchange) -> bool:
 def _check_headers(put: S3Exchange, read: S3Exchange, findings: Findings) -> None:
     if put.is_ok and read.request.action == "GetObject":
         is_same = bool(read.reply.etag) and read.reply.etag == put.reply.etag
-        reason = "the bytes come with another ETag than their write got" if put.reply.etag else "the write got no ETag"
+        reason = (
+            "the bytes come with a different ETag than their write got" if put.reply.etag else "the write got no ETag"
+        )
         findings.check("one-etag", is_same, reason, put, read)
     if read.request.if_match:
         is_wanted = read.request.if_match in (read.reply.etag, put.reply.etag)

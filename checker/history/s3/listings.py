@@ -93,7 +93,7 @@ def _flaw(page: S3Exchange, names: Names) -> str:
     if request.limit and len(_names(page)) > request.limit:
         return f"the page has more entries than max-keys={request.limit} allows"
     if foreign := [name for name in _names(page) if name not in names]:
-        return f"the page has {foreign[0]!r}, which is no key or common prefix of this list"
+        return f"the page has {foreign[0]!r}, which is not a key or common prefix of this list"
     if reply.is_truncated and request.action == "ListObjectsV2" and not reply.next_token:
         return "the page is truncated, but has no continuation token"
     return ""

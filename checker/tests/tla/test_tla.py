@@ -107,7 +107,7 @@ def test_every_action_that_replays_is_a_flat_list_with_its_guards_before_its_pri
         waiting = [kind.replay]
         while waiting:
             definition = read.definitions[waiting.pop()]
-            assert definition.conjuncts, f"{definition.name} is no flat list of conjuncts"
+            assert definition.conjuncts, f"{definition.name} is not a flat list of conjuncts"
             primed = [source.has_prime(text) for text in definition.conjuncts]
             assert primed == sorted(primed), f"{definition.name} has a guard after a prime"
             calls = [call[0] for call in map(source.call, definition.conjuncts) if call is not None]

@@ -143,7 +143,7 @@ def test_a_jar_without_tlc_cannot_check(tmp_path: Path, monkeypatch: pytest.Monk
     with zipfile.ZipFile(tmp_path / "other.jar", "w") as archive:
         archive.writestr("a/B.class", b"")
     monkeypatch.setenv("TLA2TOOLS_JAR", str(tmp_path / "other.jar"))
-    with pytest.raises(CannotCheck, match=r"\$TLA2TOOLS_JAR=.* is no TLC"):
+    with pytest.raises(CannotCheck, match=r"\$TLA2TOOLS_JAR=.* is not TLC"):
         tlc.locate()
 
 

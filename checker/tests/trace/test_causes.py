@@ -106,7 +106,7 @@ def test_a_cause_that_must_be_of_the_same_node_is_not_of_another(lock: LockRun) 
     lock.add("b", "Take", "door", "a.1.2", fence=25, was_fence=5, mode="patient")
     broken = first_broken(lock)
     assert broken is not None and (broken.position, broken.rule) == (2, "causes")
-    assert broken.text == "Take may be caused by a Make of its own node only; its cause a.1.2 is one of another"
+    assert broken.text == "Take may be caused by a Make of its own node only; its cause a.1.2 is on another node"
 
 
 @pytest.fixture

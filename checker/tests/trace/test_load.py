@@ -59,7 +59,7 @@ def test_a_garbled_line_is_named(lock: LockRun) -> None:
 def test_a_line_that_is_no_json_is_named_and_shown(lock: LockRun) -> None:
     lock.edit("b", lambda text: text + "what?\n")
     message = complaint(lock)
-    assert f"{lock.file('b')}:5: is no JSON object" in message and "what?" in message
+    assert f"{lock.file('b')}:5: is not a JSON object" in message and "what?" in message
 
 
 def test_another_version_of_the_format_is_refused_with_both_versions(lock: LockRun) -> None:
@@ -108,7 +108,7 @@ def test_a_cause_that_no_file_has_is_an_error(lock: LockRun) -> None:
     lock.edit("b", lambda text: rewritten(text, 2, cause=["a.1.99"]))
     assert f"{lock.file('b')}:2: its cause a.1.99 is not in {lock.file('a')}" in complaint(lock)
     lock.edit("b", lambda text: rewritten(text, 2, cause=["z.1.2"]))
-    assert f"{lock.file('b')}:2: the cause 'z.1.2' is of no trace file" in complaint(lock)
+    assert f"{lock.file('b')}:2: the cause 'z.1.2' is not in any trace file" in complaint(lock)
 
 
 def test_a_truncated_last_line_is_left_out_and_noted(lock: LockRun) -> None:
@@ -138,5 +138,5 @@ def test_a_file_with_a_strange_name_is_an_error(lock: LockRun) -> None:
 
 
 def test_a_folder_without_traces_is_no_run(tmp_path: Path, lock: LockRun) -> None:
-    with pytest.raises(CannotCheck, match="is no run directory"):
+    with pytest.raises(CannotCheck, match="is not a run directory"):
         load(tmp_path, manifests.read(lock.manifest))

@@ -21,10 +21,10 @@ SPECS = Path(__file__).parents[3] / "spec"
         ('trace_module = "LockTrace"', 'trace_module = "Lack"', "there is no"),
         ('type = "rank"', 'type = "rang"', "domain.fence: Invalid enum value 'rang'"),
         ('fence = "fence", by', 'fence = "fance", by', "event.Make.fields.fence: there is no domain 'fance'"),
-        ('branches = ["held"]', 'branches = ["fence"]', "event.Look.branches: 'fence' is no enum or bool"),
+        ('branches = ["held"]', 'branches = ["fence"]', "event.Look.branches: 'fence' is not an enum or bool"),
         ('Look = ["fence"]', 'Look = ["mode"]', "event.Give.causes.Look: 'mode' must be a field of Give"),
         ('Look = ["fence"]', 'Lock = ["fence"]', "event.Give.causes: there is no event 'Lock'"),
-        ('count = 1, Look = ["fence"]', 'each = "fence"', "event.Give.causes.each: 'fence' is no set field"),
+        ('count = 1, Look = ["fence"]', 'each = "fence"', "event.Give.causes.each: 'fence' is not a set field"),
         (
             'count = 1, Look = ["fence"]',
             'parts = { seen = ["Take"] }, Look = []',

@@ -96,7 +96,7 @@ class PoweredDisk(MountedDisk):
             async with asyncio.timeout(RESPONSE_S):
                 return int(await process.stdout.readline())
         except (ValueError, TimeoutError, ConnectionError) as error:
-            raise HarnessError(f"the disk at {self._mountpoint} does not obey {command!r}: {error!r}") from error
+            raise HarnessError(f"the disk at {self._mountpoint} does not respond to {command!r}: {error!r}") from error
 
     def _send(self, word: str) -> asyncio.subprocess.Process:
         if self._process is None or self._process.stdin is None:

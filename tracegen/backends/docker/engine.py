@@ -63,7 +63,7 @@ def engine_errors() -> Iterator[None]:
         message = " ".join(str(getattr(error, "explanation", None) or error).split())
         if "Permission denied" in message or "PermissionError" in message:
             raise HarnessError(
-                f"the Docker engine lets only root and the group docker in: usermod -aG docker USER, {INSTEAD}"
+                f"the Docker engine admits only root and the docker group: usermod -aG docker USER, {INSTEAD}"
             ) from error
         if not isinstance(error, docker.errors.APIError):
             raise HarnessError(

@@ -323,7 +323,9 @@ class SimLoop(asyncio.BaseEventLoop):
         while not self._stopping:  # type: ignore[attr-defined]
             self.steps += len(ready)
             if self.steps > self._steps_max:
-                raise Stuck(f"{self.steps:,} steps are done at {self._now_s:.3f} s, and no end; {self._waiting()}")
+                raise Stuck(
+                    f"{self.steps:,} steps have run at {self._now_s:.3f} s, without finishing; {self._waiting()}"
+                )
             for _ in range(len(ready)):
                 handle = ready.popleft()
                 if handle._is_cancelled or (self._may_be_out and self._is_out(handle)):
@@ -350,10 +352,10 @@ class SimLoop(asyncio.BaseEventLoop):
         while timers and timers[0][2]._is_cancelled:
             heapq.heappop(timers)
         if not timers:
-            raise Stuck(f"nothing is left to happen at {self._now_s:.3f} s, and yet somebody waits")
+            raise Stuck(f"nothing is left to happen at {self._now_s:.3f} s, but a task is still waiting")
         self._now_s = max(self._now_s, timers[0][0])
         if self._now_s > self._end_s:
-            raise Stuck(f"somebody still waits after {self._now_s:g} s; {self._waiting()}")
+            raise Stuck(f"a task is still waiting after {self._now_s:g} s; {self._waiting()}")
 
     def _waiting(self) -> str:
         """Where the harness waits: the innermost frame of each of its tasks."""

@@ -72,7 +72,7 @@ def test_describe_shows_which_archive_is_behind_the_cluster() -> None:
         (("sim", "--target", "crash", "--mutant", "no-such"), "rename-before-fsync"),
         (("mutants", "no-such"), "no mutant is called 'no-such'"),
         (("mutants", "--seeds", "many"), "--seeds is 'many'; use a number such as 7, or a range such as 1..50"),
-        (("mutants", "--seeds", "9..3"), "--seeds is '9..3'; use a range that goes up"),
+        (("mutants", "--seeds", "9..3"), "--seeds is '9..3'; use an ascending range"),
     ],
 )
 def test_a_mistake_is_answered_with_a_line_that_helps(arguments: tuple[str, ...], expected: str) -> None:
@@ -86,5 +86,5 @@ def test_a_run_directory_that_is_in_use_is_not_overwritten(tmp_path: Path) -> No
     (tmp_path / "precious").write_text("keep me")
     code, text = invoke("run", "quiet", "--out", str(tmp_path))
     assert code == 2
-    assert "there is something already" in text
+    assert "already exists" in text
     assert (tmp_path / "precious").read_text() == "keep me"

@@ -148,13 +148,13 @@ ARCHIVE = 'kind = "s3"\nmode = "write_back"\n'
         ),
         (
             f'[archive]\n{ARCHIVE}rules = [{{ prefix = "other/", mode = "none" }}]',
-            "archive.rules[0].prefix is 'other/'; no key begins so: they all begin with 'x/'",
+            "archive.rules[0].prefix is 'other/'; no key has this prefix: they all begin with 'x/'",
         ),
         (f"[archive]\n{ARCHIVE}settings = {{ mode = 1 }}", "archive.settings.mode has a key of its own; set mode in"),
         (f"[archive]\n{ARCHIVE}settings = {{ s3 = 1 }}", "archive.settings.s3 is set by the harness; leave it out"),
         (
             f"[archive]\n{ARCHIVE}settings = {{ a = [] }}",
-            "archive.settings.a is []; use a text, a number, or true or false",
+            "archive.settings.a is []; use a string, a number, or true or false",
         ),
         (
             '[[faults]]\nnemesis = "archive_down"',

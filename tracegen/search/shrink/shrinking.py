@@ -46,7 +46,7 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
     whole = recorded(run_paths)
     original, _ = check_run(run_paths)
     if not original.anomalies:
-        raise HarnessError(f"{run_paths.root}: nothing is wrong with this run; there is nothing to make small")
+        raise HarnessError(f"{run_paths.root}: nothing is wrong with this run; there is nothing to shrink")
     with Attempts(report.mutants, budget_s) as attempts:
         notify(f"{len(whole.operations)} operations, done again")
         attempts.aim_at(original, report.seed)
@@ -57,7 +57,7 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
             )
         if start is None:
             raise HarnessError(
-                f"{run_paths.root}: what it did does not fail when it is done again, operation by operation"
+                f"{run_paths.root}: the failure does not recur when the run is replayed operation by operation"
             )
         small = smaller(start, [anomaly.key for anomaly in original.anomalies], attempts)
         small = attempts.failing(renamed(small)) or small
@@ -171,7 +171,7 @@ def _version(version: int | None) -> str:
 
 def _response(operation: ObjectOperation) -> str:
     if operation.outcome == "unknown":
-        return "it never learns what came of it"
+        return "it never learns the outcome"
     if operation.outcome == "failed":
         return f"refused, {operation.status}" if operation.status else "no answer, and nothing done"
     for listed, what in ((operation.paths, "paths"), (operation.listed, "paths"), (operation.versions, "versions")):

@@ -171,7 +171,7 @@ def discarded(traces: Path, injections: Sequence[Fault], engine: str = "sqlite")
     taking = TAKES_DISKS | ENDS_PROCESSES if engine == "memory" else TAKES_DISKS
     hit = {node for injection in injections if injection.kind in taking for node in injection.nodes}
     gave_up = {file.stem.rpartition(".")[0] for file in traces.glob("*.ndjson") if _LOSES.search(file.read_bytes())}
-    return [f"{node} gave up what its disk held, though no fault had taken it" for node in sorted(gave_up - hit)]
+    return [f"{node} discarded its disk's data, though no fault had damaged it" for node in sorted(gave_up - hit)]
 
 
 class _TombstoneEvent(msgspec.Struct, gc=False):

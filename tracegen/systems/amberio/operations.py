@@ -183,7 +183,7 @@ def _read(
     client = reader.matching("client", _CLIENT, "a name of letters and digits")
     op = reader.integer("op", last[client] + 1, 1, 10**9)
     if op <= last[client]:
-        reader.error("op", f"is {op}", f"{client} is at {last[client]} already: numbers of a client go up")
+        reader.error("op", f"is {op}", f"{client} is at {last[client]} already: a client's numbers must increase")
     operation = Listed(
         at_s=reader.number("at_s", 0.0, 0.0, duration_s),
         client=client,

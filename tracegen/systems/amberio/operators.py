@@ -173,7 +173,7 @@ class Operators(Workload, ABC):
                 case ["factor", factor, quorum]:
                     replication = {"factor": int(factor), "write_quorum": int(quorum)}
                 case _:
-                    raise HarnessError(f"cluster.changes: {clause.strip()!r} is no step; see {__name__}")
+                    raise HarnessError(f"cluster.changes: {clause.strip()!r} is not a step; see {__name__}")
         return {"nodes": nodes, **replication}
 
     async def _insist(self, topic: Topic, request: Request) -> None:

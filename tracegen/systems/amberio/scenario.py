@@ -132,7 +132,7 @@ def read_archive(reader: TableReader, key_prefix: str) -> ArchiveShape:
 def _rule(reader: TableReader, key_prefix: str) -> ModeRule:
     prefix = reader.text("prefix")
     if prefix and not prefix.startswith(key_prefix) and not key_prefix.startswith(prefix):
-        reader.error("prefix", f"is {prefix!r}", f"no key begins so: they all begin with {key_prefix!r}")
+        reader.error("prefix", f"is {prefix!r}", f"no key has this prefix: they all begin with {key_prefix!r}")
     rule = ModeRule(prefix, reader.choice("mode", None, MODES))
     reader.finish()
     return rule
@@ -151,7 +151,7 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
         elif key in OF_THE_HARNESS:
             reader.error(key, "is set by the harness", "leave it out; use archive.kind")
         elif not _NAME.fullmatch(key):
-            reader.error(key, "is no name of a setting", "use lower-case letters, digits and _")
+            reader.error(key, "is not a valid setting name", "use lower-case letters, digits and _")
         else:
             found[key] = reader.knob(key)
     return found
@@ -470,7 +470,7 @@ def _workload(reader: TableReader, *, is_listed: bool) -> LoadShape:
     usual = LoadShape()
     for key in reader.keys if is_listed else ():
         if key not in OF_LISTED:
-            reader.error(key, "does nothing beside [[operations]]", f"leave it out; {', '.join(OF_LISTED)} counts")
+            reader.error(key, "does nothing with [[operations]]", f"leave it out; {', '.join(OF_LISTED)} counts")
     keys = reader.integer("keys", usual.keys, 1, KEYS_MAX)
     hot_keys = reader.integer("hot_keys", min(usual.hot_keys, keys), 0, KEYS_MAX)
     if hot_keys > keys:

@@ -155,7 +155,7 @@ class ObjectClients(_OfScenario):
 
     def post_mortem(self) -> list[str]:
         unexpected = [
-            f"an answer that the API does not know, {times} times: {line}"
+            f"a response that the API does not define, {times} times: {line}"
             for line, times in self.shared.unexpected.items()
             if not any(message in line for message in self._expected_messages())
         ]

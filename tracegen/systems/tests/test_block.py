@@ -56,6 +56,6 @@ def test_a_correct_server_that_loses_its_cache_is_accepted(is_small: bool) -> No
 
 def test_there_is_no_verdict_without_consent_or_without_a_device(tmp_path: Path) -> None:
     command = ["block", f"--nbd=nbd://127.0.0.1:{free_ports(1)[0]}", f"--runs={tmp_path}", "--timeout=0.1"]
-    for more, why in (([], "give --overwrite"), (["--overwrite"], "could not check: no progress")):
+    for more, why in (([], "confirm with --overwrite"), (["--overwrite"], "could not check: no progress")):
         ended = CliRunner().invoke(app, command + more)
         assert ended.exit_code == 2 and why in ended.output

@@ -293,7 +293,7 @@ def finalized_early(events: Sequence[ArchiveEvent], request_lifetime_s: float) -
         waited_ms = each.time_ms - first_ms.setdefault((each.path, each.generation), each.time_ms)
         if each.event == "Finalize" and waited_ms + 1 < 1000 * request_lifetime_s:  # times are rounded down
             lines.append(
-                f"{each.id} settles generation {each.generation} of {each.path} after {waited_ms} ms, "
+                f"{each.id} finalizes generation {each.generation} of {each.path} after {waited_ms} ms, "
                 f"and an older request may arrive for {request_lifetime_s:g} s"
             )
         elif each.event == "Finalize" and waited_ms + 1 < each.waited_ms:

@@ -341,7 +341,7 @@ class SimCluster:
             archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
             self._run_paths.archive_changes.write_bytes(b"".join(lines))
-        problems = [f"an exception nobody caught: {error}" for error in self.loop.errors]
+        problems = [f"an uncaught exception: {error}" for error in self.loop.errors]
         problems += [*self._problems, *(line for node in self._nodes.values() for line in node.violations)]
         table, evicts = self._table, self._settings.archive.evict_above_bytes > 0
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)

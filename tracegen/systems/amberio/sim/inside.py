@@ -178,7 +178,7 @@ class Inside:
         if sum(lane.size_bytes > 0 for lane in replicator._lanes.values()) > len(replicator._sending) or any(
             lane.size_bytes < bool(lane._waiting) for lane in replicator._lanes.values()
         ):
-            yield "counts other parts as being sent than there are"
+            yield "miscounts the parts being sent"
 
     def held(self) -> dict[str, int]:
         """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""

@@ -174,7 +174,7 @@ class SimNode:
         With `is_new`, its disk is known to be new. Otherwise a node with an empty disk serves requests only after it
         has recovered from the others.
         """
-        assert self._now is None, f"{self.name} runs already, and a simulated disk has no lock"
+        assert self._now is None, f"{self.name} is already running, and a simulated disk has no lock"
         self.is_dark = False
         if self.has_restarted:
             self.settings = msgspec.structs.replace(self.settings, bodies=self.later_bodies)
@@ -189,7 +189,7 @@ class SimNode:
             kind = HitByAnotherFault if self._is_under_fault(now) else HarnessError  # that fault starts it when it ends
             raise kind(f"{self.name} does not start: {error}") from error
         if server is None:
-            raise HitByAnotherFault(f"{self.name} was killed while it started")
+            raise HitByAnotherFault(f"{self.name} was killed during startup")
         now.server = server
         now.marks = Inside(server.runtime).marks_on_disk
         self.check_marks()
@@ -295,7 +295,9 @@ class SimNode:
     async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
         assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
         if not was_there and (self.disk.is_replaced or self.settings.node(self.name).is_added):
-            self.violations[f"{self.name} came later, and would take an unmounted directory for a new archive"] = None
+            self.violations[f"{self.name} came later, and would mistake an unmounted directory for a new archive"] = (
+                None
+            )
         bucket = self.directory(self.name, was_there) if self.directory else self._bucket.access(self.name)
         return RemoteArchive(bucket, self._archive_limits, self.clock, self._random)
 
@@ -306,7 +308,9 @@ class SimNode:
             self.violations[f"{self.name} has not kept its directories locked until it had closed them"] = None
         for task in now.owner.unfinished():
             if _function_of(task).endswith((*ENDLESS, ".close")) and not task.cancelling():
-                self.violations[f"{self.name} has closed its disks, and goes on in {_function_of(task)}"] = None
+                self.violations[f"{self.name} has closed its disks, but is still running in {_function_of(task)}"] = (
+                    None
+                )
 
     async def _watch(self, now: _Incarnation, server: Server) -> None:
         """Stop the node once its disk has failed, as the server does."""
@@ -421,7 +425,7 @@ class SimNode:
         before, self._now.marks = self._now.marks, inside.marks
         for disk, mark in before.items():
             if self._now.marks.get(disk, 0) < mark:
-                self.violations[f"{self.name} has lowered the mark that it knew of disk {disk}"] = None
+                self.violations[f"{self.name} has lowered its known watermark of disk {disk}"] = None
 
     def check_parts(self, paths: Iterable[str], is_excused: Callable[[str, str, int], bool]) -> None:
         """At any time, it has the parts of its heads of these paths. `is_excused` gets node, path and generation."""

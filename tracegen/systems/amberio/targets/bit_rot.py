@@ -255,7 +255,7 @@ class _Trial:
             if self._backlog() != backlog:
                 raise BrokenPromise(f"the archive's backlog was {backlog}, and is {self._backlog()} after a restart")
             if (first := await self._store.records.reserve_rounds(1)) <= self._rounds:
-                raise BrokenPromise(f"round {first} is given out again, after {self._rounds}")
+                raise BrokenPromise(f"round {first} is issued again, after {self._rounds}")
 
     async def _read(self) -> set[str]:
         """Read all registers; returns the paths of those that are lost."""
@@ -268,7 +268,7 @@ class _Trial:
             elif isinstance(read, BaseException):
                 raise read
             elif read != register:
-                raise BrokenPromise(f"{path!r} is read as something else than was written")
+                raise BrokenPromise(f"{path!r} does not read back as written")
         return lost
 
     async def _list(self) -> None:

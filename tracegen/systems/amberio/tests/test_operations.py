@@ -55,7 +55,7 @@ def test_an_error_in_a_list_names_the_key_the_value_and_the_remedy(operation: st
 
 
 def test_a_list_and_a_drawn_load_exclude_each_other() -> None:
-    with pytest.raises(ScenarioError, match=r"workload\.keys does nothing beside \[\[operations\]\]"):
+    with pytest.raises(ScenarioError, match=r"workload\.keys does nothing with \[\[operations\]\]"):
         parsed('{ client = "a", node = "n1", kind = "list" }', "[workload]\nkeys = 3\ndeadline_s = 1.0\n")
 
 

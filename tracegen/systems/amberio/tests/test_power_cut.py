@@ -57,4 +57,4 @@ def test_a_server_that_does_not_sync_is_caught(tmp_path: Path) -> None:
     """Its trace shows forgotten promises, unless the node itself sees that its disk went back, and sets it aside."""
     _, verdict = checked(RunPaths(tmp_path / "run"), ["skip-fsync"])
     assert verdict.status == "refused"
-    assert refusals_of(verdict) or any("gave up what its disk held" in each for each in problems_of(verdict))
+    assert refusals_of(verdict) or any("discarded its disk's data" in each for each in problems_of(verdict))

@@ -50,7 +50,7 @@ async def lost_setting(bucket: str, ask_one: Ask, ask_other: Ask, rng: random.Ra
         for kind, word in there.items():
             found = await ask_one("GET", f"{bucket}?{kind}", None)
             if word.encode() not in found.body:
-                return f"the {kind} of {bucket} was set to {word}, beside another change, and is {found.body[:300]!r}"
+                return f"the {kind} of {bucket} was set to {word}, during another change, and is {found.body[:300]!r}"
     return ""
 
 

@@ -73,7 +73,7 @@ async def talk(shared: Shared) -> list[str]:
     except (_NoResponse, NotSent, Lost):
         pass
     except msgspec.DecodeError as error:
-        wrong.append(f"a write was answered with what is no answer to it: {error}")
+        wrong.append(f"a write got an invalid response: {error}")
     finally:
         one.close()
         other.close()

@@ -103,7 +103,7 @@ class UploadsModel:
         response = await self._ask("POST", f"{self._target}?uploads", (), b"")
         found = response.body.partition(b"<UploadId>")[2].partition(b"</UploadId>")[0].decode()
         self._open.append(_Upload(found))
-        return "" if found else f"an upload cannot be begun: {response.status}"
+        return "" if found else f"an upload cannot be created: {response.status}"
 
     async def _send_any(self, upload: _Upload) -> str:
         return await self._send(upload, self._rng.choice(NUMBERS), self._rng.choice(BODIES))
@@ -146,7 +146,9 @@ class UploadsModel:
         if not gone:
             return ""
         response = await self._completed(upload, [self._rng.choice(gone)])
-        return "" if response.status == 400 else f"a part that was replaced is taken for another one: {response.status}"
+        return (
+            "" if response.status == 400 else f"a part that was replaced is mistaken for another one: {response.status}"
+        )
 
     async def _complete_if_absent(self, upload: _Upload) -> str:
         """A refused condition must leave the upload as it is."""

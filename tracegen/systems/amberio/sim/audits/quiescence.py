@@ -197,7 +197,7 @@ def _beliefs(nodes: Nodes) -> Iterator[str]:
                     yield f"memory and disk of {node.name} disagree on the {copy.what}"
         for disk, mark in inside.marks.items() if inside.is_whole else ():
             if not disk.startswith(f"{node.name}/") and inside.marks_on_disk.get(disk, 0) < mark:
-                yield f"{node.name} has not written down the mark {mark} of disk {disk}"
+                yield f"{node.name} has not persisted the watermark {mark} of disk {disk}"
         members = inside.running.node.members()
         if {member.node_id for member in members} != set(inside.running.node.membership().present):
             yield f"{node.name} lists other members than its epoch has"
@@ -205,7 +205,7 @@ def _beliefs(nodes: Nodes) -> Iterator[str]:
             yield f"{node.name} says that it reaches no quorum"
         for member in members:
             if member.node_id in running and member.status != "healthy":
-                yield f"{node.name} does not take {member.node_id} for healthy"
+                yield f"{node.name} does not consider {member.node_id} healthy"
         yield from (f"{node.name} keeps {what}" for what in inside.misplaced())
         if "full" in inside.running.node.disks().values():
-            yield f"{node.name} takes a disk for full"
+            yield f"{node.name} considers a disk full"

@@ -141,7 +141,7 @@ async def anomalies(directory: Path, engine: str, witness: Witness, acknowledged
         return [anomaly]
     configuration = DirectoryFile(directory).read()
     if configuration != CONFIGURATION and (acknowledged.is_configured or configuration is not None):
-        return ["the cluster's configuration is not there, or not whole"]
+        return ["the cluster's configuration is missing or incomplete"]
     try:
         storage = NodeStorage(directory, engine)
     except AmberioError as error:
@@ -163,7 +163,7 @@ async def _anomalies(storage: NodeStorage, witness: Witness, acknowledged: Ackno
     if storage.store.records.incarnation <= acknowledged.incarnation:
         yield f"start {acknowledged.incarnation} of the node is counted a second time"
     if (first := await storage.store.records.reserve_rounds(1)) <= acknowledged.rounds:
-        yield f"round {first} is given out again, after {acknowledged.rounds}"
+        yield f"round {first} is issued again, after {acknowledged.rounds}"
     listed = dict((await storage.store.queries.scan("", None, 1000)).registers)
     if unknown := listed.keys() - {*PATHS, FORGOTTEN}:
         yield f"paths are there that nobody wrote: {unknown}"
@@ -183,7 +183,7 @@ async def _anomalies(storage: NodeStorage, witness: Witness, acknowledged: Ackno
         if found is None and part in acknowledged.parts:
             yield f"part {part[1][:8]} is gone"
         elif isinstance(found, AmberioError):
-            yield f"a part is there in name only: {found}"
+            yield f"a part is listed but unreadable: {found}"
         elif found not in (None, witness.parts[part]):
             yield f"part {part[1][:8]} is served with other bytes"
 
@@ -262,7 +262,7 @@ def _work_on_files(subject: Subject, mountpoint: Path, seed: int) -> tuple[list[
     real = {file.name: file.read_bytes() for file in (mountpoint / HOT_DIRECTORY).iterdir()}
     meant = {name: in_memory.read(name, 0, in_memory.size_bytes(name)) for name in in_memory.names()}
     other = sorted(name for name in real.keys() | meant.keys() if real.get(name) != meant.get(name))
-    return expected, [f"the {subject.name} leaves other files than in memory: {other}"] if other else []
+    return expected, [f"the {subject.name} leaves different files than in memory: {other}"] if other else []
 
 
 def _check_recovery(subject: Subject, directory: Path, expected: list[object]) -> list[str]:

@@ -158,7 +158,9 @@ class LogTierCluster:
         meter = service.tier.meter
         self.counts.update(segments=meter.shipped_segments, compactions=meter.compactions, rebuilds=meter.rebuilds)
         self.counts["reads of the archive"] += meter.cold_reads
-        self.model.require(not meter.drill_problems or self.model.trimmed_by_hand > 0, f"a drill of {name} has failed")
+        self.model.require(
+            not meter.drill_problems or self.model.trimmed_by_hand > 0, f"a restore drill of {name} has failed"
+        )
         if erase:
             self._disks[name] = MemoryFiles()
 

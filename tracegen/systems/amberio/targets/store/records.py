@@ -102,12 +102,10 @@ class RecordCalls:
             first = await self._store.records.reserve_rounds(count)
         except AmberioError as error:
             process.explain(error)
-            self._model.expect(process.each.keys() <= process.full | process.failing, "a sound disk gives no rounds")
+            self._model.expect(process.each.keys() <= process.full | process.failing, "a healthy disk issues no rounds")
             return
         rounds = range(first, first + count)
-        self._model.expect(
-            first > least and self._rounds.isdisjoint(rounds), f"the rounds {rounds} are given out again"
-        )
+        self._model.expect(first > least and self._rounds.isdisjoint(rounds), f"the rounds {rounds} are issued again")
         self._rounds.update(rounds)
         process.expect_kept("a block of rounds", lambda state: state.number(ROUNDS) >= rounds[-1])
         sound = process.each.keys() - process.full - process.failing

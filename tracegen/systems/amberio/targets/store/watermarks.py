@@ -28,14 +28,16 @@ class WatermarkCalls:
 
     def has_risen(self, disk: int) -> None:
         directory, mark = self._directories[disk], self._process.store.watermarks.own[disk]
-        self._model.expect(mark > self._due.pop(directory, 0), f"the mark of disk {disk} has not risen, as is reported")
+        self._model.expect(
+            mark > self._due.pop(directory, 0), f"the watermark of disk {disk} has not risen, as is reported"
+        )
         self._model.numbers.acknowledge([directory], "mark", mark)
         self._unmarked.discard(directory)
         self.rises[directory] += 1
 
     def committed(self, directory: Path, rises_before: int) -> None:
         """A step is answered that began after so many rises."""
-        self._model.expect(directory not in self._due, "a step is answered before the mark has risen that was due")
+        self._model.expect(directory not in self._due, "a step is answered before a due watermark has risen")
         if rises_before == self.rises[directory]:
             self._unmarked.add(directory)
 
@@ -50,9 +52,11 @@ class WatermarkCalls:
             await process.store.watermarks.persist(known)
             for node in OTHERS:
                 numbers.acknowledge(process.serving, ("mark", node), known[f"{node}/1"])
-            process.expect_kept("the marks of others", lambda state: known_watermarks(state) == known)
+            process.expect_kept("the watermarks of other nodes", lambda state: known_watermarks(state) == known)
             is_late = expected & self._due.keys() & set(process.serving)
-            self._model.expect(not is_late, "the marks are kept, and one that was due after a commit has not risen")
+            self._model.expect(
+                not is_late, "the watermarks are kept, and one that was due after a commit has not risen"
+            )
 
     async def stay_when_idle(self) -> None:
         """Call it when idle: the marks rise at most once more."""
@@ -61,17 +65,17 @@ class WatermarkCalls:
             self.fall_due()
             await self.keep()
             marks.append(dict(self._process.store.watermarks.own))
-        self._model.expect_equal("the marks of idle disks", marks[1], marks[0])
+        self._model.expect_equal("the watermarks of idle disks", marks[1], marks[0])
 
     def audit(self) -> None:
         numbers, process = self._model.numbers, self._process
         for disk, directory in self._directories.items():
             mark, least = process.store.watermarks.own[disk], numbers.least([directory], "mark")
-            self._model.expect(mark >= least, f"the mark of disk {disk} has fallen from {least} to {mark}")
+            self._model.expect(mark >= least, f"the watermark of disk {disk} has fallen from {least} to {mark}")
             numbers.acknowledge([directory], "mark", mark)
         for node in OTHERS:
             mark, possible = (
                 process.store.watermarks.known.get(f"{node}/1", 0),
                 numbers.possible(process.each, ("mark", node)),
             )
-            self._model.expect(mark in possible, f"it knows the mark {mark} of {node}, and not one in {possible}")
+            self._model.expect(mark in possible, f"it knows the watermark {mark} of {node}, and not one in {possible}")

@@ -70,7 +70,9 @@ class StoreWorkload:
             self._marks.fall_due()
         await self._rng.choice(rounds)()
         if not self.process.serving:
-            self._model.expect(self.process.store.disks.failed.is_set(), "no disk is in service, and the store goes on")
+            self._model.expect(
+                self.process.store.disks.failed.is_set(), "no disk is in service, but the store keeps running"
+            )
             await expect_refused(self.process, self.process.store.registers.read(PATHS[0]), "a read")
             return False
         await self._audit()
@@ -220,7 +222,7 @@ class StoreWorkload:
         met = {row.path for row in (await walk("", len(PATHS))).corrupt}
         await asyncio.sleep(ROUND_S)
         left = met.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
-        self._model.expect(not left or self.process.may_shed, f"a walk has met the corrupt rows {left}, to no effect")
+        self._model.expect(not left or self.process.may_shed, f"a scan has found the corrupt rows {left}, to no effect")
 
     async def _while_corrupt(self) -> None:
         """After a scrub, each corrupt row is written again from memory, or is reported; then it can be recovered."""
