@@ -41,7 +41,7 @@ def block_command(
     runs: Runs = Path("runs"),
     as_json: AsJson = False,
 ) -> None:
-    """Test whether a block device keeps its promises when connections or its server break. This destroys its data.
+    """Test a block device under faults. This destroys its data.
 
     If a device has several addresses, repeat --nbd or --iscsi: the next one is used whenever one fails.
 

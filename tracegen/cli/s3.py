@@ -59,7 +59,7 @@ def s3_command(
     junit: Annotated[Path | None, typer.Option(help="Write the JUnit report here, too.")] = None,
     as_json: AsJson = False,
 ) -> None:
-    """Find out whether an S3 endpoint keeps the promises that applications rely on.
+    """Test the consistency guarantees of an S3 endpoint.
 
     Concurrent clients write, read, list and race, and delete all they wrote. Each promise is seen to hold, or is
     broken by a few requests, which are shown as curl lines. The run's directory gets the history and the reports.
