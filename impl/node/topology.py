@@ -25,8 +25,6 @@ from impl.model import ReplicaSet, slot_of
 from impl.protocol.membership import Member, Membership
 from impl.storage.layout import replacement
 
-Locate = Callable[[str], tuple[int, ReplicaSet]]
-"""path -> its slot, and the slot's replica set."""
 
 
 class Topology:

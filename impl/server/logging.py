@@ -18,7 +18,6 @@ from structlog.typing import EventDict, ExcInfo, Processor
 from impl.config.monitoring import LoggingSettings
 from impl.host.printable import printable, printable_json
 
-FORMATS: Final = ("human", "json")
 SHOWN: Final = "amberio.shown"
 """A logger whose lines are shown from level info on, whatever the configured level: the ones operators wait for."""
 RECENT_LINES_MAX: Final = 1000

@@ -12,7 +12,6 @@ from functools import partial
 from typing import Final, Literal
 
 import msgspec
-import structlog
 
 from impl.archive import labels
 from impl.config.tiers import no_key
@@ -32,7 +31,6 @@ from impl.storage.steps import Committed
 PROBES_MAX: Final = 8
 """How often one shipment probes the archive, if others write there at the same time."""
 
-log = structlog.get_logger(__name__)
 
 
 class ShipResult(msgspec.Struct, frozen=True):

@@ -27,7 +27,6 @@ PAUSE_S: Final = 0.02
 """The pause after each page, and after each `job_concurrency` tombstones, which bounds the rate."""
 
 log = structlog.get_logger(__name__)
-IsTiered = Callable[[str], bool]
 
 
 class TombstoneTotals(msgspec.Struct):

@@ -33,15 +33,7 @@ def smaller(scenario: AmberioScenario, keys: Sequence[str], attempts: Attempts) 
     while not attempts.is_over:
         before = found
         attempts.try_as_often_as_needed(found)
-        for shrink in (
-            _fewer_faults,
-            _fewer_operations,
-            _earlier,
-            _fewer_nodes,
-            _fewer_names,
-            _plainer,
-            plainer_archive,
-        ):
+        for shrink in PASSES:
             found = shrink(found, attempts.failing)
         if replace(found, seed=0) == replace(before, seed=0):
             break

@@ -1,7 +1,7 @@
 """What incidents, feature workloads and operators are written with: single requests, XML, and expectations."""
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from inspect import isawaitable
 from typing import Final
@@ -55,6 +55,23 @@ async def send_once(
 def versioning(status: str) -> str:
     """The document that gives a bucket's versioning this status."""
     return xml(VersioningConfiguration=xml(Status=status))
+
+
+def default_encryption(algorithm: str) -> str:
+    """The document that makes a bucket encrypt new objects."""
+    rule = xml(ApplyServerSideEncryptionByDefault=xml(SSEAlgorithm=algorithm))
+    return xml(ServerSideEncryptionConfiguration=xml(Rule=rule))
+
+
+def tagging(key: str, value: str) -> str:
+    """The document that sets one tag."""
+    return xml(Tagging=xml(TagSet=xml(Tag=xml(Key=key, Value=value))))
+
+
+def completion(parts: Iterable[tuple[int, str | None]]) -> str:
+    """The document that completes an upload with the parts of these numbers and ETags."""
+    named = "".join(xml(Part=xml(PartNumber=number, ETag=etag)) for number, etag in parts)
+    return xml(CompleteMultipartUpload=named)
 
 
 def xml(**elements: object) -> str:

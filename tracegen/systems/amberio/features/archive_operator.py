@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from tracegen.systems.amberio.scripting import completion
 from tracegen.core.cluster import ExistingObject, Response
 from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
@@ -148,7 +149,7 @@ class ArchiveOperatorWorkload(FeatureWorkload):
         begun = await self._request("POST", f"{target}?uploads")
         upload = f"{target}?uploadId={texts(begun, 'UploadId')[0]}"
         etag = (await self._request("PUT", f"{upload}&partNumber=1", "a part")).headers[b"etag"].decode()
-        parts = xml(CompleteMultipartUpload=xml(Part=xml(PartNumber=1, ETag=etag)))
+        parts = completion([(1, etag)])
         for attempt in range(4):
             outage = self._archive.faults.outage = "refuses" if attempt < 3 else None
             if attempt == 2:  # too late, but from now on only the object's head knows of the upload

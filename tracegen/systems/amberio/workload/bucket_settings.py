@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing
 from typing import Final
 
+from tracegen.systems.amberio.scripting import send_once, tagging, versioning
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.workload import LoadPhase, Workload
@@ -19,10 +20,10 @@ from tracegen.systems.amberio.workload.client import Shared
 ROUNDS: Final = 3
 ACKNOWLEDGED: Final = (200, 204)
 DOCUMENTS: Final[Mapping[str, str]] = {
-    "tagging": "<Tagging><TagSet><Tag><Key>by</Key><Value>{}</Value></Tag></TagSet></Tagging>",
+    "tagging": tagging("by", "{}"),
     "cors": "<CORSConfiguration><CORSRule><AllowedOrigin>http://{}</AllowedOrigin><AllowedMethod>GET</AllowedMethod>"
     "</CORSRule></CORSConfiguration>",
-    "versioning": "<VersioningConfiguration><Status>{}</Status></VersioningConfiguration>",
+    "versioning": versioning("{}"),
 }
 """A document of each kind; it differs by one word."""
 
@@ -108,8 +109,5 @@ class SettingsRace(Workload):
         return asyncio.get_running_loop().time() < end_s or self._phase.is_load_extended()
 
     async def _ask(self, node: str, method: str, body: bytes | None) -> Response | None:
-        with closing(self._shared.cluster.connection(node)) as connection:
-            try:
-                return await connection.request(method, self._target, (), body, self._shared.workload.deadline_s)
-            except (Lost, NotSent):
-                return None
+        deadline_s = self._shared.workload.deadline_s
+        return await send_once(self._shared.cluster, node, method, self._target, body, {}, deadline_s)

@@ -16,6 +16,7 @@ from urllib.parse import quote
 import msgspec
 
 from checker.history.amberio.operations import ObjectOperation
+from tracegen.systems.amberio.scripting import completion, tagging, versioning
 from tracegen.core.cluster import Connection, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.workload.bucket_settings import DOCUMENTS, lost_setting
@@ -187,7 +188,7 @@ async def _put_version(shared: Shared, connection: Connection, node: str, path: 
 async def _in_s3(shared: Shared, one: Connection, other: Connection) -> AsyncIterator[str]:
     bucket = f"/{shared.prefix.partition('/')[0]}-talk"
     await _ask(shared, one, "PUT", bucket, (), b"")
-    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
+    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), versioning("Enabled").encode())
     exchanges = (
         _delete_several(shared, one, bucket),
         _complete_again(shared, one, other, bucket),
@@ -240,7 +241,7 @@ async def _use_uploads(shared: Shared, one: Connection, bucket: str) -> str:
 
 async def _use_versions(shared: Shared, one: Connection, bucket: str) -> str:
     await _ask(shared, one, "PUT", bucket, (), b"")
-    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
+    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), versioning("Enabled").encode())
     rng = random.Random(f"{shared.seed}/talk/versions")
     return await VersionsModel(partial(_ask, shared, one), bucket, rng).first_difference()
 
@@ -267,9 +268,7 @@ async def _complete_again(shared: Shared, one: Connection, other: Connection, bu
     upload = begun.body.partition(b"<UploadId>")[2].partition(b"</UploadId>")[0].decode()
     target = f"{bucket}/upload?uploadId={quote(upload)}"
     part = await _ask(shared, one, "PUT", f"{target}&partNumber=1", (), b"part")
-    etag = header(part, b"etag")
-    document = f"<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>"
-    document += "</CompleteMultipartUpload>"
+    document = completion([(1, header(part, b"etag"))])
     first = await _ask(shared, one, "POST", target, (), document.encode())
     await _ask(shared, other, "PUT", f"{bucket}/upload", (), b"newer")
     again = await _ask(shared, other, "POST", target, (), document.encode())
@@ -290,7 +289,7 @@ async def _copy_again(shared: Shared, one: Connection, other: Connection, bucket
 async def _write_the_null_version_again(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
     """A write without versioning must replace the null version, and become the current version."""
     for status, body in (("Suspended", b"null"), ("Enabled", b"named"), ("Suspended", b"newest")):
-        await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning(status))
+        await _ask(shared, one, "PUT", f"{bucket}?versioning", (), versioning(status).encode())
         await _ask(shared, one, "PUT", f"{bucket}/null", (), body)
     found = await _ask(shared, one, "GET", f"{bucket}/null")
     if found.body != b"newest":
@@ -322,7 +321,7 @@ async def _delete_over_native_versions(shared: Shared, one: Connection, bucket: 
 
 async def _tag_beside_a_write(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:
     """Tag an object while it gets the same bytes with other metadata: in either order, the new metadata stays."""
-    target, tags = f"{bucket}/null", DOCUMENTS["tagging"].format("other").encode()
+    target, tags = f"{bucket}/null", tagging("by", "other").encode()
     await asyncio.gather(
         _ask(shared, one, "PUT", target, (("x-amz-meta-age", "new"),), b"newest"),
         _ask(shared, other, "PUT", f"{target}?tagging", (), tags),
@@ -345,7 +344,7 @@ async def _delete_beside_a_write(shared: Shared, one: Connection, other: Connect
 async def _delete_a_bucket_of_markers(shared: Shared, one: Connection, bucket: str) -> AsyncIterator[str]:
     """A bucket is not empty while it has versions below delete markers."""
     await _ask(shared, one, "PUT", bucket, (), b"")
-    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), _versioning("Enabled"))
+    await _ask(shared, one, "PUT", f"{bucket}?versioning", (), versioning("Enabled").encode())
     await _ask(shared, one, "PUT", f"{bucket}/key", (), b"kept")
     await _ask(shared, one, "DELETE", f"{bucket}/key")
     deleted = await _ask(shared, one, "DELETE", bucket)
@@ -365,8 +364,6 @@ async def _delete_a_bucket(shared: Shared, one: Connection, other: Connection, b
             yield f"{bucket}/late was written while the bucket was deleted ({deleted.status}), and is {found.status}"
 
 
-def _versioning(status: str) -> bytes:
-    return f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>".encode()
 
 
 def _etag(response: Response) -> str:

@@ -108,14 +108,13 @@ def as_listed(phase: LoadPhase) -> Pace:
 class Arrivals:
     """An open loop: operations arrive as a Poisson process, and the next free client takes each.
 
-    The backlog is bounded; `shed` counts the operations that arrived when it was full.
+    The backlog is bounded; operations that arrive when it is full are dropped.
     """
 
     def __init__(self, rate_per_s: float, draw: random.Random) -> None:
         self._rate_per_s = rate_per_s
         self._draw = draw
         self._backlog: asyncio.Queue[None] = asyncio.Queue(BACKLOG_MAX)
-        self.shed = 0
 
     async def run(self, duration_s: float, clients: int, is_extended: Callable[[], bool]) -> None:
         """Let operations arrive for this long, and while `is_extended`. Then wake all clients, so that they stop."""
@@ -124,9 +123,7 @@ class Arrivals:
         end_s = next_s + duration_s
         while (next_s := next_s + self._draw.expovariate(self._rate_per_s)) < end_s or is_extended():
             await asyncio.sleep(max(0.0, next_s - clock()))
-            if self._backlog.full():
-                self.shed += 1
-            else:
+            if not self._backlog.full():
                 self._backlog.put_nowait(None)
         await asyncio.sleep(max(0.0, end_s - clock()))
         for _ in range(clients):

@@ -14,6 +14,7 @@ from urllib.parse import quote
 from xml.etree import ElementTree
 
 from checker.history.amberio.operations import ListedVersion, OperationKind
+from tracegen.systems.amberio.scripting import completion, default_encryption, tagging, versioning
 from tracegen.core.cluster import Cluster, Connection, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.systems.amberio.workload.exchange import (
@@ -41,10 +42,6 @@ TRY_AGAIN_S: Final = 0.1
 TAG_CHARACTERS: Final = 24
 DELIMITER: Final = "1"
 """Some of the keys contain it, at different positions."""
-_BY_DEFAULT: Final = (
-    "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>{}</SSEAlgorithm>"
-    "</ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"
-)
 _NAMESPACE: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 _ENTRIES: Final = (f"{_NAMESPACE}Version", f"{_NAMESPACE}DeleteMarker")
 GAP_MAX: Final = 3
@@ -99,12 +96,11 @@ class S3:
         target = f"/{self._bucket}"
         response = await connection.request("PUT", target, (), b"", BEGIN_S)
         if self._encryption and response.status in (200, 409):
-            document = _BY_DEFAULT.format(self._encryption)
+            document = default_encryption(self._encryption)
             response = await connection.request("PUT", f"{target}?encryption", (), document.encode(), BEGIN_S)
         if status is None or response.status not in (200, 409):
             return response
-        document = f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>"
-        return await connection.request("PUT", f"{target}?versioning", (), document.encode(), BEGIN_S)
+        return await connection.request("PUT", f"{target}?versioning", (), versioning(status).encode(), BEGIN_S)
 
     # -- writes
 
@@ -138,8 +134,7 @@ class S3:
                 target = path + _of_version(write.version, "?")
                 return _deleted(await connection.request("DELETE", target, headers, None, deadline_s), write.version)
             case "tag":
-                tags = f"<TagSet><Tag><Key>by</Key><Value>{write.write_id[-TAG_CHARACTERS:]}</Value></Tag></TagSet>"
-                document = f"<Tagging>{tags}</Tagging>".encode()
+                document = tagging("by", write.write_id[-TAG_CHARACTERS:]).encode()
                 target = f"{path}?tagging{_of_version(write.version)}"
                 response = await connection.request("PUT", target, headers, document, deadline_s)
                 if response.status == 405 and write.version is not None:
@@ -154,9 +149,7 @@ class S3:
                     return Result("failed", 400)
                 return _written(response, _text(response, "ETag"), deleted=False, note=write.sent_id)
         if write.parts:
-            named = (f"<PartNumber>{number}</PartNumber><ETag>{etag}</ETag>" for number, etag in write.part_etags)
-            parts = "".join(f"<Part>{each}</Part>" for each in named)
-            document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode()
+            document = completion(write.part_etags).encode()
             target = f"{path}?uploadId={quote(write.upload)}"
             headers += (("content-type", "application/xml"),)  # the type of the request's document, not of the object
             response = await connection.request("POST", target, headers, document, deadline_s)

@@ -13,6 +13,7 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
+from tracegen.systems.amberio.scripting import completion
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.workload.exchange import header
@@ -177,9 +178,7 @@ class UploadsModel:
         return listed
 
     async def _completed(self, upload: _Upload, named: Named, headers: Sequence[tuple[str, str]] = ()) -> Response:
-        parts = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in named)
-        document = f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>"
-        return await self._ask("POST", self._of(upload), headers, document.encode())
+        return await self._ask("POST", self._of(upload), headers, completion(named).encode())
 
     async def check_content(self) -> str:
         """The object must have the bytes of the last completed upload, and return them soon."""

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Final
 
+from tracegen.systems.amberio.scripting import tagging
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
 from tracegen.systems.amberio.targets.incidents.site import LARGE, IncidentSite
@@ -93,8 +94,7 @@ class BucketModel:
         """Tag any version, or remove its tags."""
         for key, version in self._some_version():
             tagged = replace(version, tag="" if version.tag else str(next(self._numbers)))
-            tagging = xml(Tagging=xml(TagSet=xml(Tag=xml(Key="tag", Value=tagged.tag))))
-            status, method, body = (204, "DELETE", "") if version.tag else (200, "PUT", tagging)
+            status, method, body = (204, "DELETE", "") if version.tag else (200, "PUT", tagging("tag", tagged.tag))
             await self._write(status, method, f"{key}?tagging&versionId={version.id}", body.encode())
             self.versions[key] = [tagged if each is version else each for each in self.versions[key]]
 

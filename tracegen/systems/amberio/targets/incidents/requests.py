@@ -13,6 +13,7 @@ import msgspec
 
 from impl.model import RECENT_WRITES_MAX
 from impl.services.rules.replication import STAMP_HEADER
+from tracegen.systems.amberio.scripting import default_encryption
 from tracegen.systems.amberio.features.roles import AS_GUEST, AS_HOST
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
@@ -22,9 +23,7 @@ from tracegen.systems.amberio.workload.exchange import OUTCOME, header
 from tracegen.systems.amberio.workload.native import WRITE_ID
 
 VERSIONED: Final = versioning("Enabled")
-ENCRYPTED: Final = xml(
-    ServerSideEncryptionConfiguration=xml(Rule=xml(ApplyServerSideEncryptionByDefault=xml(SSEAlgorithm="AES256")))
-)
+ENCRYPTED: Final = default_encryption("AES256")
 ODD_KEYS: Final = ("A", "a", "a b", "a%2Fb", "a&b", "a+b", "a-b", "a.b", "a/b", "a/b/c", "a0", "é", "\uff5e", "😀")
 """In the order of their UTF-8 bytes, which is not that of their segments, nor that of UTF-16."""
 
