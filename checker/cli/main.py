@@ -6,16 +6,51 @@ import sys
 from typing import Final
 
 from checker.cli.conditions import conditions_command
-from checker.cli.exit_codes import EXIT_CODES
 from checker.cli.explore import explore_command
 from checker.cli.history import history_command
 from checker.cli.model import model_command
 from checker.cli.new_spec import new_spec_command
-from checker.cli.program import Groups, program
+from checker.cli.program import ExitCodes, Groups, program
 from checker.cli.verify import verify_command
 from checker.cli.weaken import weaken_command
 from checker.errors import CannotCheck, unexpected
 from checker.terminal import echo, stop_signals
+
+EXIT_CODES: Final = {
+    "verify": ExitCodes(
+        "accepted",
+        "refused: the summary and report.html say what, and why",
+        "could not check: bad input, an inadequate run, no Java, or no time",
+    ),
+    "history": ExitCodes(
+        "accepted",
+        "refused: the output has the operations that cannot be explained",
+        "could not check: bad input, a history that shows nothing, or no time",
+    ),
+    "new-spec": ExitCodes("the files are written", "", "the spec cannot be read or run, or the folder is not empty"),
+    "model": ExitCodes(
+        "every model holds, and every spec mutant is refuted",
+        "a model or a spec mutant is wrong: the output names it",
+        "could not check",
+    ),
+    "weaken": ExitCodes(
+        "each weaker condition is noticed, or explained",
+        "one is not: add a trace or a model that notices it",
+        "could not check",
+    ),
+    "explore": ExitCodes(
+        "no invariant is violated",
+        "one is: the output has the behaviour that violates it",
+        "could not check",
+    ),
+    "conditions": ExitCodes(
+        "every part of every condition was evaluated",
+        "some never were: they are listed, and need a trace that reaches them",
+        "could not check",
+    ),
+}
+"""The exit codes of `checker`, one row for each command: for its help, and for `docs/reference/errors.md`."""
+
 
 YOUNG_OBJECTS_MAX: Final = 100_000
 """With Python's 700, it would search the records of a long run for cycles again and again; they have none."""

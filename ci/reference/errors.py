@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import ModuleType
 from typing import Final
 
-import checker.cli.exit_codes
-import tracegen.cli.exit_codes
+import checker.cli.main
+import tracegen.cli.main
 from impl import errors, s3_errors
 from impl.access.iam import errors as iam_errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS
@@ -97,8 +97,8 @@ def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
         PROGRAM: dict.fromkeys(("start", "join", "quickstart"), command_line.EXIT_CODES),
         "amberio": {"": EXIT_CODES},
-        "checker": checker.cli.exit_codes.EXIT_CODES,
-        "tracegen": tracegen.cli.exit_codes.EXIT_CODES,
+        "checker": checker.cli.main.EXIT_CODES,
+        "tracegen": tracegen.cli.main.EXIT_CODES,
     }
     for program, commands in programs.items():
         for command, meanings in commands.items():

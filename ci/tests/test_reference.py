@@ -7,9 +7,7 @@ import jsonschema
 import pytest
 import typer
 
-import checker.cli.exit_codes
 import checker.cli.main
-import tracegen.cli.exit_codes
 import tracegen.cli.main
 from checker.cli.program import ExitCodes
 from checker.trace import manifest
@@ -26,8 +24,8 @@ def test_a_generated_file_is_current(name: str) -> None:
 @pytest.mark.parametrize(
     ("app", "codes"),
     [
-        (checker.cli.main.app, checker.cli.exit_codes.EXIT_CODES),
-        (tracegen.cli.main.app, tracegen.cli.exit_codes.EXIT_CODES),
+        (checker.cli.main.app, checker.cli.main.EXIT_CODES),
+        (tracegen.cli.main.app, tracegen.cli.main.EXIT_CODES),
     ],
 )
 def test_every_command_has_a_row_of_exit_codes_and_shows_it(app: typer.Typer, codes: dict[str, ExitCodes]) -> None:

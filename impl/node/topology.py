@@ -5,7 +5,7 @@ The addresses in a node's own configuration take precedence over those in the me
 
 import asyncio
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import ip_address
 from itertools import count
 from pathlib import Path
@@ -24,7 +24,6 @@ from impl.errors import ConfigError, InvalidArgument, MembershipConflict, NotRea
 from impl.model import ReplicaSet, slot_of
 from impl.protocol.membership import Member, Membership
 from impl.storage.layout import replacement
-
 
 
 class Topology:

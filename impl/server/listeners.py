@@ -22,9 +22,8 @@ from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
 from impl.api.grpc.metrics import GrpcMetrics
 from impl.api.http.connection import Http2Server
 from impl.api.http.exchange import METHODS, Operation, Request, Response
-from impl.api.http.frontend import Frontend
+from impl.api.http.frontend import Frontend, TrustedProxies
 from impl.api.http.listener import Listener, ServerName, listen
-from impl.api.http.proxies import TrustedProxies
 from impl.api.http.router import Router, Upgrade, error_in_json
 from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly

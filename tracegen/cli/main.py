@@ -2,10 +2,9 @@
 
 from typing import Final
 
-from checker.cli.program import Groups, program
+from checker.cli.program import ExitCodes, Groups, program
 from tracegen.cli.block import block_command
 from tracegen.cli.clean import clean_command
-from tracegen.cli.exit_codes import EXIT_CODES
 from tracegen.cli.mutants import mutants_command
 from tracegen.cli.run import demo_command, new_system_command, run_command
 from tracegen.cli.s3 import s3_command
@@ -14,6 +13,60 @@ from tracegen.cli.shrink import shrink_command
 from tracegen.cli.sim import sim_command
 from tracegen.cli.soak import replay_command, soak_command
 from tracegen.core.errors import HarnessError
+
+EXIT_CODES: Final = {
+    "run": ExitCodes(
+        "accepted (with --no-check: the run is evidence)",
+        "refused: the output has the operations, the event or the problem that shows it",
+        "no verdict: the scenario or plug-in is wrong, the system did not start or recover, or a fault had no effect",
+    ),
+    "scenarios": ExitCodes("done", "", "a scenario is unknown, its file has errors, or it could not be simulated"),
+    "demo": ExitCodes(
+        "accepted",
+        "refused, or a node misbehaved: the report says how",
+        "could not be run or checked",
+    ),
+    "mutants": ExitCodes(
+        "all caught, and the unmutated server passes",
+        "a mutant escaped, or a run fails without one: the output names it",
+        "some run could not be checked",
+    ),
+    "clean": ExitCodes("nothing is left", "", "the engine cannot be used"),
+    "replay": ExitCodes(
+        "every verdict is the same (with --check-only: accepted, if there was none)",
+        "one differs: the output names the run",
+        "a run cannot be repeated or checked",
+    ),
+    "shrink": ExitCodes(
+        "a small scenario was written, and TLC refuses it too, if its trace is what is wrong",
+        "TLC accepts it, so the simulator's checks and the specification disagree: one of them is wrong",
+        "nothing is wrong with the run, or it cannot be run again",
+    ),
+    "sim": ExitCodes(
+        "nothing was found (with --mutant: some seed shows it)",
+        "something was found, or TLC and the simulator's checks disagree: shrink the kept run (with --mutant: no seed "
+        "shows it)",
+        "some run could not be executed",
+    ),
+    "soak": ExitCodes(
+        "runs were accepted, and none failed",
+        "some failed: they are kept, and `tracegen replay` runs them again",
+        "some could not be executed, or none reached a verdict",
+    ),
+    "s3": ExitCodes(
+        "no promise is broken",
+        "one is (with --for: one that the application needs): the output has the requests that show it",
+        "no verdict, as after an outage (with --for: a needed promise was not observable), or something is left behind",
+    ),
+    "block": ExitCodes(
+        "no promise is broken",
+        "one is: the output has the requests that show it",
+        "no verdict: the device cannot be reached, written, or read back",
+    ),
+    "new-system": ExitCodes("the plug-in was written", "", "its folder already exists, or the name is not valid"),
+}
+"""The exit codes of `tracegen`, one row for each command: for its help, and for `docs/reference/errors.md`."""
+
 
 GROUPS: Final[Groups] = {
     "Run a scenario": {"demo": demo_command, "run": run_command, "scenarios": scenarios_command},

@@ -23,8 +23,8 @@ from tracegen.core.run_paths import new_run
 from tracegen.core.scenario import Rotation
 from tracegen.systems.loading import default_scenario, load
 from tracegen.systems.s3.conformance import Conformance, S3Endpoint
-from tracegen.systems.s3.profiles import PROFILES
 from tracegen.systems.s3.session import S3Target
+from tracegen.systems.s3.verdict import PROFILES
 from tracegen.systems.s3.wire import DEFAULT_REGION
 
 RUNS: Final = Path("runs/s3")

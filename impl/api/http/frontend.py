@@ -1,23 +1,54 @@
 """What the connections of a node share: limits, counters, a coarse clock, and the list of them."""
 
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from email.utils import formatdate
+from ipaddress import IPv4Address, IPv6Address, ip_network
 from typing import Final, Protocol
 
 import structlog
 
+from impl.access.policy.conditions import address_of
 from impl.api.http.admission import Admission, Admitted, InProgress
 from impl.api.http.body import Unread
 from impl.api.http.exchange import Request
-from impl.api.http.proxies import TrustedProxies
 from impl.config.limits import HttpLimits
 from impl.environment import Clock
+from impl.errors import MalformedRequest
 from impl.request_scope import DocumentBudget
 
 SWEEP_S: Final = 1.0
 
 log = structlog.get_logger(__name__)
+
+
+class TrustedProxies:
+    """The reverse proxies in these networks. Policies may depend on a client's address, so only they can name it."""
+
+    def __init__(self, networks: Iterable[str]) -> None:
+        self._networks = tuple(map(ip_network, networks))
+
+    def resolve(self, request: Request) -> None:
+        """If a request comes from one of them, set its `source_ip` and `is_tls` to those of the client.
+
+        Each proxy appends its peer to X-Forwarded-For. So the client is the last entry that is not trusted, and it may
+        have made up all before that.
+        """
+        if not self._trusts(address_of(request.source_ip)):
+            return
+        if (schemes := request.header(b"x-forwarded-proto")) is not None:
+            request.is_tls = all(scheme.strip().lower() == "https" for scheme in schemes.split(","))
+            request.tls_version = None  # that of the proxy's connection says nothing about the client's
+        for hop in reversed((request.header(b"x-forwarded-for") or request.source_ip).split(",")):
+            if (address := address_of(hop.strip())) is None:
+                request.refusal = MalformedRequest(f"X-Forwarded-For has {hop[:64]!r}; use addresses without ports")
+                return
+            request.source_ip = str(address)
+            if not self._trusts(address):
+                return
+
+    def _trusts(self, address: IPv4Address | IPv6Address | None) -> bool:
+        return address is not None and any(address in network for network in self._networks)
 
 
 class Observer(Protocol):

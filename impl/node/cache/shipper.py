@@ -32,7 +32,6 @@ PROBES_MAX: Final = 8
 """How often one shipment probes the archive, if others write there at the same time."""
 
 
-
 class ShipResult(msgspec.Struct, frozen=True):
     """The archive holds this generation or a newer one, as trace event `event` shows. 0: the path has no head."""
 

@@ -1,16 +1,53 @@
 """The checks of a conformance report: one for each promise of S3, one for each application, and TLC's replay."""
 
+import shlex
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from checker.history.s3.calls import S3Exchange
 from checker.history.s3.model import S3Bucket
 from checker.history.s3.promises import PROMISES, Findings, Violation
 from checker.terminal import one_line
 from checker.verdict import Anomaly, Check, Status
-from tracegen.systems.s3.curl import curl_line
-from tracegen.systems.s3.profiles import DURABILITY, PROFILES
+from tracegen.systems.s3 import wire
 from tracegen.systems.s3.session import S3Target
+
+_IMMUTABLE_FILES: Final = ("read-after-write", "whole-bodies", "exact-ranges", "atomic-uploads", "broken-connections")
+_LISTS: Final = ("list-after-write", "paged-lists")
+"""Not sorted-lists: a store may break it only between directories, which the names of a log never show."""
+_CREATE: Final = ("one-creator", "slow-bodies", "refused-without-effect")
+_SWAP: Final = (
+    "one-successor",
+    "justified-refusals",
+    "one-etag",
+    "monotonic-reads",
+    "linearizable-reads",
+    "linearizable-conditions",
+)
+
+PROFILES: Final = {
+    # Manifests and the log are numbered files, created with If-None-Match to fence other writers, and found by lists.
+    # The garbage collector advances its boundary files with If-Match (its RFC 26).
+    "slatedb": (*_IMMUTABLE_FILES, *_LISTS, *_CREATE, "one-successor", "justified-refusals"),
+    # The catalog makes commits atomic. Files are written once, and found through manifests.
+    "iceberg": _IMMUTABLE_FILES,
+    # A commit creates the next file of _delta_log if it is absent; readers list the log.
+    "delta": (*_IMMUTABLE_FILES, *_LISTS, *_CREATE),
+    # A commit swaps the branch's reference with If-Match.
+    "icechunk": (*_IMMUTABLE_FILES, *_LISTS, *_CREATE, *_SWAP),
+    # Its "Blob Store Requirements for S3-Compatible Backends", with registers by conditional writes ("Path A").
+    "elasticsearch": (
+        *(*_IMMUTABLE_FILES, *_LISTS, *_CREATE, *_SWAP, "one-completion", "conditional-reads", "read-after-delete"),
+        *("list-after-delete", "bulk-deletes", "whole-copies", "part-copies", "aborted-uploads"),
+    ),
+    # Blocks are immutable, found by lists, and deleted by one compactor.
+    "thanos": (*_IMMUTABLE_FILES, *_LISTS, "read-after-delete", "list-after-delete"),
+}
+"""Which promises each application relies on. It is our reading of their documentation, not their endorsement."""
+DURABILITY: Final = "durable-writes"
+"""Every application needs it, but only a run with faults can observe it. So it counts only when it is broken."""
+
 
 PROBE_VERSION: Final = 3
 """Raise it when requests or checks change so that the same store may get another verdict."""
@@ -91,3 +128,35 @@ def _replay(replayed: Mapping[str, Status], findings: Findings) -> Check:
         keys=dict(replayed),
         is_required=False,
     )
+
+
+def curl_line(call: S3Exchange, target: S3Target) -> str:
+    """A shell line that repeats a call. It takes credentials from the environment, so a report has no secret."""
+    url, _, bucket = call.url.rpartition("/")
+    request, message = call.request, wire.encode(call.request, bucket, target.region)
+    words = ["-I"] if message.method == "HEAD" else ["-i", "-X", message.method]
+    words.append(url + message.target)
+    for name, value in message.headers.items():
+        words += ["-H", f"{name}: {value}"]
+    source = ""
+    if request.action in wire.SENDS_BODY:
+        ((label, size_bytes),) = request.body
+        source = f"yes {shlex.quote(label)} | head -c {size_bytes // 2 if request.delivery == 'cut' else size_bytes} | "
+        pace = {
+            "slow": ["--limit-rate", str(size_bytes // 2)],
+            "cut": ["-H", f"content-length: {size_bytes}", "--max-time", "1"],
+        }
+        words += ["--data-binary", "@-", *pace.get(request.delivery, ())]
+    elif message.body:
+        words += ["--data-binary", message.body.decode()]
+    elif message.method in ("PUT", "POST"):
+        words += ["-H", "content-length: 0"]
+    return f"{source}curl -s {shlex.join(words)}{_signing(target)}"
+
+
+def _signing(target: S3Target) -> str:
+    if target.credentials is None:
+        return ""
+    words = ["-H", f"x-amz-content-sha256: {wire.UNSIGNED_PAYLOAD}", "--aws-sigv4", f"aws:amz:{target.region}:s3"]
+    token = ' -H "x-amz-security-token: $AWS_SESSION_TOKEN"' if target.credentials.token else ""
+    return f' {shlex.join(words)} -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY"{token}'

@@ -10,11 +10,10 @@ from typing import Any, Final
 
 import msgspec
 
-from tracegen.systems.amberio.scripting import completion
 from tracegen.core.cluster import ExistingObject, Response
 from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
-from tracegen.systems.amberio.scripting import POLL_S, BrokenPromise, expect, send_once, texts, until, xml
+from tracegen.systems.amberio.scripting import POLL_S, BrokenPromise, completion, expect, send_once, texts, until
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.workload.native import BLOBS

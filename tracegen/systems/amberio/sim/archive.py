@@ -2,26 +2,32 @@
 
 It belongs to no node: a request in flight survives its sender, and stored objects survive all nodes. Each node has its
 own route to it, which can be cut off separately, and uses it through the server's own S3 client (`boto.py`).
-All randomness comes from one seeded source.
+All randomness comes from one seeded source. `DirectoryArchive` is the other kind of archive.
 """
 
 import asyncio
 import contextvars
+import hashlib
 import random
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Final, Literal
 
+from impl.archive.directory import DirectoryBucket
 from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
 from impl.archive.s3 import S3Bucket
+from impl.archive.tree import ArchiveTree
+from impl.environment import RealDisk
 from impl.model import PART_BYTES
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import ArchiveChange, ArchiveEntry, ArchiveRoute, ExistingObject, Outage, ProbeResult
 from tracegen.systems.amberio.sim.boto import BucketRequest, Fields, SimBotoClient
-from tracegen.systems.amberio.sim.environment import SimClock
+from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket, generation_of, sha256_of
 
 LATENCY_S: Final = (0.005, 0.05)
@@ -337,3 +343,50 @@ class _Asked:
         # a failure is passed as a value: if nobody awaits the future, an exception would be logged as never retrieved
         if not self.future.done():
             self.future.set_result(reply)
+
+
+# -- an archive in a directory
+
+HARNESS: Final = "harness"
+DIRECTORY_PAGE: Final = 2
+
+
+class DirectoryArchive:
+    """An archive in a real directory, which simulated nodes share. Their work on it takes virtual time like any other.
+
+    Call `hold` first, and `close` last.
+    """
+
+    def __init__(self, root: Path, loop: SimLoop, seed: int) -> None:
+        root.mkdir()
+        self.root = root
+        self._clock = SimClock(loop)
+        self._random = SimRandom(random.Random(f"{seed}/directory"))
+        self._trees: dict[str, ArchiveTree] = {}
+
+    def access(self, name: str, was_there: bool) -> ArchiveBucket:
+        """The archive for a new process of this node. The locks of its last one have ended with that."""
+        if name in self._trees:
+            self._trees[name].close()
+        self._trees[name] = ArchiveTree(self.root, RealDisk(), self._random, was_there)
+        return DirectoryBucket(self._trees[name], ThreadPoolExecutor(1), self._clock)
+
+    async def hold(self, existing: Sequence[ExistingObject]) -> None:
+        """Have these objects from the start."""
+        bucket = self.access(HARNESS, was_there=False)
+        for each in existing:
+            digest = hashlib.sha256(each.body).hexdigest()
+            await bucket.put_object(each.key, each.body, digest, ObjectLabel(each.content_type, {}), ALWAYS)
+
+    def objects(self) -> dict[str, tuple[ArchivedObject, bytes]]:
+        """All objects by key."""
+        tree = self._trees[HARNESS]
+        pages = [tree.page("", None, DIRECTORY_PAGE)]
+        while pages[-1].next_token is not None:
+            pages.append(tree.page("", pages[-1].next_token, DIRECTORY_PAGE))
+        return {each.key: tree.read(each.key, 0, each.size_bytes + 1, None) for page in pages for each in page.objects}
+
+    def close(self) -> None:
+        """Release all locks."""
+        for tree in self._trees.values():
+            tree.close()

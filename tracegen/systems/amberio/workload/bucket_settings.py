@@ -8,13 +8,11 @@ import itertools
 import random
 import re
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import closing
 from typing import Final
 
-from tracegen.systems.amberio.scripting import send_once, tagging, versioning
 from tracegen.core.cluster import Response
-from tracegen.core.errors import Lost, NotSent
 from tracegen.core.workload import LoadPhase, Workload
+from tracegen.systems.amberio.scripting import send_once, tagging, versioning
 from tracegen.systems.amberio.workload.client import Shared
 
 ROUNDS: Final = 3

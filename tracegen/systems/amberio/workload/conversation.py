@@ -16,10 +16,10 @@ from urllib.parse import quote
 import msgspec
 
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.systems.amberio.scripting import completion, tagging, versioning
 from tracegen.core.cluster import Connection, Response
 from tracegen.core.errors import Lost, NotSent
-from tracegen.systems.amberio.workload.bucket_settings import DOCUMENTS, lost_setting
+from tracegen.systems.amberio.scripting import completion, tagging, versioning
+from tracegen.systems.amberio.workload.bucket_settings import lost_setting
 from tracegen.systems.amberio.workload.client import Shared
 from tracegen.systems.amberio.workload.exchange import bare, header
 from tracegen.systems.amberio.workload.native import BLOBS
@@ -362,8 +362,6 @@ async def _delete_a_bucket(shared: Shared, one: Connection, other: Connection, b
         found = await _ask(shared, one, "GET", f"{bucket}/late")
         if found.status != 200:
             yield f"{bucket}/late was written while the bucket was deleted ({deleted.status}), and is {found.status}"
-
-
 
 
 def _etag(response: Response) -> str:

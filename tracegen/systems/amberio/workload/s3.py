@@ -14,9 +14,9 @@ from urllib.parse import quote
 from xml.etree import ElementTree
 
 from checker.history.amberio.operations import ListedVersion, OperationKind
-from tracegen.systems.amberio.scripting import completion, default_encryption, tagging, versioning
 from tracegen.core.cluster import Cluster, Connection, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.systems.amberio.scripting import completion, default_encryption, tagging, versioning
 from tracegen.systems.amberio.workload.exchange import (
     NOTE,
     NULL_VERSION,

@@ -13,9 +13,9 @@ from typing import Final
 from urllib.parse import quote
 from xml.etree import ElementTree
 
-from tracegen.systems.amberio.scripting import completion
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio.scripting import completion
 from tracegen.systems.amberio.workload.exchange import header
 
 STEPS: Final = 30

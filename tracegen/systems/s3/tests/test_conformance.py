@@ -24,9 +24,9 @@ from checker.verdict import Verdict
 from tracegen.cli.main import app
 from tracegen.clients import http
 from tracegen.systems.s3 import cleaning, session
-from tracegen.systems.s3.profiles import PROFILES
 from tracegen.systems.s3.tests.small_s3 import Message, Response, Version, error
 from tracegen.systems.s3.tests.small_s3_server import Server, serving
+from tracegen.systems.s3.verdict import PROFILES
 
 pytestmark = pytest.mark.gate
 

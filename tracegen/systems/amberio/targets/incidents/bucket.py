@@ -9,9 +9,8 @@ from dataclasses import dataclass, field, replace
 from itertools import count
 from typing import Final
 
-from tracegen.systems.amberio.scripting import tagging
 from tracegen.core.cluster import Response
-from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
+from tracegen.systems.amberio.scripting import expect, tagging, texts, versioning, xml
 from tracegen.systems.amberio.targets.incidents.site import LARGE, IncidentSite
 from tracegen.systems.amberio.targets.incidents.version import (
     CHECKSUM,

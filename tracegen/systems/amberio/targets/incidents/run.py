@@ -6,6 +6,7 @@ from typing import Final
 from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise, expect
+from tracegen.systems.amberio.sim.archive import DirectoryArchive
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import draw_advanced
@@ -22,7 +23,6 @@ from tracegen.systems.amberio.targets.incidents import (
     restores,
     stale,
 )
-from tracegen.systems.amberio.targets.incidents.directory import DirectoryArchive
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
 INCIDENTS: Final[Mapping[str, Incident]] = {

@@ -19,10 +19,9 @@ from tracegen.core.cluster import ExistingObject, Response
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import POLL_S, TIMEOUT_S, BrokenPromise, expect, send_once, until
-from tracegen.systems.amberio.sim.archive import SimBucket
+from tracegen.systems.amberio.sim.archive import DirectoryArchive, SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
-from tracegen.systems.amberio.targets.incidents.directory import DirectoryArchive
 from tracegen.systems.amberio.workload.native import BLOBS
 
 LARGE: Final = INLINE_BODY_BYTES_MAX + 1
