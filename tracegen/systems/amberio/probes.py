@@ -1,7 +1,7 @@
 """Asks Amberio's nodes what backends and faults need to know: whether one is ready, and which coordinates a path."""
 
 import asyncio
-from contextlib import closing, suppress
+from contextlib import suppress
 from itertools import product
 from typing import Final
 
@@ -9,6 +9,7 @@ import msgspec
 
 from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.systems.amberio.scripting import send_once
 
 HEALTH: Final = "/_/api/v1/healthz"
 CONNECTED_S: Final = 30.0
@@ -39,11 +40,8 @@ async def until_connected(cluster: Cluster) -> None:
 
 
 async def _is_connected(cluster: Cluster, node: str) -> bool:
-    with closing(cluster.connection(node)) as connection:
-        try:
-            return NO_QUORUM not in (await connection.request("GET", HEALTH, (), None, CONNECTED_S)).body
-        except (NotSent, Lost):
-            return False
+    response = await send_once(cluster, node, "GET", HEALTH, None, {}, CONNECTED_S)
+    return response is not None and NO_QUORUM not in response.body
 
 
 async def coordinator_of(path: str, cluster: Cluster, timeout_s: float = RESPONSE_S) -> str:

@@ -10,15 +10,14 @@ import itertools
 import json
 import random
 from collections.abc import Mapping
-from contextlib import closing
 from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode
 
 from tracegen.core.cluster import Response
-from tracegen.core.errors import Lost, NotSent
 from tracegen.core.workload import LoadPhase, Workload
 from tracegen.systems.amberio.node_config import KEY
+from tracegen.systems.amberio.scripting import send_once
 from tracegen.systems.amberio.workload.client import Shared
 
 Keys = Mapping[str, str]
@@ -155,13 +154,9 @@ class Revocations(Workload):
         return await self._ask(node, keys, "/", urlencode({"Action": action, **parameters}).encode())
 
     async def _ask(self, node: str, keys: Keys, target: str, form: bytes | None) -> Response | None:
-        headers = [("accept", "application/json"), *headers_of(keys).items()]
+        headers = {"accept": "application/json", **headers_of(keys)}
         method, deadline_s = "POST" if form else "GET", self._shared.workload.deadline_s
-        with closing(self._shared.cluster.connection(node)) as connection:
-            try:
-                return await connection.request(method, target, headers, form, deadline_s)
-            except (Lost, NotSent):
-                return None
+        return await send_once(self._shared.cluster, node, method, target, form, headers, deadline_s)
 
     async def _goes_on(self, mean_pause_s: float) -> bool:
         await asyncio.sleep(self._rng.uniform(0, 2 * mean_pause_s))

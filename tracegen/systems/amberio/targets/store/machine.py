@@ -2,7 +2,7 @@
 
 import asyncio
 import random
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from itertools import count
@@ -68,9 +68,9 @@ class StoreProcess:
     def directory_of(self, path: str) -> Path:
         return self.directories[self.model.slot_of(path)]
 
-    def expect_kept(self, what: str, holds: Callable[[DiskState], bool], directories: Iterable[Path] = ()) -> None:
-        """Something was acknowledged just now, so these disks have it, or all. Those with faults are not asked."""
-        for directory in (at for at in directories or self.each if at not in self.full | self.failing):
+    def expect_kept(self, what: str, holds: Callable[[DiskState], bool]) -> None:
+        """Something was acknowledged just now, so all disks have it. Those with faults are not asked."""
+        for directory in (at for at in self.each if at not in self.full | self.failing):
             self.model.expect(holds(self.each[directory].engine.state()), f"{what} is acknowledged, and not on a disk")
 
     def explain(self, error: AmberioError, path: str | None = None) -> None:
