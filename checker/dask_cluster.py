@@ -84,7 +84,7 @@ def connect(address: str, packages: Sequence[str] = ("checker",)) -> Iterator["D
 
 
 async def _see_scheduler(address: str) -> None:
-    """Raise CannotCheck unless a scheduler answers there; a Client would wait for ever for a silent peer."""
+    """Raise CannotCheck unless a scheduler answers there; a Client would wait forever for a silent peer."""
     from distributed.core import rpc
 
     try:

@@ -59,7 +59,7 @@ def manifest_of(run_dir: Path, given: Path | None = None) -> Path:
     Amberio's own are named as in its repository, `spec/...`, wherever they are installed. If ./spec has a file of the
     same name, a run means Amberio's, and the user means that file.
 
-    A manifest runs code: Python models, jars, and classes beside its modules. So a run only chooses among the user's
+    A manifest runs code: Python models, jars, and classes next to its modules. So a run only chooses among the user's
     own, in ./spec, and those installed with the checker. The working directory does not count if it is in the run.
     """
     if given is not None:

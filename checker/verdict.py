@@ -136,7 +136,7 @@ class Check(msgspec.Struct, frozen=True):
 
 
 class ReplayDetails(msgspec.Struct, kw_only=True):
-    """How TLC replayed the traces of so many keys against `spec`, which is "" if a run had no replay.
+    """How TLC replayed the traces of a run's keys against `spec`, which is "" if a run had no replay.
 
     `distinct_states` is what TLC found, `expected_states` what it must find if every event was replayed exactly once;
     with `has_branched` there are more, and the manifest allows that. `canary` says whether the canaries were refused;
@@ -230,7 +230,7 @@ class Verdict(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def run_check(problems: Iterable[str], reasons: Iterable[str] = ()) -> Check:
-    """The check RUN. `problems` refuse the run whatever else it shows; `reasons` say why it is no evidence."""
+    """The check RUN. `problems` refuse the run whatever else it shows; `reasons` say why it is inadequate."""
     return Check(RUN, [Anomaly("problem", problem) for problem in problems], list(reasons))
 
 

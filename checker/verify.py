@@ -101,7 +101,7 @@ class _Verification:
         self._stages: dict[str, float] = {}
 
     def run(self, tool: tlc.Replayer, jvms: int) -> None:
-        """Make all checks. Raises CannotCheck."""
+        """Run all checks. Raises CannotCheck."""
         if isinstance(tool, tlc.Tool):  # a cluster's workers report theirs with each outcome
             self._scope.tlc.append(tool.release)
         manifest = manifests.read(manifest_of(self._run_dir, self._options.manifest), self._options.libraries)
@@ -224,7 +224,7 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
 
 
 def _has_step(manifest: Manifest, traces: Traces) -> bool:
-    """To stay in the initial state is a behaviour of every spec."""
+    """Staying in the initial state is a behaviour of every spec."""
     steps = {name for name, kind in manifest.kinds.items() if kind.transition.steps}
     return any(traces.kind_of(index) in steps for index in range(len(traces)))
 

@@ -53,7 +53,7 @@ EXIT_CODES: Final = {
 
 
 YOUNG_OBJECTS_MAX: Final = 100_000
-"""With Python's 700, it would search the records of a long run for cycles again and again; they have none."""
+"""At the default of 700, the GC would search the records of a long run for cycles again and again; they have none."""
 
 GROUPS: Final[Groups] = {
     "Check a run": {"verify": verify_command, "history": history_command},

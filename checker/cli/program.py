@@ -18,7 +18,7 @@ Groups = Mapping[str, Mapping[str, Command]]
 
 
 class ExitCodes(NamedTuple):
-    """What the exit codes 0, 1 and 2 of a command mean; "" if it never ends so."""
+    """What the exit codes 0, 1 and 2 of a command mean; "" if it never exits with that code."""
 
     done: str
     found: str

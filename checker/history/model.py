@@ -36,7 +36,7 @@ class Signature(NamedTuple):
 
 
 class TracedRun(NamedTuple):
-    """A run that has traces beside its history."""
+    """A run that has traces as well as a history."""
 
     directory: Path
     manifest: Manifest
@@ -103,7 +103,7 @@ _Progress = Anomaly | _Repeated | _Finished | _GivenUp
 
 
 def check_history(model: Model, history: History, deadline_s: float | None = None) -> Check:
-    """Check a history within so many seconds, which its keys share; without a deadline, in this process, to the end.
+    """Check a history within a deadline, which its keys share; without a deadline, in this process, to the end.
 
     A malformed operation, an error in the model and the deadline are reasons in the result, not exceptions.
     """

@@ -36,7 +36,7 @@ class Configuration(NamedTuple):
 
 
 class OverBudget(CannotCheck):
-    """The search has met more configurations than it may."""
+    """The search has exceeded its budget of configurations."""
 
 
 class Search:
@@ -69,7 +69,7 @@ class Search:
         return max(self._seen)
 
     def configurations(self, level: int) -> list[Configuration]:
-        """After a failed run: the configurations of a level, but for some that are no better than one of these."""
+        """After a failed run: the configurations of a level, except some that one of these dominates."""
         return [Configuration(*place, used) for place, every in self._seen[level].items() for used in every]
 
     def _successors(self, level: int, at: Configuration) -> Iterator[tuple[int, Configuration]]:
@@ -98,7 +98,7 @@ class Search:
                     yield Configuration(after, at.early, at.used | {unused.id})
 
     def _unseen(self, level: int, found: Iterable[Configuration]) -> list[tuple[int, Configuration]]:
-        """Those that are new. To reach the same place with more "unknown" operations spent is nothing new."""
+        """The new ones. Reaching the same state with more "unknown" operations used does not count as new."""
         unseen = []
         for each in found:
             self._budget -= 1

@@ -57,7 +57,7 @@ class SequentialModel(Model):
     def _witness(self, operations: Sequence[Operation], failed: Search, level: int) -> tuple[Operation, ...]:
         """The recent operations that stay unexplained when the outcomes of the other recent ones are made "unknown".
 
-        To delete an operation instead could create an anomaly that the system never showed.
+        Deleting an operation instead could create an anomaly that the system never showed.
         """
         stuck, cut = failed.certain[level], max(level - WITNESS_LEVELS, 0)
         starts = failed.configurations(cut) if cut else [Configuration(self.initial)]

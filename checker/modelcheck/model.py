@@ -1,10 +1,10 @@
 """Checks a spec's bounded models, and that its invariants are evidence: each must be broken by a spec mutant.
 
-A spec is a folder. A model is a file `<Spec>MC.<name>.cfg` anywhere in it, by custom under models/. Its header gives
-the number of distinct states, so that a model cannot quietly shrink, and its module if that is not `<Spec>MC`. Modules
-are looked for in the spec's folder and below it, then in those of the specs beside it. A spec mutant is the spec with
-one line changed (mutants.toml); in the model that it names, TLC must refute it by exactly the invariant that it names.
-An invariant that no spec mutant breaks proves nothing, and is reported too.
+A spec is a folder. A model is a file `<Spec>MC.<name>.cfg` anywhere in it, conventionally under models/. Its header
+gives the number of distinct states, so that a model cannot quietly shrink, and its module if that is not `<Spec>MC`.
+Modules are looked for in the spec's folder and below it, then in those of the specs next to it. A spec mutant is the
+spec with one line changed (mutants.toml); in the model that it names, TLC must refute it by exactly the invariant that
+it names. An invariant that no spec mutant breaks proves nothing, and is reported too.
 
 A standalone model is any module with a configuration of TLC. It needs neither spec mutants nor a number of states.
 
@@ -99,7 +99,7 @@ class _Mutants(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class ModelResult(msgspec.Struct, frozen=True):
-    """The result of one model. `problem` says what is wrong with it, `error` why there is no response; None if neither.
+    """The result of one model. `problem` says what is wrong with it, `error` why there is no result; None if neither.
 
     `log` has TLC's own messages.
     """

@@ -65,7 +65,7 @@ def current_run(runs: Iterable[LongRun], spec: str, model: BoundedModel) -> Long
 
 
 class LongRunRecorder:
-    """Records the results of a spec's long models. Make it before TLC starts, as it takes the digests then."""
+    """Records the results of a spec's long models. Create it before TLC starts, as it takes the digests then."""
 
     def __init__(self, specs: Path, spec: str, suite: Suite) -> None:
         read_runs(specs)  # report a malformed file before the search, not after it

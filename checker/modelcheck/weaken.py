@@ -361,7 +361,7 @@ class ModelOracle:
         return "", "; ".join(undecided)
 
     def _confirm(self, model: BoundedModel) -> None:
-        """Check the model with the unchanged spec: unless it is as its header promises, it can detect nothing."""
+        """Check the model with the unchanged spec: unless it matches its header, it can detect nothing."""
         outcome = self._check(model, model.module.parent)
         if outcome.violated is not None or outcome.error is not None or outcome.distinct != model.states:
             raise CannotCheck(

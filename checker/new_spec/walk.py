@@ -43,7 +43,7 @@ def walk(tool: tlc.Tool, outline: Outline) -> list[Taken]:
             f"leave it out of --config{guesses}"
         )
     if outcome.error is not None:
-        # The simulator of TLC 2.15 loses the messages of errors; a short search may meet the same one.
+        # The simulator of TLC 2.15 loses the messages of errors; a short search may hit the same one.
         error = outcome.error if outcome.timed_out else _run(tool, outline, None).error or "a step has no value"
         if missing := re.search(r"Cannot find source file for module (\w+)", error):
             raise CannotCheck(f"there is no module {missing[1]}; name its folder or jar with --library")

@@ -31,7 +31,7 @@ CAUSES_MAX: Final = 12
 CONTEXTS_MAX: Final = 8
 EVENTS_BEFORE: Final = 24
 EVENTS_AFTER: Final = 4
-"""So many refused events come with so many events around them, which the report draws."""
+"""How many refused events get context in the report, and how many surrounding events each gets."""
 
 NOT_A_STEP: Final = "not-a-step"
 """The name of the anomaly if TLC refused the event, and not a rule on causes, an invariant or a property."""

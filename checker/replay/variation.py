@@ -22,7 +22,7 @@ EventField = tuple[str, str]
 SEARCHED_EVENTS_MAX: Final = 20_000
 """How many events of a run are searched for occurrences of the fields."""
 STEPS_MAX: Final = 9
-"""Of how many occurrences of a field every fourth, and the last, is varied."""
+"""Among this many occurrences of a field, every fourth and the last are varied."""
 FOLLOWING_EVENTS: Final = 100
 """How many events after the varied one are replayed, since only a later one may contradict it."""
 REPLAYED_EVENTS_MAX: Final = 5_000

@@ -28,7 +28,7 @@ from checker.tla.libraries import module_texts, write_modules
 
 JAR_VARIABLE = "TLA2TOOLS_JAR"
 TLC_CLASS = "tlc2/TLC.class"
-# Newer releases write a module with the counterexample beside the spec unless this is set; 2.15 lacks the option.
+# Newer releases write a module with the counterexample next to the spec unless this is set; 2.15 lacks the option.
 NO_TRACE_MODULE = "-noGenerateSpecTE"
 KILL_WAIT_S = 10.0
 PROBE_TIMEOUT_S = 120.0
@@ -41,7 +41,7 @@ _SHORT_RUN: Final = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:Compile
 
 
 COUNTING: Final = ("-coverage", "10000")
-"""Makes TLC count how often each expression is evaluated; it reports at the end, and every so many minutes."""
+"""Makes TLC count how often each expression is evaluated; it reports at the end, and at this interval in minutes."""
 
 Place = tuple[str, int, int]
 """A module, a line and a column, both from 1."""
@@ -86,9 +86,9 @@ class Replayer(Protocol):
     """Runs TLC on traces, here (a Tool) or on a cluster (checker/tla/cluster_tlc.py). Thread-safe."""
 
     def replay(self, module: Path, libraries: Sequence[Path], heap_mb: int, timeout_s: float | None) -> "TlcResult":
-        """Run TLC on a trace module, with the configuration of the same name beside it, and wait for it.
+        """Run TLC on a trace module, with the configuration of the same name next to it, and wait for it.
 
-        Modules that are not beside it are in `libraries`. Raises CannotCheck as `run` does.
+        Modules that are not next to it are in `libraries`. Raises CannotCheck as `run` does.
         """
 
     def stop(self) -> None:

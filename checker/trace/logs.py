@@ -31,7 +31,7 @@ NODES_MAX: Final = 2**16 - 1
 
 @dataclass(slots=True, eq=False)
 class _Entry:
-    """One record of a log. If it is no event of the spec, it has no `kind`, but still passes causality on."""
+    """One record of a log. If it is not an event of the spec, it has no `kind`, but still passes causality on."""
 
     path: Path
     line: int

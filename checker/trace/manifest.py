@@ -1,6 +1,6 @@
 """The manifest: all that the checker knows about a spec and the traces that it checks.
 
-A manifest is a TOML file beside the spec's modules; docs/reference/manifests.md lists its keys. It names the trace
+A manifest is a TOML file next to the spec's modules; docs/reference/manifests.md lists its keys. It names the trace
 module, the field to split a run by, how each field of each event becomes a TLA+ value, what may cause what, and how to
 corrupt a trace so that it must be refused. This module reads and validates it. Nothing else in the checker knows any
 protocol.

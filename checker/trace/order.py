@@ -116,7 +116,7 @@ def _seconds(text: str) -> Decimal:
 
 
 def _earliest_first(traces: Traces, instants: Sequence[Instant], chains: list[list[int]]) -> "array[int]":
-    """The linear extension that always continues with the earliest event whose causes are out."""
+    """The linear extension that always continues with the earliest event whose causes have been emitted."""
     emitted, order = bytearray(len(traces)), array("l")
     ready: list[tuple[Instant, int, list[int]]] = []
     waiting: dict[int, list[list[int]]] = {}

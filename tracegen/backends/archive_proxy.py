@@ -1,7 +1,7 @@
 """An HTTP proxy between one node and its archive, which injects faults into the requests.
 
-The proxy reads a whole request, draws its fate, and forwards it on a separate connection. So a request survives the
-node that sent it, and a delayed one may arrive when nobody waits for it any more.
+The proxy reads a whole request, draws a fault for it, and forwards it on a separate connection. So a request survives
+the node that sent it, and a delayed one may arrive when nobody waits for it any more.
 """
 
 import asyncio
@@ -61,7 +61,7 @@ class Request:
             return None
 
     def forwarded(self) -> bytes:
-        """The request's bytes, for a connection that closes after the answer."""
+        """The request's bytes, for a connection that closes after the response."""
         lines = [self.method.encode() + b" " + self.target + b" HTTP/1.1\r\n"]
         lines += [name + b": " + value + b"\r\n" for name, value in self.headers if name.lower() not in _OF_A_HOP]
         lines.append(b"connection: close\r\ncontent-length: %d\r\n\r\n" % len(self.body))
@@ -104,7 +104,7 @@ class ArchiveProxy:
         await asyncio.gather(*self._working, return_exceptions=True)
 
     def break_connections(self, *, only_silent: bool = False) -> None:
-        """Reset the node's connections, or only those that wait for an answer that will never come."""
+        """Reset the node's connections, or only those that wait for a response that will never come."""
         for client in tuple(self._clients):
             if client.is_silent or not only_silent:
                 client.end()
@@ -163,7 +163,7 @@ class ArchiveProxy:
             client.answer(response[: len(response) // 2])
             client.end()
         elif fate == "lose" and (is_half or not faults.lose):
-            client.end()  # even if the fault is over by now, as no answer will follow
+            client.end()  # even if the fault is over by now, as no response will follow
         elif fate == "lose":
             client.is_silent = True
         else:
@@ -193,7 +193,7 @@ class ArchiveProxy:
         return None
 
     def _is_kept_away(self, client: "_Client") -> bool:
-        """Does an outage stop the request or its answer here?"""
+        """Does an outage stop the request or its response here?"""
         outage = self.way.faults.outage
         if outage is not None:
             self.way.done["outage"] += 1
@@ -204,7 +204,7 @@ class ArchiveProxy:
         return outage is not None
 
     async def _ask(self, request: Request) -> bytes:
-        """Forward the request to the archive. Returns the answer's bytes, for a connection that stays open."""
+        """Forward the request to the archive. Returns the response's bytes, for a connection that stays open."""
         signed_at = request.signed_at
         if signed_at is not None and (datetime.now(UTC) - signed_at).total_seconds() > self._lifetime_s:
             self.way.done["refused as old"] += 1
@@ -232,7 +232,7 @@ def _failure(request: Request, status: int, code: str, why: str) -> bytes:
 
 
 class _Client(asyncio.Protocol):
-    """One connection from the node, with one request at a time. `is_silent`: its answer will never come."""
+    """One connection from the node, with one request at a time. `is_silent`: its response will never come."""
 
     def __init__(self, proxy: ArchiveProxy) -> None:
         self.is_silent = False
@@ -279,7 +279,7 @@ class _Client(asyncio.Protocol):
         self._proxy.take(request, self)
 
     def answer(self, answer: bytes) -> None:
-        """Send the answer, if the connection is still open."""
+        """Send the response, if the connection is still open."""
         if self._transport is not None:
             self._transport.write(answer)
 

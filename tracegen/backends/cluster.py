@@ -81,7 +81,7 @@ class RealCluster(PluginCluster):
         self._started: set[str] = set()
         """The nodes that the harness has started, and not yet ended."""
         self._may_die: set[str] = set()
-        """The nodes whose end was asked for, or has been reported."""
+        """The nodes that were asked to stop, or whose exit has been reported."""
         self._crashes: list[str] = []
         self._disks: dict[str, PoweredDisk] = {}
         self._clocks: dict[str, NodeClock] = {}
@@ -94,7 +94,7 @@ class RealCluster(PluginCluster):
         """Add the node's runner to `_runners`."""
 
     def _identify(self, source: Address, proxy: Address) -> str | None:
-        """The node that has connected from the first address to the second; None if it was no node."""
+        """The node that has connected from the first address to the second; None if it was not a node."""
         return None
 
     @property

@@ -2,7 +2,7 @@
 
 A node connects to a peer through the proxy of the pair (its `routes`). A proxied connection has two `_Pipe`s, one per
 direction. Each direction has its own `LoopbackWire`, which decides what happens to the bytes. So stalling one wire
-stops requests one way and answers to requests the other way, as a one-way network failure does. An open wire without
+stops requests one way and responses to requests the other way, as a one-way network failure does. An open wire without
 delay costs one Python call per chunk.
 """
 

@@ -64,7 +64,7 @@ def _connector(nbd: Sequence[str], iscsi: Sequence[str]) -> Connect:
 
 
 def with_failover(ways: Sequence[Connect]) -> Connect:
-    """Connects in one way until that fails, and then in the next."""
+    """Uses one address until it fails, and then the next."""
     turns = cycle(ways)
     way = next(turns)
 

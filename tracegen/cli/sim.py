@@ -27,9 +27,9 @@ from tracegen.systems.amberio.targets.case import RunResult
 from tracegen.systems.amberio.targets.table import TARGETS, cases_of, find_target
 
 KEPT_MAX: Final = 50
-"""The most failing runs that are printed, kept and checked by TLC; further ones are only counted."""
+"""The maximum number of failing runs that are printed, kept and checked by TLC; further ones are only counted."""
 SHRUNK_MAX: Final = 3
-"""The most failing runs that are shrunk at once; `tracegen shrink` can shrink any other."""
+"""The maximum number of failing runs that are shrunk at once; `tracegen shrink` can shrink any other."""
 
 
 def sim_command(

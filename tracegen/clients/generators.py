@@ -74,7 +74,7 @@ def _count(session: ClientSession) -> None:
 
 def _lock(*, expires: bool) -> Callable[[ClientSession], None]:
     def step(session: ClientSession) -> None:
-        # Without a lease, an unknown outcome may block a lock for ever, so clients must move on to new ones.
+        # Without a lease, an unknown outcome may block a lock forever, so clients must move on to new ones.
         key = session.key(session.draw.choice(LEASES)) if expires else session.key()
         token = session.invoke("acquire", key).result
         if token is None:

@@ -158,7 +158,7 @@ class _Session:
         error = ended.error and redacted(ended.error, load.system.options)[:ERROR_CHARACTERS]
         load.record(ended := replace(ended, return_us=self._now_us(), error=error))
         if ended.outcome == "unknown":
-            self.disconnect()  # a late answer must not be taken for that of the next operation
+            self.disconnect()  # a late response must not be mistaken for that of the next operation
         if ended.outcome != "ok":
             time.sleep(BACK_OFF_S)
         return ended

@@ -24,7 +24,7 @@ NodeState = Literal["running", "paused", "gone"]
 
 @dataclass(frozen=True)
 class Response:
-    """An HTTP answer. Header names are lower-case."""
+    """An HTTP response. Header names are lower-case."""
 
     status: int
     headers: dict[bytes, bytes]
@@ -79,22 +79,22 @@ class Wire(Protocol):
 
 
 Outage = Literal["refuses", "silent"]
-"""What a request gets during an outage: a reset connection, or no answer at all."""
+"""What a request gets during an outage: a reset connection, or no response at all."""
 
 
 @dataclass
 class RouteFaults:
     """The current faults on one node's route to the archive. Shares are probabilities, drawn for each request.
 
-    - `outage`: no request arrives, and answers to earlier requests are lost.
+    - `outage`: no request arrives, and responses to earlier requests are lost.
     - `slow_s`, `slow_jitter_s`: each request is delayed by `slow_s`, plus up to `slow_jitter_s`.
     - `throttle`: the request is refused with 503 SlowDown, and has no effect.
-    - `lose`: the request is executed, but its answer is lost. Half of these connections break, the others stay
+    - `lose`: the request is executed, but its response is lost. Half of these connections break, the others stay
       silent.
     - `cut`: the connection breaks in the middle of a body: half the time the request's, which is then not executed,
-      and half the time the answer's.
+      and half the time the response's.
     - `late`: a write arrives up to `late_s` after it was sent, and others overtake it. Until then its sender gets no
-      answer, or, half the time, a broken connection.
+      response, or, half the time, a broken connection.
     - `refuse`: 403 AccessDenied for this share of all keys, always the same ones.
     """
 
@@ -175,7 +175,7 @@ class ControlledArchive(Protocol):
     def route(self, node: str) -> ArchiveRoute: ...
 
     def end_hanging_requests(self, node: str) -> None:
-        """A fault is over: break the connections on which the node waits for an answer that will never come."""
+        """A fault is over: break the connections on which the node waits for a response that will never come."""
 
     async def probe_route(self, node: str, timeout_s: float) -> ProbeResult:
         """Send a small list request, as the node would."""
@@ -205,7 +205,7 @@ class Cluster(Protocol):
         """Start all nodes, and wait until they are ready. `existing` are in the archive before."""
 
     async def stop(self) -> list[str]:
-        """Stop everything, gracefully if possible. Returns one line for each node that did not end well."""
+        """Stop everything, gracefully if possible. Returns one line for each node that did not exit cleanly."""
 
     def connection(self, node: str) -> Connection: ...
 
@@ -258,7 +258,7 @@ class Cluster(Protocol):
 
 
 class PluginCluster(Cluster):
-    """A plug-in's real nodes, in real time. Beside the `nodes` in service, its `members` include helpers."""
+    """A plug-in's real nodes, in real time. Besides the `nodes` in service, its `members` include helpers."""
 
     def __init__(self, nodes: Sequence[str], helpers: Sequence[str]) -> None:
         self._nodes = tuple(nodes)

@@ -34,7 +34,7 @@ class NotSent(Exception):
 
 
 class Lost(Exception):
-    """The request was sent, but no answer came. Its outcome is unknown, and the node may still execute it later."""
+    """The request was sent, but no response came. Its outcome is unknown, and the node may still execute it later."""
 
 
 @contextmanager

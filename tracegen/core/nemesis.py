@@ -14,7 +14,7 @@ PROBE_TIMEOUT_S: Final = 0.3
 """How long a probe waits on a stalled link."""
 SYMBOLIC_TARGETS: Final = ("random", "next", "minority", "coordinator", "all")
 NODES_FOR: Final = {"split": 1, "bridge": 3, "ring": 4}
-"""The shapes of a partition, with the least number of nodes that each needs."""
+"""The shapes of a partition, with the minimum number of nodes that each needs."""
 
 C = TypeVar("C", bound=Cluster)
 

@@ -1,7 +1,7 @@
 """Reads a TOML table key by key and collects all errors, so that a user can correct a file in one go.
 
 Each error names the key, the value seen and what would be valid. A getter that finds an error records it and returns a
-usable default, so that reading goes on; the caller raises at the end if there were any.
+usable default, so that reading continues; the caller raises at the end if there were any.
 """
 
 import difflib

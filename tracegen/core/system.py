@@ -82,7 +82,7 @@ class Client:
     """One client, used by one thread. After an unknown outcome it is closed, and replaced by a new one."""
 
     served_by: str | None = None
-    """A client that has chosen another node than it was given may name it here, for the history."""
+    """A client that has chosen a node other than the one it was given may name it here, for the history."""
 
     def invoke(self, call: Call) -> Any:
         """Execute an operation once, without retries, and with a time-out of a second or two.
@@ -132,7 +132,7 @@ class Generator:
     """Each client repeats `step`. `first` runs once before that, and `last` at each node after all faults are repaired.
 
     `model` is the name of a model, or a Python file relative to the plug-in. `is_write` says whether an ok operation
-    changed anything: the next fault waits for such a one.
+    changed anything: the next fault waits for such an operation.
     """
 
     name: str
@@ -172,7 +172,7 @@ class System:
     workloads: Sequence[str | Generator] = ("register",)
     """What its clients can do: names from `clients.generators`, or its own generators. The first is the default."""
     faults: Sequence[str] = ("kill", "pause")
-    """The faults that it claims to bear: names from `faults.registry.PRESETS`, or from `own_faults`."""
+    """The faults that it claims to tolerate: names from `faults.registry.PRESETS`, or from `own_faults`."""
     options: Mapping[str, str] = {}
     """Its settings with their defaults, which `--set NAME=VALUE` overrides."""
     manifest: str | Path | None = None
@@ -183,10 +183,10 @@ class System:
     fixed_ports: Mapping[str, int] = {}
     """The numbers of the ports that the image does not let the harness choose."""
     volume: str | None = None
-    """Where the image expects its data directory, if it cannot be told."""
+    """Where the image expects its data directory, if that is not configurable."""
     container: ContainerOptions = ContainerOptions()
     running_at: Mapping[str, str] = {}
-    """For a system that runs already: its nodes, with the `host:port` of each. Only its own faults can hit it."""
+    """For a system that is already running: its nodes, with the `host:port` of each. Only its own faults can hit it."""
 
     user: str | None = None
     """If the harness is root, nodes run as this local user or numeric id, who owns their directories."""

@@ -43,7 +43,7 @@ class LoadPhase(Protocol):
     """The part of a run in which faults are injected. On real nodes it may fall behind its plan."""
 
     def is_load_extended(self) -> bool:
-        """Must the load go on, whether or not the scenario's duration has passed?"""
+        """Must the load continue, whether or not the scenario's duration has passed?"""
 
     async def until(self, planned_s: float) -> None:
         """Wait until the run has reached this time of its plan, in seconds since the load began."""
@@ -89,7 +89,7 @@ class Workload:
         return []
 
     def inadequacies(self) -> list[str]:
-        """Why the run is no evidence, although nothing may be wrong."""
+        """Why the run is inadequate, although nothing may be wrong."""
         return []
 
     def left_unchecked(self) -> Sequence[str]:

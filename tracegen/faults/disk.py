@@ -55,7 +55,7 @@ class WithFailingDisks(WithDisks[SimulatedDisk], Protocol):
     async def await_disk_failure(self, node: str) -> None:
         """Wait until a node that is stopping because its disk has failed has stopped.
 
-        A node that goes on without that disk is stopped, as it uses the disk again only after a restart.
+        A node that continues without that disk is stopped, as it uses the disk again only after a restart.
         """
 
 

@@ -4,7 +4,7 @@ In virtual time, the plan is followed to the letter (`Timetable`). Real nodes ar
 each step waits for what it needs, and all later steps move by the same delay (`ElasticTimetable`). Faults thus begin
 and end in the planned order, and those that were planned to overlap do.
 
-Nothing is checked here. If a wait times out, the run goes on, and `tracegen/runner/report.py` says what it lacks.
+Nothing is checked here. If a wait times out, the run continues, and `tracegen/runner/report.py` says what it lacks.
 """
 
 import asyncio
@@ -60,7 +60,7 @@ class Timetable:
         """The fault has been injected."""
 
     def is_extended(self, fault: PlannedFault, *, has_effect: bool = True) -> bool:
-        """Must a fault that has begun go on, even if its `for_s` have passed?"""
+        """Must a fault that has begun continue, even if its `for_s` have passed?"""
         return False
 
     def ended(self, fault: PlannedFault, held_s: float = 0.0) -> None:

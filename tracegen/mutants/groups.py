@@ -1,6 +1,6 @@
 """Group testing (Dorfman, 1943): many mutants are put into one server, and taken apart only if its run fails. Pure.
 
-Most runs show none of the mutants that are hard to find, so one run can do for all of them. A mutant counts as caught
+Most runs show none of the mutants that are hard to find, so one run can cover all of them. A mutant counts as caught
 only in a run of its own. One mutant may hide another in a group, so that fewer are found this way, never more.
 """
 

@@ -59,7 +59,7 @@ class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
 
     @property
     def key(self) -> tuple[str, str, str, str]:
-        """What a waiver names it by. No two mutants have the same."""
+        """The unique key by which a waiver names it."""
         return self.file, self.within, self.code, self.what
 
     @cached_property
@@ -87,7 +87,7 @@ def waived() -> dict[tuple[str, str, str, str], str]:
 
 
 def generate(modules: Sequence[str]) -> list[GeneratedMutant]:
-    """All mutants of these files, or of the files below these directories, tests apart.
+    """All mutants of these files, or of the files below these directories, except tests.
 
     Raises HarnessError if one is missing.
     """

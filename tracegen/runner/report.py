@@ -13,7 +13,7 @@ from tracegen.core.run_paths import RunPaths
 
 OPERATIONS_MIN: Final = 50
 OVERLAPPING_MIN: Final = 50
-"""The least number of operations during a fault. Where thousands of small runs count together, one is enough."""
+"""The minimum number of operations during a fault. Where thousands of small runs count together, one is enough."""
 SCHEMA: Final = 1
 WIDTH: Final = 11
 PROBLEMS_SHOWN: Final = 5

@@ -56,7 +56,7 @@ class Schedule(ABC):
 
     @abstractmethod
     def inadequacies(self) -> list[str]:
-        """Why the run is no evidence."""
+        """Why the run is inadequate."""
 
     @property
     def duration_s(self) -> float:

@@ -91,7 +91,7 @@ def _all() -> tuple[Branch, ...]:
 # -- ranking: an order of seeds in which the first few cover the most
 # This is the "additional" strategy of Rothermel et al., Prioritizing Test Cases for Regression Testing, 2001, with
 # diminishing returns: reaching something once seldom shows its bug, so each repetition still counts, but less. A large
-# search at night can so choose the few seeds that gate merges by day.
+# search at night can thus choose the few seeds that gate merges by day.
 
 RANKED_MAX: Final = 200
 REPETITION: Final = 0.5
@@ -120,7 +120,7 @@ def ranked(runs: Mapping[int, frozenset[Reached]]) -> list[int]:
     left = sorted(map(entry, runs))
     while left and len(best) < RANKED_MAX:
         now = entry(left[0][1])
-        if now != left[0]:  # worth only falls, so the others need not be brought up to date
+        if now != left[0]:  # scores only fall, so the others need no update
             heapq.heapreplace(left, now)
             continue
         best.append(heapq.heappop(left)[1])

@@ -78,7 +78,7 @@ def _hits(mutant: GeneratedMutant, baseline: RunResult) -> int:
 def _most_promising(
     mutant: GeneratedMutant, probed: Sequence[GeneratedMutant], baselines: dict[Case, RunResult]
 ) -> Iterator[Case]:
-    """A cheap case in which the mutant often makes a difference, then the one that is most about its module.
+    """A cheap case in which the mutant often makes a difference, then the one that best exercises its module.
 
     That is the one that reaches the module's rarely used code, and the mutant more often than others do.
     """
@@ -98,7 +98,7 @@ def _most_promising(
 
 
 def _status(mutant: GeneratedMutant, record: MutantRecord) -> tuple[MutantStatus, str]:
-    """A finding counts for more than a waiver."""
+    """A finding takes precedence over a waiver."""
     if (caught := record.caught) is not None:
         return "hung" if is_hung(caught) else "caught", f"{caught.case}: {caught.headline}"
     if why := waived().get(mutant.key):

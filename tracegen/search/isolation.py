@@ -31,7 +31,7 @@ from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
 
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
-"""For a mutant that waits for ever on a real thread, and so uses no processor time."""
+"""For a mutant that waits forever on a real thread, and so uses no processor time."""
 MEMORY_BYTES_MAX: Final = 6 << 30
 """For a mutant that allocates without end. It gets a MemoryError before the kernel kills it, or something else."""
 _PRELOADED: Final = (

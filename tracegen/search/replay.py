@@ -70,7 +70,7 @@ async def check_again(run_paths: RunPaths, system: System | None = None) -> Repl
 
 
 async def run_again(run_paths: RunPaths, notify: Notify, system: System | None = None) -> tuple[ReplayResult, RunPaths]:
-    """Repeat a run with the same scenario, seed, backend and mutants, in a new directory beside it."""
+    """Repeat a run with the same scenario, seed, backend and mutants, in a new directory next to it."""
     system, backend = system or system_of(run_paths), read_report(run_paths).backend
     was = _verdict(run_paths) or (await check_again(run_paths, system)).now
     again = new_run(run_paths.root.parent, f"{run_paths.root.name}-again")

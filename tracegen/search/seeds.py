@@ -31,7 +31,7 @@ from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
 from tracegen.systems.amberio.targets.table import find_target
 
 CHUNK_CASES: Final = 10
-"""The most cases that a process runs before it reports them."""
+"""The maximum number of cases that a process runs before it reports them."""
 CHUNKS_MIN: Final = 4
 """Few cases are split into smaller chunks, so that they still run in parallel."""
 SAME_EVERYWHERE: Final = ("impl", "tracegen", "checker")
@@ -139,7 +139,7 @@ def _run_chunk(chunk: Chunk, runs: Path, mutants: Sequence[str]) -> list[RunResu
     results, is_due = [], False
     for case, keep in chunk:
         results.append(run_case(case, runs, mutants, keep=is_due or keep))
-        is_due = (is_due or keep) and not results[-1].kept  # an inadequate run is no evidence: keep the next one
+        is_due = (is_due or keep) and not results[-1].kept  # an inadequate run proves nothing: keep the next one
     return results
 
 

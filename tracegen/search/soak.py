@@ -33,7 +33,7 @@ from tracegen.systems.amberio.system import Amberio
 from tracegen.systems.loading import default_scenario
 
 NOT_MADE_MAX: Final = 3
-"""A soak test ends early if so many runs in a row cannot be made: the next ones could not either."""
+"""A soak test ends early if this many runs in a row cannot be executed: the next ones would fail too."""
 
 Result = Literal["accepted", "failed", "no evidence", "not made"]
 
@@ -104,7 +104,7 @@ async def _one(system: System, backend: str, scenario: Scenario, runs: Path, not
 
 CROSSED_SHARE: Final = 0.6
 QUIET_S: Final = 1.0
-"""The least time between two faults of the same sort, so that their effects can be told apart."""
+"""The minimum time between two faults of the same sort, so that their effects can be told apart."""
 APART: Final = ({"loss", "delay"}, {"loss", "drop"})
 """Faults that exclude each other in a run: links use either the kernel's packet filters or the harness's proxies."""
 PLUGIN_RUN_S: Final = 12.0
@@ -153,7 +153,7 @@ def may_join(fault: FaultSpec, base: Scenario) -> bool:
     if any(errors_in(fault, base)) or (fault.nemesis in OF_LINKS and len(base.nodes) < 2):
         return False
     if fault.nemesis in LOSES_COPIES and isinstance(base, AmberioScenario) and base.cluster.changes != "none":
-        return False  # beside a node that is declared dead, that is one loss too many
+        return False  # with a node that is declared dead, that is one loss too many
     if any({fault.nemesis, other.nemesis} in APART for other in base.faults):
         return False
     return all(are_compatible(fault, other) for other in base.faults)

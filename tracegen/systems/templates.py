@@ -27,12 +27,12 @@ _JINJA.filters.update(
     b64decode=lambda text: base64.b64decode(text).decode(),
     fromjson=json.loads,
     http_date=lambda text: parsedate_to_datetime(text).timestamp(),
-    int=int,  # Jinja's own turns an error message into 0, which would look like a wrong answer
+    int=int,  # Jinja's own turns an error message into 0, which would look like a wrong response
 )
 
 
 class UnexpectedResponse(Exception):
-    """An answer is neither `ok` nor `refused`, or has no `result`: the outcome is unknown."""
+    """A response is neither `ok` nor `refused`, or has no `result`: the outcome is unknown."""
 
 
 class RequestTemplate(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

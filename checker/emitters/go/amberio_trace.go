@@ -58,7 +58,7 @@ func Open(directory, node string) (*Trace, error) {
 
 // Emit writes an event that the events with the ids in causes have led to, and returns its own id.
 // It fails, and writes nothing, if a field has a reserved name or is not JSON.
-// Once a write has failed, every later call fails: a trace must not have a hole.
+// Once a write has failed, every later call fails: a trace must not have a gap.
 func (t *Trace) Emit(event string, fields Fields, causes ...string) (string, error) {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()

@@ -57,7 +57,7 @@ public final class AmberioTrace implements Closeable {
      *
      * @param fields null, booleans, finite numbers, strings, enums, and collections and maps of these
      * @throws IllegalArgumentException if a field has a reserved name or another type; nothing is written
-     * @throws IOException if the write fails, and from then on: a trace must not have a hole
+     * @throws IOException if the write fails, and from then on: a trace must not have a gap
      */
     public synchronized String emit(String event, Map<String, ?> fields, String... causes) throws IOException {
         if (!writable) {

@@ -52,7 +52,7 @@ impl Trace {
     /// Writes an event that the events with the ids `causes` have led to, and returns its own id.
     ///
     /// Fails with `InvalidInput`, and writes nothing, if a field has a reserved name. Once a write has failed, every
-    /// later call fails: a trace must not have a hole.
+    /// later call fails: a trace must not have a gap.
     pub fn emit(&self, event: &str, causes: &[&str], fields: &[Field]) -> Result<String> {
         if let Some((name, _)) = fields.iter().find(|(name, _)| RESERVED.contains(name)) {
             return Err(invalid(format!("the field name {name:?} is reserved; choose another")));

@@ -18,8 +18,8 @@ claimants. The delete of a version may have made the generation in its response,
 there.
 
 A version is named by the generation that made it, and exists from then until a delete of it takes effect. Everything
-that answers report about versions at generations is checked against that (versions.py). A list without generations must
-show for each path what was there at some moment while the list was made (lists.py).
+that responses report about versions at generations is checked against that (versions.py). A list without generations
+must show for each path what was there at some moment while the list was made (lists.py).
 
 A tombstone that was forgotten according to the traces leaves no generation behind, and the generations that were
 skipped then need no maker (forgetting.py).

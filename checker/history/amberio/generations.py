@@ -1,4 +1,4 @@
-"""Collects what is known of each generation of a path: which answers had it, and its content. No rules of order."""
+"""Collects what is known of each generation of a path: which responses had it, and its content. No rules of order."""
 
 from collections import defaultdict
 from collections.abc import Sequence

@@ -1,4 +1,4 @@
-"""Which write made which generation: from the writes' answers, else from what readers saw, else by elimination."""
+"""Which write made which generation: from the writes' responses, else from what readers saw, else by elimination."""
 
 from bisect import bisect_left
 from collections import defaultdict, deque
@@ -266,7 +266,7 @@ def _resolve_amended(known: PathHistory) -> None:
 
 
 class _Demand(NamedTuple):
-    """A generation that some write must have made before the first answer with it."""
+    """A generation that some write must have made before the first response with it."""
 
     number: int
     deleted: bool | None

@@ -85,7 +85,7 @@ def _out_of_order(operation: ObjectOperation) -> str:
     for earlier, later in pairwise(keys):
         if later <= earlier:
             return f"{later.decode()} is listed after {earlier.decode()}"
-    # a page that goes on after the null version may find it in another place
+    # a page that continues after the null version may find it in another place
     with_null = {each.path for each in operation.versions or () if each.version == NULL_VERSION}
     for one, other in pairwise(operation.versions or ()):
         if one.path == other.path and one.path not in with_null and other.version >= one.version:

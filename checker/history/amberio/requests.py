@@ -18,7 +18,7 @@ def check(
     responses: ResponseEvents,
     archive: ArchiveKeys | None,
 ) -> Iterator[Anomaly]:
-    """The requests that no client sent, and the writes that had another effect than their clients saw."""
+    """The requests that no client sent, and the writes that had a different effect from what their clients saw."""
     sent = {each.request: each for each in operations if each.request}
     for request, events in served.requests.items():
         operation = sent.get(request)

@@ -8,7 +8,7 @@ The event of a response has a digest of the paths in it, and the number of the l
 includes. The replica's own durable events up to there say what the digest must be. The section `history_options.scans`
 of the manifest names these events.
 
-The event of a page names the responses that it was merged from. What all of them have alike must be on it, with the
+The event of a page names the responses that it was merged from. What all of them agree on must be on it, with the
 exception in `_left_out`. Other paths may be: that depends on what was found when the replicas were asked for them.
 """
 
@@ -161,7 +161,7 @@ def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str |
 def _left_out(
     page: _Line, responses: Sequence[_Merged], internal: str | None, node: str, deleted: Mapping[str, Sequence[Stamp]]
 ) -> str | None:
-    """The first path that is missing on a node's page, though all responses that cover it have it alike.
+    """The first path that is missing on a node's page, though all responses that cover it agree on it.
 
     Without its own response, the node may have to ask for the heads again, and find a later deletion by then.
     `deleted` has the stamps of each path's deletions.

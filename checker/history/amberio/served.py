@@ -88,7 +88,7 @@ def check(served: TracedResponses, operations: Sequence[ObjectOperation], respon
 
 
 def needs_event(operation: ObjectOperation) -> bool:
-    """Must this answer have an event? A node may fail a request before it takes any step."""
+    """Must this response have an event? A node may fail a request before it takes any step."""
     return operation.outcome == "ok" or _is_decided(operation) or _needs_refusal(operation)
 
 
@@ -198,7 +198,7 @@ def _check_once(served: TracedResponses, writes: Sequence[ObjectOperation]) -> I
 def _check_retries(
     served: TracedResponses, writes: Sequence[ObjectOperation], remembered_writes: int
 ) -> Iterator[Anomaly]:
-    """The same put under the same id is not applied again while its path must remember it, even if it is sent anew."""
+    """The same put under the same id is not applied again while its path must remember it, even if it is sent again."""
     made: defaultdict[tuple[str, str, str | None], set[int]] = defaultdict(set)
     for (_, path, write_id), acknowledged in served.writes.items():
         for each in acknowledged:
@@ -321,7 +321,7 @@ def _check_reads(
     """Match the reads of a path at a node with events, one to one; an anomaly for each read that is left without one.
 
     A response without a generation fits any event that the others leave. So does generation 0: after a tombstone was
-    forgotten, "nothing" is answered so, though the register continues above it.
+    forgotten, "nothing" is reported as 0, though the register continues above it.
     """
     places: defaultdict[int, list[int]] = defaultdict(list)
     for place, generation in sorted(events):

@@ -186,7 +186,7 @@ class TracedResponses:
         self._join(self._read())
 
     def _read(self) -> list[tuple[str, int, TracedEvent]]:
-        """Take in all events but the acknowledgements, which are returned."""
+        """Record all events except the acknowledgements, which are returned."""
         responses = self._responses
         acknowledged: list[tuple[str, int, TracedEvent]] = []
         kinds = (
@@ -218,7 +218,7 @@ class TracedResponses:
         return acknowledged
 
     def _join(self, acknowledged: Sequence[tuple[str, int, TracedEvent]]) -> None:
-        """Take in each acknowledgement with its proposal."""
+        """Record each acknowledgement with its proposal."""
         applied: defaultdict[tuple[str, str | None], set[int]] = defaultdict(set)
         for each in chain.from_iterable(self.applied.values()):
             applied[each.path, each.write_id].add(each.generation)

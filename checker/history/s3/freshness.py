@@ -52,7 +52,7 @@ def _check_reads(key: KeyHistory, findings: Findings) -> None:
 
 
 def _read_promise(key: KeyHistory, read: S3Exchange, damaged: Sequence[S3Exchange]) -> tuple[str, list[S3Exchange]]:
-    """The promise that a read tests, by what happened last before it, and the call if that was no write."""
+    """The promise that a read tests, by what happened last before it, and the call if that was not a write."""
     last = key.last_write(read)
     if read.request.after_faults:
         return "durable-writes", []

@@ -18,7 +18,7 @@ from checker.operations import Operation
 from checker.verdict import Anomaly
 
 ROUNDS: Final = (500, STATES_MAX)
-"""The states that each search may visit. What the first round finds is out before hard keys use up the deadline."""
+"""The states that each search may visit. The first round reports before hard keys use up the deadline."""
 
 _NEEDED_FOR: Final = {
     "DeleteObjects": ("bulk-deletes",),

@@ -2,7 +2,7 @@
 
 Keys, ids and the pieces of bodies become numbers, and an ETag becomes the body that it was acknowledged for. What the
 spec abstracts from is left out: a range read is replayed as a HEAD, and headers, delimiters, pages of versions, lists
-beside writes, and errors other than a false condition or a missing object or upload are not replayed.
+concurrent with writes, and errors other than a false condition or a missing object or upload are not replayed.
 """
 
 import re

@@ -1,6 +1,6 @@
 """A cluster in containers, where each node has its own machine.
 
 `engine.py` connects to Docker and cleans up, `images.py` builds the images, `machine.py` controls a node's machine
-through the agent that runs there (`tracegen/backends/agent.py`), and `systems/amberio/docker_cluster.py` is the
+through the agent that runs there (`tracegen/backends/agent.py`), and `cluster.py` is the
 backend.
 """

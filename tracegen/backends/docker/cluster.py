@@ -62,7 +62,7 @@ class DockerCluster(RealCluster):
         return super().versions() | self._versions | {"links": links}
 
     def archive_container(self, image: str, binds: Sequence[str]) -> tuple[NodeContainer, Address]:
-        """A container beside the nodes, which no fault hits, and the address at which it may listen."""
+        """A container next to the nodes, which no fault hits, and the address at which it may listen."""
 
         def launch(command: Sequence[str], environment: Mapping[str, str]) -> "Container":
             user = f"{os.getuid()}:{os.getgid()}"

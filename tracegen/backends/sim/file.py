@@ -56,7 +56,7 @@ class SimFile:
         self.backing_store, self.content = self.content, seen
 
     def lose(self, draw: random.Random) -> None:
-        """A power cut: go back to the last sync, then apply those later writes that happened to reach the platter."""
+        """A power cut: go back to the last sync, then apply those later writes that happened to reach the disk."""
         written = self.undo
         self.undo = []
         if self.backing_store is not None:

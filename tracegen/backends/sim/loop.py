@@ -24,7 +24,7 @@ OWNER: Final[contextvars.ContextVar["Owner | None"]] = contextvars.ContextVar("o
 CLOSE_TRIES: Final = 8
 TASKS_KEPT: Final = 200
 STEPS_MAX: Final = 20_000_000
-"""The most callbacks that a run may need; more mean an endless loop."""
+"""The maximum number of callbacks that a run may need; more mean an endless loop."""
 
 Latency = Callable[["Owner | None"], float]
 """How long work on a thread takes, in seconds."""

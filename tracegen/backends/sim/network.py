@@ -29,9 +29,9 @@ LATE_S: Final = 0.05
 WINDOW_BYTES: Final = 32 * 1024
 """With more than this on its way, the sender of a part must wait."""
 SPLIT_EVERY: Final = 7
-"""One in this many deliveries arrives in two pieces, as TCP knows no messages."""
+"""One in this many deliveries arrives in two pieces, as TCP has no message boundaries."""
 BODY_BYTES_MIN: Final = 10_000
-"""A write of this size is taken for a piece of a part or shard."""
+"""A write of this size is treated as a piece of a part or shard."""
 RESET_AFTER_S: Final = {"failed_call": 0.0, "lost_response": 0.02}
 
 Accept = Callable[[Upgraded, asyncio.Transport, bytes], None]
@@ -136,7 +136,7 @@ class Stream(asyncio.Transport):
         return max(0, self._on_its_way_bytes - WINDOW_BYTES)
 
     def _count(self, more_bytes: int) -> None:
-        """Count bytes that were written, or that the other end has read, and make the writer wait or go on."""
+        """Count bytes that were written, or that the other end has read, and make the writer wait or continue."""
         was_full = self.get_write_buffer_size() > 0
         self._on_its_way_bytes += more_bytes
         if self._protocol is None or self._is_closed or was_full == (self.get_write_buffer_size() > 0):
@@ -278,7 +278,7 @@ class SimNetwork:
             raise ConnectionRefusedError(f"there is no host {target}")
         way, back = self.ways[source, target], self.ways[target, source]
         await asyncio.sleep(self.latency_s(way))
-        while way.is_stalled or back.is_stalled or target in self._dark:  # noqa: ASYNC110 # many things end this
+        while way.is_stalled or back.is_stalled or target in self._dark:  # noqa: ASYNC110 # no single event to wait for
             await asyncio.sleep(DIAL_AGAIN_S)
         listening = self._listening.get(target)
         if way.is_cut or listening is None:

@@ -295,7 +295,7 @@ class SimDisk:
         return True
 
     def give_room(self, size_bytes: int) -> None:
-        """So much data is not needed any more."""
+        """Release this much space."""
         if self.reuses_space and self.free_bytes is not None:
             self.free_bytes += max(size_bytes, 0)
 

@@ -96,7 +96,7 @@ class Attempts:
         shutil.rmtree(used.root, ignore_errors=True)
         self.runs += 1
         from tracegen.systems.amberio.simulator import (
-            simulate,  # brings the server's code, which the command line needs not
+            simulate,  # imports the server, which the command line does not need
         )
 
         try:

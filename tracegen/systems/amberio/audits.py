@@ -43,9 +43,9 @@ Content = tuple[int, str | None, tuple[int, ...]]
 """A head's generation, etag and versions. A path that is deleted for good counts as never written: NOTHING."""
 NOTHING: Final[Content] = (0, None, ())
 TAKES_DISKS: Final = frozenset(("disk_lost", "disk_restored", "disk_error", "corrupt_rows"))
-"""Faults after which a node may have to do without what its disk held."""
+"""Faults after which a node may have lost the data on its disk."""
 ENDS_PROCESSES: Final = frozenset(("kill", "restart", "power_cut"))
-"""Faults that take all of a node whose engine is `memory`."""
+"""Faults that destroy all data of a node whose engine is `memory`."""
 _LOSES: Final = re.compile(rb'"event": ?"Lose"')
 ROUNDING_S: Final = 0.002
 """Traces have whole milliseconds."""
@@ -124,7 +124,7 @@ class ReplicaHeads:
     def lacking(self, operations: Iterable[ObjectOperation], disks: Path) -> list[str]:
         """One line for each replica that holds a head without its body. `disks` has a directory for each node.
 
-        Only bodies of successful writes are looked for. Disks that are elsewhere, or simulated, are passed over.
+        Only bodies of successful writes are looked for. Disks that are elsewhere, or simulated, are skipped.
         """
         bodies = {
             (each.path, each.generation): each.sha256
@@ -133,7 +133,7 @@ class ReplicaHeads:
             if IN_HEAD_BYTES_MAX < (each.size_bytes or 0) <= PIECE_BYTES_MAX
         }
         found = []
-        in_shards = {file.name.partition(".")[0] for file in disks.glob("**/shards/*")}  # the final reads judge these
+        in_shards = {file.name.partition(".")[0] for file in disks.glob("**/shards/*")}  # the final reads check these
         for node, own in sorted(self._held.items()):
             files = {file.name for file in (disks / node).rglob("*") if file.is_file()}
             for path, (generation, _, _) in sorted(own.items()) if files else ():
@@ -164,9 +164,9 @@ async def await_convergence(held: ReplicaHeads, flush: Callable[[], None]) -> li
 
 
 def discarded(traces: Path, injections: Sequence[Fault], engine: str = "sqlite") -> list[str]:
-    """One line for each node that began a new disk generation, although no fault had taken its disk.
+    """One line for each node that began a new disk generation, although no fault had damaged its disk.
 
-    To begin a new disk generation is always allowed by the protocol, so the replay of traces cannot show this.
+    Beginning a new disk generation is always allowed by the protocol, so the replay of traces cannot show this.
     """
     taking = TAKES_DISKS | ENDS_PROCESSES if engine == "memory" else TAKES_DISKS
     hit = {node for injection in injections if injection.kind in taking for node in injection.nodes}
@@ -226,7 +226,7 @@ def forgotten_early(traces: Path, grace_s: float) -> list[str]:
 
 
 def noticed(operations: Sequence[ObjectOperation], injections: Sequence[Fault], wait_max_s: float) -> list[str]:
-    """One line per such operation, up to LINES_MAX. A refusal because of the operation's condition is an answer.
+    """One line per such operation, up to LINES_MAX. A refusal because of the operation's condition is a response.
 
     A node whose disk hangs may refuse requests, but must answer them.
 

@@ -1,4 +1,4 @@
-"""Operators who change the membership of a cluster beside its load and its faults.
+"""Operators who change the membership of a cluster alongside its load and its faults.
 
 They follow the scenario's `changes`, each request at a node chosen at random:
 
@@ -6,13 +6,13 @@ They follow the scenario's `changes`, each request at a node chosen at random:
     factor 3 3              with a write quorum
     refuse factor 1         a change that no node may confirm
     add n4 & remove n1      several changes at the same instant, each by an operator of its own
-    auto 0.5                nodes that are down for so many seconds are declared dead
+    auto 0.5                nodes that are down for this many seconds are declared dead
     limit 20000             bytes a second for each receiver
     pause, resume           each a step of its own
     finalize                wait until all slots have moved
     removed n2              wait until it is
     sleep 1.5
-    churn 20                so many new epochs in a row, which change only the limit
+    churn 20                this many new epochs in a row, which change only the limit
     random                  two operators at once, with any changes, until the load ends
 
 In the end all nodes are added, so that the usual checks apply. The cluster must then finalize its epoch.
@@ -75,11 +75,11 @@ class Operators(Workload, ABC):
         """Why the slots are not where they should be; empty if they are."""
 
     async def unfinished(self) -> list[str]:
-        """What must be done in the end, and is not yet."""
+        """The work that must finish by the end of the run, and is still pending."""
         return await self.unfinalized()
 
     async def run_step(self, step: str) -> None:
-        """Take one step of the script. Raises HarnessError if it is none."""
+        """Take one step of the script. Raises HarnessError if it is invalid."""
         match step.split():
             case ["random"]:
                 await asyncio.gather(self._improvise(), self._improvise())
@@ -87,7 +87,7 @@ class Operators(Workload, ABC):
                 for epoch in range(int(epochs)):
                     await self.run_step(f"limit {10**8 + epoch}")
             case ["finalize"]:
-                while await self.unfinalized() and not self._is_over:  # noqa: ASYNC110 # many things end this
+                while await self.unfinalized() and not self._is_over:  # noqa: ASYNC110 # no single event to wait for
                     await asyncio.sleep(AGAIN_S)
             case ["sleep", seconds]:
                 await asyncio.sleep(float(seconds))
@@ -127,7 +127,7 @@ class Operators(Workload, ABC):
                     pass
                 while not await self._ask("members", in_the_end):
                     pass
-                while await self.unfinished():  # noqa: ASYNC110 # many things end this
+                while await self.unfinished():  # noqa: ASYNC110 # no single event to wait for
                     await asyncio.sleep(5 * AGAIN_S)
         except TimeoutError:
             lines = await self.unfinished() or ["the membership cannot be changed"]
@@ -224,7 +224,7 @@ class RemoteOperators(Operators):
             self._latest = status
 
     async def _request(self, node: str, method: str, target: str, request: Request | None = None) -> Any:
-        """The decoded answer; None unless it is a success."""
+        """The decoded response; None unless it is a success."""
         headers = {"authorization": f"Bearer {OPERATOR_TOKEN}"}
         body = None if request is None else msgspec.json.encode(request)
         response = await send_once(self._cluster, node, method, target, body, headers, REQUEST_S)

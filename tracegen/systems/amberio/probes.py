@@ -18,13 +18,13 @@ RESPONSE_S: Final = 1.0
 POLL_S: Final = 0.02
 NO_QUORUM: Final = b'"NoQuorum"'
 IS_OUT: Final = (b"is not a member", b"leaving: ")
-"""What a node says that has yet to be added, or is being removed."""
+"""The status of a node that has yet to be added, or is being removed."""
 
 
 def reports_ready(response: Response) -> bool:
-    """Does this answer to a health check report that the node is healthy, or only lacks a quorum, or a place?
+    """Does this response to a health check report that the node is healthy, or only lacks a quorum, or a place?
 
-    One that is catching up counts, too: it serves, and faults must be able to meet it then.
+    One that is catching up counts, too: it serves, and faults must be able to hit it then.
     """
     return response.status == 200 or any(reason in response.body for reason in (NO_QUORUM, b"catching up: ", *IS_OUT))
 
@@ -47,7 +47,7 @@ async def _is_connected(cluster: Cluster, node: str) -> bool:
 async def coordinator_of(path: str, cluster: Cluster, timeout_s: float = RESPONSE_S) -> str:
     """The preferred replica of a path, according to the cluster. Raises HarnessError if no node answers."""
     reasons = []
-    # first in haste, so that a paused node does not use up the time
+    # short timeout first, so that a paused node does not use up the time
     for limit_s, node in product(sorted({RESPONSE_S, timeout_s}), cluster.nodes):
         connection = cluster.connection(node)
         try:

@@ -33,7 +33,7 @@ OF_THE_HARNESS: Final = ("archive_type", "s3", "directory", "key_prefix")
 """Keys of the nodes' configuration that the harness sets itself."""
 
 IMPORT_PAGE: Final = 4
-"""How many objects nodes import at a time: few, so that clients come upon those that are not imported yet."""
+"""How many objects nodes import at a time: few, so that clients hit those that are not imported yet."""
 KEY_PREFIX: Final = "cluster/"
 """The prefix of all keys in the archive. Nodes must not assume that the whole bucket is theirs."""
 
@@ -189,19 +189,19 @@ class ClusterShape:
     - `engine`: the nodes' `storage.engine`. With "memory", each kill loses a disk, and parts are not looked for.
     - `parts_grace_s`: how long no head must have named a part before it is collected; 0: the server's default.
     - `slots`: the number of slots; 0: the backend's default. Paths of one slot share identical parts.
-    - `tombstone_grace_s`: the least age at which tombstones are collected, which also sets how often a node looks for
+    - `tombstone_grace_s`: the minimum age at which tombstones are collected, which also sets how often a node looks for
       them; 0: they are kept.
     - `limits`: with "small", the seed scales pages, queues, parts and memory down (`sim/small_limits.py`), and
-      clients send and take bodies slowly, or hang up midway. Only in the simulator.
+      clients send and receive bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are assigned to this many racks in turn; 0: each has its own.
-    - `feature`: one of FEATURES, whose workload (`features/`) runs beside a load of S3 clients. "failure_detector"
+    - `feature`: one of FEATURES, whose workload (`features/`) runs alongside a load of S3 clients. "failure_detector"
       instead ends a simulated run of three or more nodes with `sim/audits/failure_detector.py`.
     - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
-      are no members at first.
+      are not members at first.
     - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
       `later_code`, so that bodies are converted; that only in the simulator.
     - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
-      With "iam", keys are granted and revoked beside the load (`workload/revocations.py`). Not in containers.
+      With "iam", keys are granted and revoked alongside the load (`workload/revocations.py`). Not in containers.
     """
 
     nodes: int = 3
@@ -233,7 +233,7 @@ class ClusterShape:
 
     @property
     def tombstones(self) -> tuple[float, float]:
-        """The least age of tombstones that are collected, and how often a node looks for them, in seconds."""
+        """The minimum age of tombstones that are collected, and how often a node looks for them, in seconds."""
         return (self.tombstone_grace_s, self.tombstone_grace_s / 4) if self.tombstone_grace_s else (KEPT_S, KEPT_S)
 
     @property
@@ -259,10 +259,10 @@ class SizeRange:
 class LoadShape:
     """The clients' load. `mix` has the weight of each kind of operation; `hot_share` of them go to the `hot_keys`.
 
-    In a closed loop, a client waits for each answer and then thinks, for `think_ms` on average. In an open loop,
-    operations arrive at `rate_per_s` over all clients, however slow the answers are. `roam` is the share of operations
-    that a client sends to a node other than its own. Each attempt has the time-out `deadline_s`; an unknown outcome is
-    retried at most `retries` times.
+    In a closed loop, a client waits for each response and then thinks, for `think_ms` on average. In an open loop,
+    operations arrive at `rate_per_s` over all clients, however slow the responses are. `roam` is the share of
+    operations that a client sends to a node other than its own. Each attempt has the time-out `deadline_s`; an unknown
+    outcome is retried at most `retries` times.
 
     Clients use the `api` native, or s3 with one bucket, whose `versioning` is off, enabled or suspended. `parts_max` is
     the largest number of parts in a multipart upload. `repeat_share` of the puts send bytes that were written before,
@@ -462,7 +462,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
 
 
 OF_LISTED: Final = ("api", "versioning", "encryption", "deadline_s", "wait_max_s", "settings_every_s")
-"""The fields of a workload that count beside listed operations."""
+"""The fields of a workload that still apply to listed operations."""
 _BUCKET: Final = re.compile("[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
 
 

@@ -40,7 +40,7 @@ from tracegen.systems.amberio.system import Amberio
 
 NAME: Final = "sim"
 TIMEOUT_S: Final = 300.0
-"""The virtual seconds that a run may take beyond its load; a task that still waits then will wait for ever."""
+"""The virtual seconds that a run may take beyond its load; a task that still waits then will wait forever."""
 
 
 def _lifecycle_every(interval_s: float) -> FeatureSettings:

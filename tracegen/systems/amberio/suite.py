@@ -238,7 +238,7 @@ class Convergence(_OfScenario):
 
 @dataclass
 class SelfRepair(Workload):
-    """Leaves the cluster to itself before the final reads, which would hide broken maintenance."""
+    """Leaves the cluster idle before the final reads, which would hide broken maintenance."""
 
     cluster: Inspected
     convergence: Convergence

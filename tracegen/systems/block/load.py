@@ -19,7 +19,7 @@ _STAMP: Final = struct.Struct("!QII")
 
 
 class DeviceError(Exception):
-    """A request has failed or got no answer, or there is no connection."""
+    """A request has failed or got no response, or there is no connection."""
 
 
 class Device(Protocol):

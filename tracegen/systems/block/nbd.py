@@ -64,7 +64,7 @@ class NbdDevice:
         return response
 
     async def cut(self) -> None:
-        """Drop the connection, without a word."""
+        """Drop the connection, without notice."""
         self._writer.transport.abort()
         await self._receiving
 

@@ -14,7 +14,7 @@ from tracegen.core.calling import together
 from tracegen.systems.s3.session import BACKOFF_S, S3Session
 
 TIMEOUT_S: Final = 20.0
-"""How long the clean-up goes on while no request succeeds."""
+"""How long the clean-up continues while no request succeeds."""
 
 
 async def clean(session: S3Session) -> list[str]:

@@ -56,7 +56,7 @@ _ADVICE: Final = {
 
 
 class S3Endpoint(System):
-    """A store that runs already at these URLs. The workload finds out whether it is ready."""
+    """A store that is already running at these URLs. The workload finds out whether it is ready."""
 
     workloads = faults = ()
 
@@ -72,7 +72,7 @@ class S3Endpoint(System):
 class Conformance:
     """One test, and its checker. That works in a thread, on each round while the next one is sent.
 
-    `operations` is the least number of requests. Without `tool`, TLC replays nothing.
+    `operations` is the minimum number of requests. Without `tool`, TLC replays nothing.
     """
 
     system: System
@@ -169,7 +169,7 @@ class _S3Workload(Workload):
 
     async def tear_down(self) -> None:
         session = self.session
-        session.recorder = None  # the clean-up is no part of the history
+        session.recorder = None  # the clean-up is not part of the history
         try:
             if any(call.is_ok or (is_transient(call) and call.reply.code != NOT_SENT) for call in session.calls):
                 self._context.notify("cleaning up")
@@ -255,7 +255,7 @@ class _Rounds(_S3Workload):
 
 
 class _UnderFaults(_S3Workload):
-    """One round first; then probes, races and the mix beside the faults; and at the end everything is read back."""
+    """One round first; then probes, races and the mix during the faults; and at the end everything is read back."""
 
     async def set_up(self) -> None:
         await super().set_up()

@@ -1,6 +1,6 @@
 """The random workload: small teams of clients read, write, delete and list the same two keys as fast as they can.
 
-A team moves to a new folder every so often. Short histories with few concurrent writes keep judging cheap.
+A team moves to a new folder every so often. Short histories with few concurrent writes keep checking cheap.
 """
 
 import random

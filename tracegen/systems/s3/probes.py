@@ -1,6 +1,6 @@
 """Short fixed sequences of requests, so that no promise is tested only by chance.
 
-Each has a folder of its own. The reader is another client than the writer, at another address if there are several.
+Each has a folder of its own. The reader is a different client from the writer, at another address if there are several.
 Stores have separate code for puts, parts and copies, and for each kind of read, so one does not vouch for another.
 """
 

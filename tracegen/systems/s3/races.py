@@ -1,6 +1,6 @@
 """Races of conditional writes: several clients try the same condition at once, and only one may succeed.
 
-Each race has two heats: to create a key with If-None-Match, and to replace the winner's object with If-Match.
+Each race has two rounds: to create a key with If-None-Match, and to replace the winner's object with If-Match.
 """
 
 import asyncio

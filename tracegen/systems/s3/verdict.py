@@ -62,7 +62,7 @@ _UNOBSERVED: Final = {
 def conformance_checks(
     findings: Findings, replayed: Mapping[str, Status], target: S3Target, application: str | None = None
 ) -> list[Check]:
-    """`replayed` is TLC's result for each folder. Required are the promises that were observed, or `application`."""
+    """`replayed` is TLC's result for each folder. The observed promises are required, or else `application`."""
     promises = {name: _promise(name, findings, replayed, target, application is None) for name in PROMISES}
     applications = [_application(name, promises, findings, name == application) for name in PROFILES]
     return [*promises.values(), *applications, *([_replay(replayed, findings)] if replayed else [])]

@@ -69,7 +69,7 @@ class Handler(BaseHTTPRequestHandler):
     """GET /health, GET /KEY and PUT /KEY."""
 
     server: Server
-    wbufsize = -1  # one write for each answer, so that a kill cannot cut it short
+    wbufsize = -1  # one write for each response, so that a kill cannot cut it short
 
     def do_GET(self) -> None:
         self._serve(None)

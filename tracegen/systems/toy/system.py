@@ -21,7 +21,7 @@ class ToySystem(System):
     ports = ("client",)
     # What `invoke` can do. Others are cas-register, counter, set, queue, lock, append, bank and watch.
     workloads = ("register",)
-    # What the system claims to bear. `tracegen run --help` lists all faults.
+    # What the system claims to tolerate. `tracegen run --help` lists all faults.
     faults = ("kill", "pause", "partition")
     # Defaults for --set NAME=VALUE.
     options = {"reads": "forwarded"}

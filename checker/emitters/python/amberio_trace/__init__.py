@@ -56,7 +56,7 @@ class Trace:
         """Write an event that the events with the ids `causes` have led to, and return its own id.
 
         Raises ValueError or TypeError, and writes nothing, if a field has a reserved name or is not JSON. Raises
-        OSError if the write fails, and from then on: a trace must not have a hole.
+        OSError if the write fails, and from then on: a trace must not have a gap.
         """
         if reserved := _RESERVED.intersection(fields):
             raise ValueError(f"the field name {min(reserved)!r} is reserved; choose another")

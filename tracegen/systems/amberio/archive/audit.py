@@ -25,7 +25,7 @@ from tracegen.systems.amberio.workload.client import Shared
 
 SHIPPED_S: Final = 60.0
 """Covers a node's longest wait before it retries an archive that was down (half a minute), its later check of objects
-that it left to another node, and one more check after the longest life of a request.
+that it left to another node, and one more check after the maximum lifetime of a request.
 """
 POLL_S: Final = 0.2
 ASK_S: Final = 5.0
@@ -155,7 +155,7 @@ async def _current(connection: Connection, node: str, item: _Item) -> Current:
 
 
 async def _ask(connection: Connection, node: str, target: str) -> Response:
-    """Repeat a GET until the answer is 200. Raises _NoResponse."""
+    """Repeat a GET until the response is 200. Raises _NoResponse."""
     clock = asyncio.get_running_loop().time
     end_s = clock() + SHIPPED_S
     while True:
@@ -312,7 +312,7 @@ def acknowledged_too_early(operations: Sequence[ObjectOperation], past: Past, sh
     for operation in operations:
         if operation.kind in DELETES and operation.outcome != "failed":
             made[operation.path, operation.generation] += 1
-            # without an answer, it may still take effect at any time
+            # without a response, it may still take effect at any time
             over_us = FOREVER_US if operation.return_us is None else operation.return_us
             deleted[operation.path].append((operation.invoke_us, over_us, operation.generation or 0))
     lines = []

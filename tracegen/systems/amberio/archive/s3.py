@@ -1,6 +1,6 @@
 """The archive for runs of real nodes: one S3 server that outlives them, and a proxy in front of it for each node.
 
-The backend decides where the server runs: in a process beside the nodes, or in its own container.
+The backend decides where the server runs: in a process next to the nodes, or in its own container.
 """
 
 import asyncio

@@ -72,7 +72,7 @@ class Archive:
         return s3_backends[DEFAULT_ACCOUNT_ID]["aws"].buckets[self._bucket].keys.get(key)
 
     def _failed_precondition(self, environ: dict[str, Any], found: Any) -> tuple[str, str] | None:
-        """S3's answer if a precondition does not hold when an upload is completed; moto does not check it there."""
+        """S3's response if a precondition does not hold when an upload is completed; moto does not check it there."""
         if environ["REQUEST_METHOD"] != "POST" or "uploadId" not in parse_qs(environ["QUERY_STRING"]):
             return None
         if_match = environ.get("HTTP_IF_MATCH")

@@ -1,1 +1,1 @@
-"""Workloads that each test one feature beside a scenario's load, under its faults, and check their own responses."""
+"""Workloads that each test one feature alongside a scenario's load, under its faults, and check their own responses."""

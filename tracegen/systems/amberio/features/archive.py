@@ -1,4 +1,4 @@
-"""A workload of what the archive does beside shipping: transitions, restores, refusals, and left-over objects.
+"""A workload of what the archive does besides shipping: transitions, restores, refusals, and left-over objects.
 
 It looks at the nodes' disks and into the archive, so only the simulator can run it.
 """
@@ -101,7 +101,7 @@ class ArchiveWorkload(FeatureWorkload):
     async def _label(self, target: str) -> None:
         """A client that reads the archive directly finds an object's type, headers and metadata there.
 
-        What S3 would not take as it is gets there encoded.
+        Values that S3 would reject are encoded.
         """
         headers = {"cache-control": "no-cache", "expires": "Thu, 01 Jan 2099 00:00:00 GMT"}
         plain = {**headers, "x-amz-meta-colour": "amber", "x-amz-tagging": "a=b"}

@@ -1,4 +1,4 @@
-"""An operator uses the archive's API (docs/operate/archive.md), and what it reports is held against the archive.
+"""An operator uses the archive's API (docs/operate/archive.md), and what it reports is compared with the archive.
 
 The steps follow each other, as a key that keeps failing pauses all shipping. The scenario must import, write back,
 and have no faults.
@@ -36,7 +36,7 @@ State = dict[str, Any]
 
 
 class ArchiveOperatorWorkload(FeatureWorkload):
-    """All happens in the end, when the load is over."""
+    """Everything happens at the end, when the load is over."""
 
     _cluster: SimCluster
 
@@ -102,7 +102,7 @@ class ArchiveOperatorWorkload(FeatureWorkload):
         expect("the index", items, [(path, path == asked) for path in paths])
 
     async def _outage(self) -> None:
-        """Nodes report what waits and since when, and the trouble until it is over. Nothing is quarantined."""
+        """Nodes report their backlog and its age, and the outage until it ends. Nothing is quarantined."""
         self._archive.faults.outage = "refuses"
         await self.configure(f"/{BACK}/waits", "12345")
         await asyncio.sleep(OUTAGE_S)

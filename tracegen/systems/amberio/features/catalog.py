@@ -1,7 +1,7 @@
 """Commits to two Iceberg tables, alone and together. Checks the promises of spec/catalog/Catalog.tla.
 
 A table's chain of snapshots is a list to which each commit appends, so the history must be strictly serializable
-(`checker/history/models/append.py`). A commit without an answer is sent again, with its key, to any node. If that
+(`checker/history/models/append.py`). A commit without a response is sent again, with its key, to any node. If that
 is refused, the commit counts as refused: its client would delete the files.
 """
 

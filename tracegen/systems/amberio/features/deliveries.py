@@ -59,7 +59,7 @@ class DeliveriesWorkload(FeatureWorkload):
         await asyncio.sleep(self.rng.uniform(0, THINK_S))
 
     def notified(self, message: bytes) -> None:
-        """The webhook has got this message."""
+        """The webhook has received this message."""
         about = msgspec.json.decode(message)["Records"][0]["s3"]["object"]
         seen, version = self._reported[about["key"]], int(about["versionId"])
         if "eTag" in about and self._version_of.setdefault(about["eTag"], version) != version:
@@ -127,7 +127,7 @@ class SimDeliveryClient:
         return Reply(response.status, named, response.body)
 
     async def _deliver(self, arrive: Callable[[], Awaitable[T]]) -> T:
-        """What is under way belongs to no node, so it outlives its sender."""
+        """A delivery in flight belongs to no node, so it outlives its sender."""
         if (
             self._rng.random() < LOST_SHARE or self._workload.findings
         ):  # a loop of replicas would never become quiescent

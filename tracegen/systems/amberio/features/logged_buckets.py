@@ -1,4 +1,4 @@
-"""Logged buckets beside ordinary ones: S3 clients write them, and read their present and their past.
+"""Logged buckets alongside ordinary ones: S3 clients write them, and read their present and their past.
 
 Each iteration is the only writer of its keys, so it knows what they held at every sequence number that it has seen. It
 ends at the first write whose outcome is unknown.
@@ -167,7 +167,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
         return _Past(seq, {**bodies, path: body}, self.now_ms())
 
     async def _upload(self, path: str, body: bytes) -> Response:
-        """The answer to the last request of an upload in two parts, or to the first one that failed."""
+        """The response to the last request of an upload in two parts, or to the first one that failed."""
         response = await self.ask("POST", f"/{path}?uploads")
         if response.status != 200:
             return response
@@ -218,7 +218,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
             self.findings.append(f"{path} is read by the native API as {_shown(response)}, and is {body!r:.40}")
 
     async def _list(self, folder: str, when: Mapping[str, str]) -> list[str] | None:
-        """The paths in a folder, by pages; None without an answer."""
+        """The paths in a folder, by pages; None without a response."""
         bucket, _, prefix = folder.partition("/")
         keys: list[str] = []
         for _ in range(len(KEYS) + 1):
@@ -231,7 +231,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
         return [f"{bucket}/{key}" for key in keys]
 
     async def _check_lists(self) -> bool:
-        """A list across buckets merges both kinds, with or without deleted paths. False without an answer."""
+        """A list across buckets merges both kinds, with or without deleted paths. False without a response."""
         known = {path: body for path, body in self._final.items() if path not in self._unknown}
         live, marked = await self._native_list(include_deleted=False), await self._native_list(include_deleted=True)
         if live is None or marked is None:
@@ -245,7 +245,7 @@ class LoggedBucketsWorkload(FeatureWorkload):
         return True
 
     async def _native_list(self, include_deleted: bool) -> list[str] | None:
-        """The paths of all buckets of this workload, by pages; None without an answer."""
+        """The paths of all buckets of this workload, by pages; None without a response."""
         paths: list[str] = []
         cursor: str | None = ""
         while cursor is not None and len(paths) == len(set(paths)):

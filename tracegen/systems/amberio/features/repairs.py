@@ -1,6 +1,6 @@
 """An operator compares the replicas and repairs them by hand, as the internal API lets one. Healing must be off.
 
-What a node reports of itself, and what a repair counts, is held against the rows on the disks.
+What a node reports of itself, and what a repair counts, is compared with the rows on the disks.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from tracegen.systems.amberio.sim.inside import Inside
 
 BUCKET: Final = "by-hand"
 QUIET_S: Final = 6.0
-"""Longer than any request is under way."""
+"""Longer than any request stays in flight."""
 
 Result = TypeVar("Result")
 
@@ -106,5 +106,5 @@ class RepairsWorkload(FeatureWorkload):
         return self._cluster.sim_node(node).expect_inside().running
 
     async def _at(self, node: str, work: Coroutine[Any, Any, Result]) -> Result:
-        """Do something as a part of a node."""
+        """Run code in a node's context."""
         return await self._cluster.sim_node(node).complete(work)

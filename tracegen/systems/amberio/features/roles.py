@@ -1,4 +1,4 @@
-"""Deletes roles that another account has assumed, and creates them again. Their sessions must end, and for good."""
+"""Deletes roles that another account has assumed, and creates them again. Their sessions must end, permanently."""
 
 import json
 from collections.abc import Mapping
@@ -59,7 +59,7 @@ class RolesWorkload(FeatureWorkload):
         return any(results)
 
     async def _call(self, caller: Mapping[str, str], action: str, **parameters: str) -> Any:
-        """The result; None after a refusal, or without an answer."""
+        """The result; None after a refusal, or without a response."""
         form = urlencode({"Action": action, **parameters})
         response = await self.ask("POST", "/", form, {"accept": "application/json", **caller})
         return json.loads(response.body) if response.status == 200 else None

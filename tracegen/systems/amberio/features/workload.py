@@ -41,11 +41,11 @@ class FeatureWorkload(Workload, ABC):
 
     @abstractmethod
     async def iteration(self, number: int) -> None:
-        """Send some requests, and check the answers."""
+        """Send some requests, and check the responses."""
 
     @abstractmethod
     async def outstanding(self) -> list[str]:
-        """What must be done in the end, and is not yet."""
+        """The work that must finish by the end of the run, and is still pending."""
 
     async def set_up(self) -> None:
         """Start the clients, before any fault."""
@@ -67,7 +67,7 @@ class FeatureWorkload(Workload, ABC):
     async def ask(
         self, method: str, target: str, body: str | bytes = "", headers: Mapping[str, str] | None = None
     ) -> Response:
-        """The answer, or NO_RESPONSE."""
+        """The response, or NO_RESPONSE."""
         content = body.encode() if isinstance(body, str) else body
         node = self.rng.choice(self._cluster.nodes)
         return await send_once(self._cluster, node, method, target, content, headers or {}, DEADLINE_S) or NO_RESPONSE

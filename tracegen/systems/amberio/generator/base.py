@@ -1,4 +1,4 @@
-"""Draws a scenario from a seed: cluster, load and faults. Pure, and the same for ever for a given seed.
+"""Draws a scenario from a seed: cluster, load and faults. Pure, and the same forever for a given seed.
 
 Swarm testing (Groce et al., 2012): a run with few kinds of operations and faults goes deeper than one with all of them,
 so each seed first draws what to leave out. A correct server must survive every drawn scenario: all faults heal before
@@ -40,7 +40,7 @@ VERSIONING: Final = {"enabled": 6, "off": 2, "suspended": 2}
 HEAL_EVERY_S: Final = (0.0, 0.2, 1.0)
 """The pause between a node's searches for missed heads; 0: it never searches, and catches up at the next write."""
 TOMBSTONE_GRACE_S: Final = (0.0, 2.5)
-"""The least age at which tombstones are collected; 0: they are kept. It exceeds the time for which clients retry a
+"""The minimum age at which tombstones are collected; 0: they are kept. It exceeds the time for which clients retry a
 write, so that retries still find its record.
 """
 DISKS: Final = (1, 1, 1, 2)
@@ -56,7 +56,7 @@ BAD_SECTORS_SHARE: Final = 0.4
 NO_POWER_SHARE: Final = 0.7
 """How often a disk with errors loses power soon after."""
 QUIET_S: Final = 0.3
-"""The least time before the first fault, after the last one, and between two whose repairs could conflict."""
+"""The minimum time before the first fault, after the last one, and between two whose repairs could conflict."""
 TRIES: Final = 12
 
 ROLLBACK_SHARE: Final = 0.15

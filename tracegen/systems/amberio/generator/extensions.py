@@ -23,12 +23,12 @@ REDRAW_STRIDE: Final = 1_000_000
 BRIEF_S: Final = 3.0
 BRIEF_LONGER_S: Final = 1.0
 LONGER_S: Final = 4.0
-"""A move takes two seconds at least, as it outwaits read leases."""
+"""A move takes two seconds at least, as it waits for read leases to expire."""
 LARGE: Final = 16
 LARGE_SHARE: Final = 0.04
 """The share of these seeds whose cluster grows to LARGE nodes. Each costs as much as five others."""
 LARGE_GRACE_S: Final = 0.1
-"""The least grace period there: a node collects a part only if it can list the uploads of all nodes in half of it."""
+"""The minimum grace period there: a node collects a part only if it can list the uploads of all nodes in half of it."""
 SLOTS: Final = (2, 4, 8)
 PAUSE_S: Final = (0.0, 0.6, 1.5, 3.0, 3.0)
 FACTOR_MAX: Final = 5
@@ -50,7 +50,7 @@ def with_changes(seed: int, scenario: AmberioScenario) -> AmberioScenario:
 def brief(seed: int) -> AmberioScenario:
     """A short scenario on three nodes at most and a spare one, without an archive.
 
-    It costs about half as much, and a larger share of its operations and faults meet a move.
+    It costs about half as much, and a larger share of its operations and faults overlap a move.
     """
     drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
     scenario = next(each for each in drawn if _is_small(each))
@@ -222,7 +222,7 @@ def corners() -> tuple[AmberioScenario, ...]:
 
 
 def corner(seed: int) -> AmberioScenario:
-    """A corner needs several settings and faults to coincide, which independent draws bring about too seldom."""
+    """A corner needs several settings and faults to coincide, which independent draws produce too rarely."""
     return replace(corners()[seed // CORNER_EVERY % len(corners())], seed=seed)
 
 

@@ -1,4 +1,4 @@
-"""The simulated archive: S3 in memory, in virtual time, with outages, throttling and lost answers.
+"""The simulated archive: S3 in memory, in virtual time, with outages, throttling and lost responses.
 
 It belongs to no node: a request in flight survives its sender, and stored objects survive all nodes. Each node has its
 own route to it, which can be cut off separately, and uses it through the server's own S3 client (`boto.py`).
@@ -45,11 +45,11 @@ class BucketFaults:
 
     Probabilities are per request. `only` restricts them to these S3 operations; empty means all.
 
-    - `outage`: no request arrives, and answers to earlier requests are lost.
+    - `outage`: no request arrives, and responses to earlier requests are lost.
     - `slow_s`: each request is delayed by a random time, up to this.
     - `throttle`: refused with 503 SlowDown, which asks to retry after `retry_after_s` if that is not None.
     - `fail`: an internal error, 500; half of these requests are executed all the same.
-    - `lose`: executed, but the answer is lost; half of these connections break, the others stay silent.
+    - `lose`: executed, but the response is lost; half of these connections break, the others stay silent.
     - `refuse`: the access keys are no longer valid.
     """
 
@@ -235,7 +235,7 @@ class SimBucket:
             self._left_in_silence.append(asked)
 
     def _is_kept_away(self, asked: "_Asked") -> bool:
-        """Does an outage stop the request or its answer here? If it is one that refuses, the sender gets an error."""
+        """Does an outage stop the request or its response here? If it is one that refuses, the sender gets an error."""
         outage = "silent" if asked.name in self.cut_off else self.faults.outage
         if outage is None and asked.name in self._ways:
             way = self._ways[asked.name]
@@ -311,9 +311,9 @@ class SimBucket:
 
 @dataclass(frozen=True)
 class _Fate:
-    """What happens to a request that has arrived. `error` is returned instead of the answer, unless `is_silent`.
+    """What happens to a request that has arrived. `error` is returned instead of the response, unless `is_silent`.
 
-    With `late_s`, the request is executed after that time. Its sender gets the error at once, or no answer until
+    With `late_s`, the request is executed after that time. Its sender gets the error at once, or no response until
     then.
     """
 

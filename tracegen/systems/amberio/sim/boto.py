@@ -1,6 +1,6 @@
 """Stands in for boto3's client and its threads, so that simulated nodes use the server's own `S3Bucket`.
 
-Requests, answers and errors have boto3's shapes. So a condition that the server forgets to send is missing where the
+Requests, responses and errors have boto3's shapes. So a condition that the server forgets to send is missing where the
 request arrives, and a status that it misreads has its consequences.
 """
 
@@ -32,7 +32,7 @@ _HEADERS: Final = {
 }
 
 Fields = Mapping[str, Any]
-"""The arguments of a request, or its answer, by boto3's names."""
+"""The arguments of a request, or its response, by boto3's names."""
 
 
 class BucketRequest(NamedTuple):
@@ -48,7 +48,7 @@ Send = Callable[[BucketRequest], "asyncio.Future[Fields | BucketFailure]"]
 
 
 class _Blocked(BaseException):
-    """A thread would now wait for the answer to this request."""
+    """A thread would now wait for the response to this request."""
 
     def __init__(self, request: BucketRequest) -> None:
         self.request = request
@@ -57,7 +57,7 @@ class _Blocked(BaseException):
 class SimBotoClient(Executor):
     """Both the client and the threads of one `S3Bucket`.
 
-    Nothing can block here, so the work of a thread is run twice: up to its one request, and again with the answer.
+    Nothing can block here, so the work of a thread is run twice: up to its one request, and again with the response.
     """
 
     def __init__(self, fake_bucket: FakeBucket, send: Send) -> None:
@@ -192,7 +192,7 @@ def _moment(at_ms: int) -> datetime:
 
 
 def _error(failure: BucketFailure, method: str) -> Exception:
-    """What botocore raises. The answer to a HEAD has no body, so its status stands in for the code."""
+    """What botocore raises. The response to a HEAD has no body, so its status stands in for the code."""
     error: Exception = ConnectionClosedError(endpoint_url=ENDPOINT)
     if failure.status is not None:
         code = str(failure.status) if method == "head_object" else failure.code

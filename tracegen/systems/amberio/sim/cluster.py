@@ -67,7 +67,7 @@ BYTES_PER_S: Final = 5e6
 TRY_AGAIN_S: Final = 0.01
 PROBE_BYTES: Final = 64
 AUDITED_MAX: Final = 3
-"""The most nodes whose answers to queries are held against their rows in the end."""
+"""The maximum number of nodes whose responses to queries are compared with their rows in the end."""
 SHORT_GRACE_S: Final = 1.0
 """With a shorter grace period, parts are collected while they are being written."""
 
@@ -194,7 +194,7 @@ class SimCluster:
         self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
         self._quiescence = Quiescence(tuple(self._nodes.values()), shape, archive)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
-        """Draws how slowly clients send and take bodies; None if they do so at once."""
+        """Draws how slowly clients send and receive bodies; None if they do so at once."""
 
     def _made(self, node: NodeSettings, seed: str) -> SimDisk | SimDisks:
         name = node.node_id
@@ -240,7 +240,7 @@ class SimCluster:
         return work_s if owner is None else work_s + self._disks[owner.name].next_delay_s()
 
     def _lateness_s(self, draw: random.Random, owner: Owner | None) -> float:
-        """How late the result of such work is: by chance, and after slow syncs."""
+        """How late the result of such work is: at random, and after slow syncs."""
         late_s = draw.uniform(0, LATE_S_MAX) if draw.random() < LATE_SHARE else 0.0
         return late_s if owner is None else late_s + self._disks[owner.name].syncs_took_s()
 
@@ -444,7 +444,7 @@ class SimCluster:
         return SimWire(self.network, source, target)
 
     async def probe_link(self, source: str, target: str, timeout_s: float) -> ProbeResult:
-        """Check whether a request gets an answer over a connection that the source opens."""
+        """Check whether a request gets a response over a connection that the source opens."""
         began_s = self.loop.time()
         there = self.network.ways[source, target]
         try:
@@ -455,7 +455,7 @@ class SimCluster:
         return ProbeResult("answered" if is_answered else "broken", (self.loop.time() - began_s) * 1000)
 
     async def _cross(self, source: str, target: str, dialled: Way | None = None) -> bool:
-        """Send a probe over a link, or its answer over `dialled`'s connection. Returns False if that breaks."""
+        """Send a probe over a link, or its response over `dialled`'s connection. Returns False if that breaks."""
         way = self.network.ways[source, target]
         await asyncio.sleep(self.network.latency_s(way))
         deaf = self._nodes[target]

@@ -87,7 +87,7 @@ def corrupt_database(connection: apsw.Connection, seed: str, only: Sequence[str]
 
 
 def flipped(found: bytes, draw: random.Random) -> bytes:
-    """The same bytes, but for one bit."""
+    """The same bytes, with one bit flipped."""
     corrupt = bytearray(found)
     corrupt[draw.randrange(len(corrupt))] ^= 1 << draw.randrange(8)
     return bytes(corrupt)
@@ -100,7 +100,7 @@ def flipped(found: bytes, draw: random.Random) -> bytes:
 YOUNG_MS: Final = 100
 """If a copy lacks only writes from this long before the node ended, that may go undetected (docs/operate/backup.md)."""
 FORGOTTEN_MS: Final = 2_000
-"""A node may forget how far the disks of others had come, as it learned that this long before its own end."""
+"""A node may forget the watermarks of other nodes that it learned up to this long before it stopped."""
 
 
 class _Durable(msgspec.Struct, gc=False):

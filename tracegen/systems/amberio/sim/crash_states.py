@@ -5,9 +5,9 @@
 - Of the rest, any subset may be there, in any order: a name without its file's bytes, a later write without an earlier
   one, a size without the data. A rename is atomic; a write may be torn between sectors.
 
-There are too many subsets to try all. Before each sync and each answer, `crashes` tries these of the unsynced changes:
-none, all, each prefix, all but one, only one, names without bytes, bytes without names, sizes without bytes, and the
-last write torn. The bugs that such tools found elsewhere needed no more than that.
+There are too many subsets to try all. Before each sync and each response, `crashes` tries these of the unsynced
+changes: none, all, each prefix, all but one, only one, names without bytes, bytes without names, sizes without bytes,
+and the last write torn. The bugs that such tools found elsewhere needed no more than that.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -90,7 +90,7 @@ class DiskImage:
 
 @dataclass(frozen=True)
 class Crash:
-    """A state that a crash may leave: after how many operations and answers, and which changes survive."""
+    """A state that a crash may leave: after how many operations and responses, and which changes survive."""
 
     after: int
     left: str

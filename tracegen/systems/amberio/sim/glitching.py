@@ -3,7 +3,7 @@
 A fault at a random moment nearly always hits what nodes do most: a write, a read, or nothing. The third message of a
 list, or the last check before a part is deleted, is hit once in thousands of runs. So each *wait point*, a place at
 which a task begins to wait together with its callers, is hit about equally often, however seldom it is reached.
-FoundationDB's BUGGIFY has the same purpose; here the server's source needs no marks.
+FoundationDB's BUGGIFY has the same purpose; here the server's source needs no annotations.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ KINDS: Final[tuple[Kind, ...]] = (*2 * ("late_call", "late_response", "failed_ca
 SHORTEST: Final = 0.02
 """Durations are log-uniform, from this share of the longest."""
 PROBABILITY_MAX: Final = 0.5
-"""Or a task would never get past the first of several rare wait points."""
+"""Otherwise a task would never get past the first of several rare wait points."""
 
 
 class WaitPoints:

@@ -90,12 +90,12 @@ class Inside:
 
     @property
     def marks(self) -> Mapping[str, int]:
-        """The high-water marks that it knows, by disk name."""
+        """The watermarks that it knows, by disk name."""
         return self.running.context.marks.all()
 
     @property
     def marks_on_disk(self) -> Mapping[str, int]:
-        """The marks of other nodes that it has written down."""
+        """The watermarks of other nodes that it has persisted."""
         return self.store.watermarks.known
 
     def disk_of(self, slot: int) -> int:
@@ -133,7 +133,7 @@ class Inside:
         return uses
 
     def copies(self) -> Iterator[CachedValue]:
-        """All that it keeps twice. The two are equal unless a commit is under way, or a row is corrupt."""
+        """State kept both in memory and on disk. The two are equal, except during a commit or for a corrupt row."""
         backlog = self.store.registers.backlog
         waiting = zip(*(disk.engine.waiting() for disk in self._all), strict=True)
         yield CachedValue(
@@ -166,7 +166,7 @@ class Inside:
                 yield "more in memory than its budget has counted"
 
     def beyond_bounds(self) -> Iterator[str]:
-        """What is wrong with its accounts of memory for bodies. They are right at any time."""
+        """What is wrong with its memory accounting for bodies, which must be right at all times."""
         uploads = self.running.node._uploads
         for budget in (uploads._write_budget, uploads._read_budget):
             sizes = [loan.size_bytes for loan in budget._loans]

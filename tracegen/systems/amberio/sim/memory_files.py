@@ -23,8 +23,8 @@ from tracegen.systems.amberio.sim.recorder import (
 class MemoryFiles:
     """Implements `impl.storage.log.files.LogFiles`, beginning with these durable contents.
 
-    Each operation is followed by a mark with `responses`, so that `states.crashes` tries a crash after every one. While
-    the disk `is_full`, a write fails after some of its bytes.
+    Each operation is followed by a mark with `responses`, so that `crash_states.crashes` tries a crash after every one.
+    While the disk `is_full`, a write fails after some of its bytes.
     """
 
     def __init__(self, contents: Mapping[str, bytes] = {}) -> None:

@@ -103,7 +103,7 @@ class SimNode:
     """A node of a simulated cluster. `disk` and `clock` outlive its incarnations.
 
     `failed` has one line for each time that it stopped by itself, `violations` one for each invariant that it broke.
-    `is_dark`: its power was cut, so connections to it get no answer.
+    `is_dark`: its power was cut, so connections to it get no response.
     """
 
     def __init__(
@@ -229,7 +229,7 @@ class SimNode:
         return 0
 
     async def await_disk_failure(self) -> None:
-        """If a disk has failed, wait until the node has stopped, or stop it if it goes on with its other disks."""
+        """If a disk has failed, wait until the node has stopped, or stop it if it continues with its other disks."""
         if (now := self._now) is not None and now.owner.last_result_s > self._loop.time():
             now.errors_until_s = now.owner.last_result_s + MOMENT_S  # it may not know yet
             await asyncio.wait((now.ended,), timeout=now.errors_until_s - self._loop.time())
@@ -418,7 +418,7 @@ class SimNode:
         return any(space.is_short for space in self._spaces.values())
 
     def check_marks(self) -> None:
-        """At any time, the marks that it knows have not fallen."""
+        """At any time, the watermarks that it knows have not fallen."""
         inside = self.inside()
         if inside is None or self._now is None:
             return

@@ -1,8 +1,8 @@
 """The operators of a simulated cluster (`tracegen/systems/amberio/operators.py`), who can look into its nodes.
 
 Time is exact here, so what a script waits for must happen while the load lasts. In the end, all nodes must also have
-dropped what has moved. A change that is confirmed must be in the epoch that the answer names. Each epoch must place its
-slots as promised (`tracegen/systems/amberio/sim/audits/membership.py`). There are more steps here:
+dropped what has moved. A change that is confirmed must be in the epoch that the response names. Each epoch must place
+its slots as promised (`tracegen/systems/amberio/sim/audits/membership.py`). There are more steps here:
 
     emptied n1              it must hold no slot by now
     only n1 n4              n4 must have the first slots of n1, and no other slot have moved

@@ -68,7 +68,7 @@ class Sync(msgspec.Struct, frozen=True, tag=True):
 
 
 class Acknowledgement(msgspec.Struct, frozen=True, tag=True):
-    """The workload has received this many answers by now. It does not affect the disk."""
+    """The workload has received this many responses by now. It does not affect the disk."""
 
     count: int
 

@@ -1,4 +1,4 @@
-"""The settings that a simulated cluster gets, from its scenario and, where they vary from run to run, by chance."""
+"""The settings that a simulated cluster gets, from its scenario and, where they vary from run to run, at random."""
 
 import dataclasses
 import functools
@@ -119,7 +119,7 @@ def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:
 def draw_archive_limits(draw: random.Random, shape: ClusterShape, request_lifetime_s: float) -> ArchiveLimits:
     """Small or large parts, and short or long time-outs. Retries come soon, as runs are short.
 
-    Where requests live as long as in production, nodes also wait as long for an answer.
+    Where requests live as long as in production, nodes also wait as long for a response.
     """
     usual = ArchiveLimits()
     part_bytes, attempt_s = draw.choice((64 * 1024, 8 * 1024 * 1024)), draw.choice((0.5, 2.0))

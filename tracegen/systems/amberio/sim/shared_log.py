@@ -1,4 +1,4 @@
-"""A log that belongs to no node, as that of `amberio log serve`, and the unreliable way from each node to it."""
+"""A log that belongs to no node, as that of `amberio log serve`, and the unreliable link from each node to it."""
 
 import asyncio
 import contextvars
@@ -16,15 +16,15 @@ from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 SEGMENT_BYTES: Final = 5000
 FETCH_BYTES_MAX: Final = 3000
 LATE_S_MAX: Final = 3.0
-"""How long a request whose answer is lost may be on its way."""
+"""How long a request whose response is lost may be on its way."""
 
 T = TypeVar("T")
 
 
 class SharedLog:
-    """Nodes in `cut_off` cannot reach it, and the share `loss` of answers is lost.
+    """Nodes in `cut_off` cannot reach it, and the share `loss` of responses is lost.
 
-    `on_append` gets each entry with its sequence number, and `on_trim` the marks after each trim.
+    `on_append` gets each entry with its sequence number, and `on_trim` the watermarks after each trim.
     """
 
     def __init__(self, loop: SimLoop, rng: random.Random) -> None:
@@ -38,7 +38,7 @@ class SharedLog:
         self.log = FileLog(self._files, SimClock(loop), SEGMENT_BYTES)
 
     def outside(self, work: Coroutine[Any, Any, T], owner: Owner | None = None) -> "asyncio.Task[T]":
-        """Run this as a part of no node, or of another."""
+        """Run this outside any node's context, or in another node's."""
         context = contextvars.Context()
         context.run(OWNER.set, owner)
         task = self._loop.create_task(work, context=context)
@@ -51,7 +51,7 @@ class SharedLog:
     def cut_power(self) -> int:
         """Restart the log from what is left of its files, and return the number of its last entry.
 
-        Calls that are under way find no space in the old files, as its thread does one thing at a time.
+        Calls that are in progress find no space in the old files, as its thread does one thing at a time.
         """
         old, self._files = self._files, self._files.after_power_cut(self._rng)
         self.log, old.is_full = FileLog(self._files, SimClock(self._loop), SEGMENT_BYTES), True

@@ -18,7 +18,7 @@ PIECE_BYTES: Final = 33_000
 FEW_KEYS: Final = 40
 """With more keys, short scans would make lists too slow for clients."""
 SHORT_SCAN_BYTES: Final = 400
-"""One or two paths, so that each node's answer to a scan ends at another one."""
+"""One or two paths, so that each node's response to a scan ends at another one."""
 
 _PAGE: Final = (2, 3, 5)
 _CONCURRENCY: Final = (1, 2)

@@ -2,7 +2,7 @@
 
 A behaviour is a list of steps of spec/register/models/RegisterWalk.tla. Each step calls the function of that name in
 `impl/protocol`, on one register store per replica over a simulated disk; then the durable state of every replica must
-equal the spec's. A restart cuts the power and opens the store again. The answers that a coordinator has received are
+equal the spec's. A restart cuts the power and opens the store again. The responses that a coordinator has received are
 kept here, as in the spec's `reply`: the last one of each replica, lost at a restart.
 """
 
@@ -40,7 +40,7 @@ SPEC: Final = specs() / "register"
 MODULE: Final = "RegisterWalk"
 LENGTH: Final = 60
 SHORT_COUNT_MAX: Final = 100
-"""So few walks end before Java's full compiler has paid off."""
+"""This few walks finish before Java's full compiler has paid off."""
 BEHAVIOURS: Final = 300
 """How many each seed generates."""
 _TRANSLATION: Final = str.maketrans({"{": "[", "}": "]"})

@@ -240,7 +240,7 @@ class _Trial:
         uses: tuple[Callable[[], Awaitable[object]], ...] = (self._read, self._list, self._write, self._scrub)
         async with started(self._directory, is_only_copy=self._is_only_copy) as self._store:
             self._store.registers.report_lost(self._reported.add)
-            for use in rng.sample(uses, len(uses)):  # any of them may be the first to meet the page
+            for use in rng.sample(uses, len(uses)):  # any of them may be the first to read the page
                 await use()
             lost = await self._read()
             self._check_loss(lost)

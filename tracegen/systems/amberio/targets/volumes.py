@@ -1,6 +1,6 @@
 """Simulates a volume on the cluster and under the faults that a swarm's seed draws.
 
-Two hosts fight over the volume, each through any node. An operator meanwhile takes snapshots, reads them and their
+Two hosts compete for the volume, each through any node. An operator meanwhile takes snapshots, reads them and their
 clones, follows the volume, compacts it, and collects garbage. At the end all nodes lose power, and everything is read
 again. The run's directory has the clients' history, and the events for `checker verify`.
 """

@@ -49,7 +49,7 @@ def _is_quorum(view: Record, counted: Collection[str], *sizes: Callable[[int, in
 
 
 class Membership:
-    """What each node takes for the replicas of one path. `behaviour` has all its events, an Enter among them."""
+    """Each node's view of the replicas of one path. `behaviour` has all its events, an Enter among them."""
 
     def __init__(
         self,

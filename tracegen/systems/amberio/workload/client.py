@@ -301,7 +301,7 @@ class ObjectClient:
     async def _replay_late(self, intention: Intention) -> None:
         """Send a finished write again when nodes may have forgotten its id: they recognise it, or write once more.
 
-        After a retry without an answer there is no third one: the retry may take effect at any time, even after the
+        After a retry without a response there is no third one: the retry may take effect at any time, even after the
         third was recognised.
         """
         window = self._shared.window
@@ -379,7 +379,7 @@ class ObjectClient:
             shared.versions[write.path].append(Version(result.version, f"{self._name}/{self._count}"))
 
     async def _attempt(self, node: str, write: Write) -> tuple[Write, Result | None]:
-        """Send the write once. The result is None if there was no answer; NotSent is a definite failure.
+        """Send the write once. The result is None if there was no response; NotSent is a definite failure.
 
         The write is returned with its preliminary requests' results, so that these are not sent again.
         """
@@ -457,7 +457,7 @@ def _author_named(name: str) -> tuple[str, int]:
 
 
 def _is_last_word(write: Write, result: Result) -> bool:
-    """Does this answer settle a write if an earlier attempt may still be in flight?
+    """Does this response resolve a write if an earlier attempt may still be in flight?
 
     A node recognises a write that it has applied, so a late attempt changes nothing. It does not recognise a delete
     that found nothing to delete: a late attempt may find something, unless it names a version, which never comes back.

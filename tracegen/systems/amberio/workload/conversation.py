@@ -1,6 +1,6 @@
 """Checks that histories cannot express: a few exchanges with two nodes after the load, when all faults are healed.
 
-Each exchange has exactly one correct course. If a request is not answered, the checks end: liveness is tested
+Each exchange has exactly one correct outcome. If a request is not answered, the checks end: liveness is tested
 elsewhere.
 """
 
@@ -63,7 +63,7 @@ _REUSED: Final = (
 
 
 async def talk(shared: Shared) -> list[str]:
-    """One line for each wrong answer."""
+    """One line for each wrong response."""
     nodes = shared.cluster.nodes
     one, other = (shared.cluster.connection(node) for node in (nodes[0], nodes[-1]))
     exchanges = _in_s3(shared, one, other) if shared.workload.api == "s3" else _natively(shared, one, other)
@@ -119,7 +119,7 @@ async def _natively(shared: Shared, one: Connection, other: Connection) -> Async
 
 
 async def _reuse_write_ids(shared: Shared, one: Connection, other: Connection) -> AsyncIterator[str]:
-    """A retry gets the first answer again; any other write under the same id is refused.
+    """A retry gets the first response again; any other write under the same id is refused.
 
     This is part of runs with S3 clients: in the others, every traced write must be in the history.
     """
@@ -263,7 +263,7 @@ async def _delete_several(shared: Shared, one: Connection, bucket: str) -> Async
 
 
 async def _complete_again(shared: Shared, one: Connection, other: Connection, bucket: str) -> AsyncIterator[str]:
-    """Completing an upload again must return the first answer, even if the object has been replaced since."""
+    """Completing an upload again must return the first response, even if the object has been replaced since."""
     begun = await _ask(shared, one, "POST", f"{bucket}/upload?uploads", (), b"")
     upload = begun.body.partition(b"<UploadId>")[2].partition(b"</UploadId>")[0].decode()
     target = f"{bucket}/upload?uploadId={quote(upload)}"

@@ -1,7 +1,7 @@
 """A client's requests and their results, in the same form for all APIs, and how responses are interpreted.
 
-Definite answers become `ok` or `failed`. In case of doubt, Lost is raised, or the outcome is `unknown` if the node
-reports that. An answer outside the API is `unknown`, too, and is recorded as `unexpected` for the run's summary.
+Definite responses become `ok` or `failed`. In case of doubt, Lost is raised, or the outcome is `unknown` if the node
+reports that. A response outside the API is `unknown`, too, and is recorded as `unexpected` for the run's summary.
 
 A body's bytes depend on seed, client and operation, so a digest identifies a write.
 """
@@ -49,7 +49,7 @@ class Result:
     - `note`: the user metadata that was read or written.
     - `modified`: the Last-Modified header.
     - `listed`: paths and ETags, for listings without generations.
-    - `unexpected`: a line for the summary, if the answer is outside the API.
+    - `unexpected`: a line for the summary, if the response is outside the API.
     """
 
     outcome: Outcome
@@ -114,7 +114,7 @@ def read_headers(condition: Condition, span: tuple[int, int] | None) -> tuple[tu
 
 
 def read_result(response: Response, condition: Condition, span: tuple[int, int] | None) -> Result | None:
-    """The result of a get if its answer shows an existing object; None for any other answer."""
+    """The result of a get if its response shows an existing object; None for any other response."""
     number, etag = generation(response), bare(header(response, b"etag"))
     modified = header(response, b"last-modified") or None
     match response.status:
@@ -157,7 +157,7 @@ def _may_refuse(status: int, condition: Condition, etag: str | None) -> bool:
 
 
 def _piece(response: Response, span: tuple[int, int], result: Result) -> Result:
-    """The result of a partial answer, which must have exactly the requested range."""
+    """The result of a partial response, which must have exactly the requested range."""
     content_range = header(response, b"content-range")
     found = CONTENT_RANGE.fullmatch(content_range)
     if found is None:
@@ -183,7 +183,7 @@ def _unsatisfiable(response: Response, span: tuple[int, int]) -> Result:
 
 
 def refused(response: Response) -> Result:
-    """An answer other than the requested result: either nothing was done, or the outcome is unknown."""
+    """A response other than the requested result: either nothing was done, or the outcome is unknown."""
     if response.status in _MAY_BE_DONE:
         outcome = response.headers.get(OUTCOME, b"failed")
         return Result(outcome="unknown" if outcome == b"unknown" else "failed", status=response.status)
@@ -194,7 +194,7 @@ def refused(response: Response) -> Result:
 
 
 def unexpected(response: Response, why: str) -> Result:
-    """An answer outside the API."""
+    """A response outside the API."""
     return Result(outcome="unknown", status=response.status, unexpected=_describe(response, why))
 
 
@@ -211,7 +211,7 @@ def content_type(of: str) -> str:
 
 
 def other_type(response: Response, of: str) -> str:
-    """What is wrong with the media type of an answer; "" if it is right."""
+    """What is wrong with the media type of a response; "" if it is right."""
     received = header(response, b"content-type")
     return "" if received == content_type(of) else f"Content-Type is {received!r}, and {content_type(of)!r} was written"
 
@@ -222,7 +222,7 @@ def header(response: Response, name: bytes) -> str:
 
 
 def generation(response: Response) -> int | None:
-    """The generation in an answer; None if there is none."""
+    """The generation in a response; None if there is none."""
     value: Sequence[int] = response.headers.get(b"x-amberio-generation", b"")
     text = bytes(value)
     return int(text) if text.isdigit() else None

@@ -2,7 +2,7 @@
 
 Each version in a listing is read from one of the nodes.
 
-They show whether the cluster holds what clients were answered, also for writes with an unknown outcome.
+They show whether the cluster holds what clients were told, also for writes with an unknown outcome.
 
 Liveness: once all faults are healed, pending requests are answered in time, and every node accepts a new write.
 
@@ -162,7 +162,7 @@ async def _write_at(node: str, at: int, shared: Shared, within_s: float) -> str 
 
 
 async def _put(shared: Shared, node: str, connection: Connection, path: str, number: int) -> Result | None:
-    """One write by this node's own client, recorded in the history. Returns None if there was no answer."""
+    """One write by this node's own client, recorded in the history. Returns None if there was no response."""
     client = f"{FINAL_WRITERS}{node}"
     content = body(shared.seed, client, number, SIZE_BYTES)
     now_us = shared.recorder.clock.now_us

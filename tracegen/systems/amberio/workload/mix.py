@@ -91,7 +91,7 @@ Pace = Callable[[Intention], Awaitable[None]]
 
 
 async def think(intention: Intention) -> None:
-    """A closed loop: the client thinks between an answer and its next request."""
+    """A closed loop: the client thinks between a response and its next request."""
     await asyncio.sleep(intention.think_s)
 
 

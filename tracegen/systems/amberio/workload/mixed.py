@@ -1,6 +1,6 @@
 """Clients that use S3, gRPC and the native API in turn, on the same keys of a bucket without versioning.
 
-Sends the S3 clients' puts, gets and deletes by gRPC instead, and gives the results the form of S3's answers.
+Sends the S3 clients' puts, gets and deletes by gRPC instead, and gives the results the form of S3's responses.
 
 So one set of checks covers both APIs. The schema comes from the node, by reflection.
 """

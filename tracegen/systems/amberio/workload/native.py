@@ -1,4 +1,4 @@
-"""The native API from a client's point of view: requests, and what each answer means for the history."""
+"""The native API from a client's point of view: requests, and what each response means for the history."""
 
 from dataclasses import replace
 from typing import Final
@@ -79,7 +79,7 @@ class Native:
             self._sizes.learn(result.etag, len(write.body))
             if result.outcome == "ok" and result.etag:
                 known = self._etags.setdefault(write.sha256, result.etag)
-                if known != result.etag:  # a retry would pass for another write
+                if known != result.etag:  # a retry would be mistaken for another write
                     return replace(result, unexpected=f"the same bytes got the etags {known} and {result.etag}")
         return result
 

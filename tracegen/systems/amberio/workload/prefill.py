@@ -34,7 +34,7 @@ SIZE_BYTES: Final = 24
 OF_PARTS_BYTES: Final = 66_000
 """The size of a body that is stored in parts although it has no version of its own: only such a body can be evicted."""
 EVICTED_S: Final = 3.0
-"""How long nodes take to evict what is in the archive, beside the lives of two requests."""
+"""How long nodes take to evict what is in the archive, in addition to two request lifetimes."""
 FOREVER_US: Final = 1 << 62
 
 

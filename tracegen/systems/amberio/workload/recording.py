@@ -38,7 +38,7 @@ class ObjectRecorder:
 
 
 async def execute_read(read: Read, api: Api, connection: Connection, recorder: ObjectRecorder) -> Result | None:
-    """Execute a read and record it. Returns None if there was no answer; it is then recorded as failed."""
+    """Execute a read and record it. Returns None if there was no response; it is then recorded as failed."""
     named = TaggedConnection(connection, request_id(read.client, read.op))
     invoke_us = recorder.clock.now_us()
     result: Result | None
@@ -83,7 +83,7 @@ async def execute_read(read: Read, api: Api, connection: Connection, recorder: O
 
 @dataclass(frozen=True)
 class SentWrite:
-    """A write that was sent to the nodes `tried`, in order, with the last of their answers (None: there was none).
+    """A write that was sent to the nodes `tried`, in order, with the last of their responses (None: there was none).
 
     `is_known`: that answer is the outcome of the write, and no earlier attempt can still change it.
     """
@@ -172,7 +172,7 @@ class Window:
         return bound
 
     def resolve(self, path: str) -> None:
-        """A write has a definite answer, so it cannot take effect later."""
+        """A write has a definite response, so it cannot take effect later."""
         self._unfinalized[path] -= 1
 
     def may_send_again(self, path: str, bound: int) -> bool:

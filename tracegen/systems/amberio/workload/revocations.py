@@ -1,6 +1,6 @@
 """Keys and rights are granted and revoked during the load and the faults, while their holders try them at every node.
 
-The answers are checked by the invariants of Access.tla: a request that begins after a revocation was answered is not
+The responses are checked by the invariants of Access.tla: a request that begins after a revocation was answered is not
 admitted, and one that ends before the revocation was sent is not refused. Each holder races its own revocation with a
 call that would undo it.
 """
@@ -93,7 +93,7 @@ class Revocations(Workload):
             await (self._revoke(live[0]) if len(live) >= RECENT // 2 else self._grant())
 
     async def _grant(self) -> None:
-        """A call without an answer may take effect at any later time, so its user is given up."""
+        """A call without a response may take effect at any later time, so its user is given up."""
         name, node = f"user-{next(self._numbers)}", self._any_node()
         steps = {
             "CreateUser": {},
@@ -127,7 +127,7 @@ class Revocations(Workload):
         await asyncio.gather(revoke(), undo)
 
     async def _keep_trying(self, node: str) -> None:
-        """Without waiting for answers, so that a node that is cut off gets as many requests as the others."""
+        """Without waiting for responses, so that a node that is cut off gets as many requests as the others."""
         async with asyncio.TaskGroup() as tasks:
             while await self._goes_on(PROBE_S):
                 if self._holders:

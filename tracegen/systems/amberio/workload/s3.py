@@ -1,4 +1,4 @@
-"""The S3 API from a client's point of view: requests to one bucket, and what each answer means for the history.
+"""The S3 API from a client's point of view: requests to one bucket, and what each response means for the history.
 
 Requests are not signed: the nodes of a run allow anonymous access. A path is bucket and key, as in the server's traces.
 """
@@ -226,7 +226,7 @@ class S3:
         while len(found) <= len(expected):
             page = _document(await connection.request("GET", target, (), None, deadline_s))
             if page is None:
-                return ""  # no answer: this is checked elsewhere
+                return ""  # no response: this is checked elsewhere
             found += [_of(entry, "Prefix") for entry in page.iter(f"{_NAMESPACE}CommonPrefixes")]
             found += [_of(entry, "Key") for entry in page.iter(f"{_NAMESPACE}Contents")]
             if _of(page, "IsTruncated") != "true":
@@ -308,7 +308,7 @@ def _copied(write: Write, piece: bytes) -> tuple[tuple[str, str], ...]:
 
 
 def _deleted(response: Response, version: Version | None) -> Result:
-    """The result of a DELETE. If it named a version, the answer does not show what is current now."""
+    """The result of a DELETE. If it named a version, the response does not show what is current now."""
     if response.status != 204:
         return refused(response)
     number = generation(response)

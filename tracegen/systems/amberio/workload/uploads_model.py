@@ -1,6 +1,6 @@
 """Random requests about the multipart uploads of one object, each compared with a model of what S3 promises.
 
-For a time when all faults are healed and nobody else uses the object: then each request has one right answer. The
+For a time when all faults are healed and nobody else uses the object: then each request has one right response. The
 bodies repeat, and uploads stay open for seconds, so nodes may have evicted or collected what only an upload needs.
 """
 

@@ -1,7 +1,7 @@
 """Random requests about the versions of a few keys, each compared with a model of what S3 promises.
 
-For a time when all faults are healed and nobody else uses the bucket: then each request has one right answer. The load
-hardly ever empties a key or tags an old version before a read, and lists only from the start.
+For a time when all faults are healed and nobody else uses the bucket: then each request has one right response. The
+load hardly ever empties a key or tags an old version before a read, and lists only from the start.
 """
 
 import random

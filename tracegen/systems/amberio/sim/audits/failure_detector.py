@@ -31,7 +31,7 @@ DISCONNECTED: Final[Sequence[Phase]] = ((0.4, ("healthy",)), (0.4, ("healthy", "
 
 
 class DetectorAudit:
-    """Disturbs the first node in several ways, and watches what the others make of it."""
+    """Disturbs the first node in several ways, and checks which status the others give it."""
 
     def __init__(self, cluster: Cluster, views: Mapping[str, Liveness]) -> None:
         self._cluster = cluster

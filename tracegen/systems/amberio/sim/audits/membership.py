@@ -129,7 +129,7 @@ def false_promises(plan: ChangePlan, before: Membership, after: Membership, leas
 
 
 # -- the durability ledger
-# Clients go on while it counts, so the disks are read before and after its pass, and only objects that are the same
+# Clients continue while it counts, so the disks are read before and after its pass, and only objects that are the same
 # both times are checked. It may miss a copy, such as that of a node that does not respond. It must not count one that
 # is old or damaged, leave out an object, or promise that more may be lost than its copies allow. Eviction must be off.
 

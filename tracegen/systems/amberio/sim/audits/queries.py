@@ -1,6 +1,6 @@
-"""Asks the store of a node that is idle every kind of query, in short pages, and holds the answers against its rows.
+"""Asks the store of a node that is idle every kind of query, in short pages, and compares the results with its rows.
 
-A run sends most queries with only a few of their arguments, and a wrong answer from one replica is mostly outvoted.
+A run sends most queries with only a few of their arguments, and a wrong response from one replica is mostly outvoted.
 This looks at the states that the run has left: versions, markers, tombstones, floors, and records of the archive.
 """
 
@@ -22,7 +22,7 @@ from tracegen.systems.amberio.sim.inside import StoredRow
 from tracegen.systems.amberio.sim.node import SimNode
 
 PAGES: Final = 4
-"""About so many pages make up each answer."""
+"""The approximate number of pages in each result."""
 ABSENT: Final = "a path/that nobody wrote"
 
 Item = TypeVar("Item")
@@ -30,7 +30,7 @@ ByPath = list[tuple[str, Item]]
 Page = Callable[[Any], Awaitable[tuple[Sequence[Item], Any]]]
 """Gets the items after a position, and the next position; that is None at the end."""
 Comparison = tuple[str, object, object]
-"""A query, its answer, and what the rows say."""
+"""A query, its response, and what the rows say."""
 
 
 class ScanKind(NamedTuple):
@@ -49,7 +49,7 @@ SCANS: Final = (
 
 
 async def audit_queries(node: SimNode, rng: random.Random) -> list[str]:
-    """One line for each wrong answer. Nothing is checked on a node whose rows are damaged, or change meanwhile."""
+    """One line for each wrong response. Nothing is checked on a node whose rows are damaged, or change meanwhile."""
     before = node.inside()
     if before is None or not before.is_whole or any(row.register is None for row in before.rows):
         return []
@@ -136,7 +136,7 @@ class QueryAudit:
         return await self._pages(page, None)
 
     async def lookups(self) -> AsyncIterator[Comparison]:
-        """The other queries whose answers say that a path which they lack has no row."""
+        """The other queries whose responses say that a path which they lack has no row."""
         store, rows, paths = self._store, self._rows, self._some_paths()
         page = await store.queries.at(paths)
         found = sorted(page.registers, key=lambda row: row[0])
@@ -233,7 +233,7 @@ class QueryAudit:
         return await self._pages(page, "")
 
     async def _pages(self, page: Page[Item], after: object) -> list[Item]:
-        """All items, or those of as many pages as there could rightly be."""
+        """All items, or those of as many pages as a correct result could have."""
         found: list[Item] = []
         for _ in range(len(self._rows) + 2):
             items, after = await page(after)

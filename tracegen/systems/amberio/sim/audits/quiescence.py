@@ -27,7 +27,7 @@ COLLECT_AFTER_S: Final = 10.0
 SOON_S: Final = 12.0
 """Work that a scenario's settings put off for longer than this is not waited for."""
 PAGED_GRACE_S: Final = 0.04
-"""A node collects only if it can list all uploads in half the grace period. In tiny pages, that takes this one."""
+"""A node collects only if it can list all uploads in half the grace period. Tiny pages need one this long."""
 LINES_MAX: Final = 10
 
 Nodes = Sequence[tuple[SimNode, Inside]]
@@ -80,7 +80,7 @@ class Quiescence:
         return [(node, inside) for node in self._nodes if (inside := node.inside()) is not None]
 
     def _damage(self, nodes: Nodes) -> Iterator[str]:
-        """Lost disks are caught up on, and whatever is corrupt is fetched from another replica."""
+        """Lost disks are rebuilt, and whatever is corrupt is fetched from another replica."""
         for node, inside in nodes:
             if inside.slots_behind:
                 yield f"{node.name} has not caught up after its lost disk"
@@ -160,7 +160,7 @@ class Quiescence:
                         yield f"{node.name} is over its limit, and has not evicted {uses[0].path}"
 
     def _stalls(self, nodes: Nodes) -> Iterator[str]:
-        """Background tasks go on succeeding. Those that rest for hours after a failure are not waited for."""
+        """Background tasks keep succeeding. Those that sleep for hours after a failure are not waited for."""
         resting = ["chosen deletions"]  # until the next delete
         resting += [] if self._scrubs else ["parts", "shards", "scrubbing", "scrubbing shards", "scrubbing rows"]
         resting += [] if self._forgets else ["tombstones"]
@@ -188,7 +188,7 @@ def _leaks(nodes: Nodes) -> Iterator[str]:
 
 
 def _beliefs(nodes: Nodes) -> Iterator[str]:
-    """A node's memory agrees with its disks, so that a restart changes nothing, and it knows how the others are."""
+    """A node's memory agrees with its disks, so that a restart changes nothing, and it knows the others' status."""
     running = {node.name for node, _ in nodes}
     for node, inside in nodes:
         if inside.is_whole and all(row.register is not None for row in inside.rows):

@@ -80,7 +80,7 @@ def when_stable(disks: Disks, insides: Sequence[Inside], membership: Membership)
 def when_quiescent(
     disks: Disks, insides: Sequence[Inside], shape: ClusterShape, codes: Mapping[str, str]
 ) -> Iterator[str]:
-    """What keeps the stripes from being as they should. `codes` has each node's; a slot's first replica decides."""
+    """What is still wrong with the stripes. `codes` has each node's; a slot's first replica decides."""
     named, copies = named_by(insides), _copies(disks, "/shards/")
     for (slot, stripe), paths in named.items():
         held, code = copies.get((slot, stripe), []), shape_of_stripe(stripe)

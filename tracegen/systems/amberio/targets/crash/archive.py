@@ -97,7 +97,7 @@ async def anomalies_after_damage(root: Path, rng: Random) -> AsyncIterator[str]:
 
 
 async def _faults_of_object(archive: Archive, root: Path, key: str, body: bytes, rng: Random) -> AsyncIterator[str]:
-    """A damaged object is reported as such, and can be written anew."""
+    """A damaged object is reported as such, and can be written again."""
     for damage in ("a part is corrupted", "a part is lost", "its metadata is corrupted"):
         about = next(file for file in root.rglob("*=m") if f'"key":"{key}"'.encode() in file.read_bytes())
         parts = [file for file in sorted(about.parent.glob("*=b.*")) if file.suffix[1:].encode() in about.read_bytes()]
@@ -111,12 +111,12 @@ async def _faults_of_object(archive: Archive, root: Path, key: str, body: bytes,
             await _body(await archive.get(key, 1))  # a range, for which the digest of the whole body is of no use
             yield f"{damage}, and the archive returns {key!r}"
         for part in parts if file == about else ():
-            part.unlink()  # nothing says any more whose they are
+            part.unlink()  # their owner is no longer recorded
         await archive.put(key, body)
 
 
 async def _beside_another_process(root: Path) -> AsyncIterator[bytes]:
-    """A body, amid whose parts another process opens the archive, and clears away what dead ones have left."""
+    """A body. Between its parts, another process opens the archive and cleans up after dead processes."""
     yield bytes(2 * max(SIZES))
     await (await open_archive(root)).close()
     yield b"end"
@@ -137,7 +137,7 @@ async def _fault_when_unreadable(archive: Archive, root: Path) -> str:
 
 
 async def _fault_when_unmounted(archive: Archive, root: Path) -> str:
-    """The empty mount point must not be taken for an archive that has nothing."""
+    """The empty mount point must not be mistaken for an archive that has nothing."""
     anomaly, away = "", root.rename(root.with_name("unmounted"))
     root.mkdir()
     for request in (partial(archive.put, KEYS[0], b""), partial(archive.head, KEYS[0]), archive.list):

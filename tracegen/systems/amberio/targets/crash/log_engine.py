@@ -1,8 +1,8 @@
 """Crashes the log tier's pager, engine and file log after every call that changes their files.
 
 Each state that `tracegen/systems/amberio/sim/crash_states.py` finds must open without complaint, and hold what one step
-of the workload left, but no older one than was promised. Workloads are also killed and go on, and some recoveries are
-crashed in their turn.
+of the workload left, but no older one than was promised. Workloads are also killed and continue, and some recoveries
+are crashed in their turn.
 """
 
 import random
@@ -36,7 +36,7 @@ Recover = Callable[[LogFiles], object]
 
 
 class Witnessed(LogFiles, Protocol):
-    """Files that a workload tells which of its steps is durable."""
+    """Files to which a workload reports which of its steps is durable."""
 
     def acknowledge(self, count: int) -> None: ...
 
@@ -93,7 +93,7 @@ def _anomalies(
 
 
 def _bit_rot(files: MemoryFiles, recover: Recover, expected: list[object], rng: random.Random) -> Iterator[str]:
-    """For each damage, what is wrong with the recovery, or an empty text."""
+    """For each damage, what is wrong with the recovery, or an empty string."""
     for left in _damaged({name: files.read(name, 0, files.size_bytes(name)) for name in files.names()}, rng):
         try:
             yield "" if recover(left) in expected else "has lost or changed commits after bit rot, and does not say so"

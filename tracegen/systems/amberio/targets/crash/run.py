@@ -56,7 +56,7 @@ SCENARIOS: Final = {
 }
 
 Check = Callable[[Path, int], Awaitable[list[str]]]
-"""What is wrong with the disk in this directory, after a workload got this many answers."""
+"""What is wrong with the disk in this directory, after a workload got this many responses."""
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
@@ -136,7 +136,7 @@ async def _try_crashes(operations: Sequence[DiskOperation], check: Check, counts
 
 
 async def anomalies(directory: Path, engine: str, witness: Witness, acknowledged: Acknowledged) -> list[str]:
-    """All faults of this data directory, given what had been acknowledged. The directory is modified."""
+    """All problems of this data directory, given what had been acknowledged. The directory is modified."""
     if (anomaly := _backup_anomaly(directory, witness)) is not None:
         return [anomaly]
     configuration = DirectoryFile(directory).read()
@@ -199,7 +199,7 @@ async def _part(storage: NodeStorage, slot: int, digest: str) -> bytes | Amberio
 
 
 def _backup_anomaly(directory: Path, witness: Witness) -> str | None:
-    """A migrated database must have an intact backup of its former content beside it."""
+    """A migrated database must have an intact backup of its former content next to it."""
     database = DiskLayout(directory).database
     if not witness.old_rows:
         return None
@@ -235,7 +235,7 @@ def _describe(register: Register) -> str:
 # leave the same bytes in both, and what `RealFiles` has synced must be durable.
 
 HOT_DIRECTORY: Final = "hot"
-"""Which the files create themselves."""
+"""`RealFiles` creates this directory itself."""
 
 
 class _MarkedFiles(RealFiles):

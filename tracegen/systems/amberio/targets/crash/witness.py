@@ -1,4 +1,4 @@
-"""Records what a workload has requested of a store and which answers it got, to check the states after a crash."""
+"""Records what a workload has requested of a store and which responses it got, to check the states after a crash."""
 
 import os
 from collections.abc import Callable, Sequence
@@ -28,7 +28,7 @@ class Acknowledged:
 
 
 class Witness:
-    """Records the answers of one workload, and marks each one on the disk at `mountpoint`."""
+    """Records the responses of one workload, and marks each one on the disk at `mountpoint`."""
 
     def __init__(self, mountpoint: Path) -> None:
         self._mountpoint = mountpoint
@@ -67,7 +67,7 @@ class Witness:
         self._mark()
 
     def record_response(self, acknowledge: Callable[[Acknowledged], object]) -> None:
-        """An answer was given; `acknowledge` adds what is required because of it."""
+        """A response was given; `acknowledge` adds what is required because of it."""
         self._responses.append(acknowledge)
         if self._is_begun:
             self._mark()
@@ -77,7 +77,7 @@ class Witness:
         os.setxattr(self._mountpoint, FAIL_SYNC, str(after).encode())
 
     def reads(self, path: str, register: Register) -> None:
-        """This was read after a failure, which acknowledges it: the last state, or one requested without an answer."""
+        """This was read after a failure, which acknowledges it: the last state, or one requested without a response."""
         if register != self.last_asked(path):
             self.asks(path, register)
         self.acknowledge_step(path, len(self._states(path)) - 1)
@@ -92,7 +92,7 @@ class Witness:
         )
 
     def acknowledged(self, responses: int) -> Acknowledged:
-        """What must be durable after this many answers."""
+        """What must be durable after this many responses."""
         acknowledged = Acknowledged()
         for response in self._responses[:responses]:
             response(acknowledged)

@@ -144,7 +144,7 @@ async def import_is_replaced(site: IncidentSite) -> None:
 
 
 async def stopped_while_it_hangs(site: IncidentSite) -> None:
-    """Nodes stop in time while the archive is silent, and ship what was under way after their next start."""
+    """Nodes stop in time while the archive is silent, and ship what was in progress after their next start."""
     site.bodies |= OLD
     await asyncio.sleep(A_WHILE_S)
     site.archive.faults.outage = "silent"
@@ -190,7 +190,7 @@ async def directory_is_unmounted(site: IncidentSite) -> None:
 
 
 async def refusal_comes_late(site: IncidentSite) -> None:
-    """The refusal of one generation does not set the next one aside."""
+    """The refusal of one generation does not quarantine the next one."""
     site.archive.refused_keys.add(f"{KEY_PREFIX}a")
     way = site.archive.route("n1")
     way.faults.slow_s = 0.3

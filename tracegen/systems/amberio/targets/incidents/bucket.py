@@ -1,6 +1,6 @@
 """One bucket and its exact model, used by one request at a time through S3 and the native API.
 
-Each public coroutine draws its own arguments, and raises BrokenPromise if an answer differs from the model.
+Each public coroutine draws its own arguments, and raises BrokenPromise if a response differs from the model.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ NAME: Final = "mixed"
 PAGES_MAX: Final = 50
 VERSION: Final = b"x-amz-version-id"
 RETRIED_SHARE: Final = 0.5
-"""Of the writes, which are sent again as if their answer had been lost."""
+"""Of the writes, which are sent again as if their response had been lost."""
 KEYS: Final = ("a", "a/b", "c")
 SIZES: Final = (0, 10, LARGE - 1, LARGE, LARGE, 2 * LARGE + 5000, 2 * LARGE + 5000)
 

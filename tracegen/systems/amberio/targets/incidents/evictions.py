@@ -26,7 +26,7 @@ async def eviction_is_not_confirmed(site: IncidentSite) -> None:
 
 
 async def imports_are_evicted(site: IncidentSite) -> None:
-    """What a node has cached of an imported body is evicted like any other, also if it is no replica."""
+    """What a node has cached of an imported body is evicted like any other, also if it is not a replica."""
     site.bodies |= OLD
     for node in site.cluster.nodes:
         await site.must(200, "GET", "old/large", at=node)
@@ -48,7 +48,7 @@ async def older_version_is_lost(site: IncidentSite) -> None:
 
 
 async def reader_hangs_up(site: IncidentSite) -> None:
-    """A reader that gives up does not take the fetch with it that others wait for."""
+    """A reader that gives up does not cancel a fetch that others wait for."""
 
     async def give_up() -> bool:
         with suppress(TimeoutError):

@@ -1,4 +1,4 @@
-"""Incidents that go on: a node that has served and failed many requests holds no more than it did before."""
+"""Long-running incidents: a node that has served and failed many requests holds no more than it did before."""
 
 import asyncio
 from collections import Counter, deque
@@ -13,7 +13,7 @@ from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, In
 
 OBJECTS: Final = 12
 GROWTH_MAX: Final = OBJECTS // 2
-"""Of one attribute on all nodes together. Work in progress makes for some."""
+"""Of one attribute on all nodes together. Work in progress accounts for some."""
 CACHES: Final = frozenset(
     ("BlockChecksums._of_parts", "Cache._entries", "Leases._leases", "Uses._recent", "Uses._to_evict")
 )

@@ -16,7 +16,7 @@ from tracegen.systems.amberio.workload.native import BLOBS
 
 
 async def only_row_is_corrupt(site: IncidentSite) -> None:
-    """An object whose only row is corrupt answers an error, and keeps its body, until it is written or deleted."""
+    """An object whose only row is corrupt returns an error, and keeps its body, until it is written or deleted."""
     await site.put("intact", "rewritten", "deleted")
     node, holders = site.running("n1").node.locate("intact")[1].nodes[0], site.holders("rewritten")
     await site.stop(node)
@@ -50,7 +50,7 @@ async def corruption_after_the_factor_rose(site: IncidentSite) -> None:
 
 
 async def only_database_is_damaged(site: IncidentSite) -> None:
-    """A node that has no replicas does not give up a damaged database. It starts from a copy."""
+    """A node that has no replicas does not discard a damaged database. It starts from a copy."""
     await site.put("a")
     await site.stop("n1")
     await site.cluster.copy_disk("n1")

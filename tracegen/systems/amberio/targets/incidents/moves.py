@@ -20,7 +20,7 @@ async def lost_body_stops_a_move(site: IncidentSite) -> None:
     site.lose_body("lost")
     await site.change("replace n3 n4")
     await site.must_wait("paths are not copied, such as lost")
-    await site.change("replace n3 n4")  # to ask again does no harm
+    await site.change("replace n3 n4")  # a retry is harmless
     expect("what the receiver lacks", set(PATHS) - site.rows("n4").keys(), set())
     await site.delete("lost")
     await site.change("finalize; find copies")
@@ -74,7 +74,7 @@ async def leaving_holder_is_down(site: IncidentSite) -> None:
 
 
 async def disk_fails_before_a_move(site: IncidentSite) -> None:
-    """A node with a failed disk leaves a move to others, and does not pass for one that holds nothing there."""
+    """A node with a failed disk leaves a move to others, and is not mistaken for one that holds nothing there."""
     await site.put(*PATHS)
     await site.fail_disk("n1", register.PATH)
     await site.change("limit 50000; replace n3 n4")

@@ -117,7 +117,7 @@ async def limits_are_reached(site: IncidentSite) -> None:
 
 
 async def keys_are_odd(site: IncidentSite) -> None:
-    """Every kind of list has keys in the order of their bytes, and goes on right after any of them."""
+    """Every kind of list has keys in the order of their bytes, and continues right after any of them."""
     await site.create("bucket")
     for key in site.rng.sample(ODD_KEYS, len(ODD_KEYS)):
         await site.must(200, "PUT", f"/bucket/{quote(key)}", key.encode())

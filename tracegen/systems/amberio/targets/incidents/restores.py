@@ -26,7 +26,7 @@ async def cluster_is_restored(site: IncidentSite) -> None:
 
 
 async def one_node_is_restored(site: IncidentSite) -> None:
-    """With --restored on one node alone, it refuses to start and names the others. An empty disk is the way out."""
+    """With --restored on one node alone, it refuses to start and names the others. An empty disk is the remedy."""
     await site.put("a")
     await site.cluster.copy_disk("n1")
     await site.put("a", "b")
@@ -65,7 +65,7 @@ async def empty_nodes_meet(site: IncidentSite) -> None:
 
 
 async def non_member_is_emptied(site: IncidentSite) -> None:
-    """A node on an empty disk that is no member yet waits until it is added."""
+    """A node on an empty disk that is not a member yet waits until it is added."""
     await site.put("a")
     await site.stop("n4")
     await site.cluster.lose_disk("n4")
@@ -93,7 +93,7 @@ async def answer_is_lost_with_the_power(site: IncidentSite) -> None:
 
 
 async def ballots_have_run_ahead(site: IncidentSite) -> None:
-    """A node that is no replica can write where the ballots are far above its own, as they are after restarts."""
+    """A node that is not a replica can write where the ballots are far above its own, as they are after restarts."""
     replicas = site.running("n1").node.locate("a")[1].nodes
     for _ in range(3):
         await site.stop(replicas[1])

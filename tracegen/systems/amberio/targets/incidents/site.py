@@ -1,4 +1,4 @@
-"""A simulated cluster in the hands of one script, which is its client, its operator and its bad luck."""
+"""A simulated cluster driven by one script, which acts as its client, operator and nemesis."""
 
 import asyncio
 import hashlib
@@ -56,7 +56,7 @@ class IncidentSite:
     async def must(
         self, status: int | tuple[int, ...], method: str, target: str, body: bytes = b"", /, **headers: str
     ) -> Response:
-        """Like `ask`. The answer must have such a status, if need be after some that say to try again."""
+        """Like `ask`. The response must have such a status, if need be after some that say to try again."""
         wanted = status if isinstance(status, tuple) else (status,)
         for _ in range(int(A_WHILE_S / POLL_S)):
             response = await self.ask(method, target, body, **headers)
@@ -96,7 +96,7 @@ class IncidentSite:
                 expect(f"the body of {path}", (await self.must(200, "GET", path)).body, body)
 
     async def json(self, target: str, at: str = "") -> Any:
-        """The decoded answer to a GET."""
+        """The decoded response to a GET."""
         return msgspec.json.decode((await self.must(200, "GET", target, at=at)).body)
 
     async def listed(self, target: str = BLOBS) -> list[str]:
@@ -141,7 +141,7 @@ class IncidentSite:
         await asyncio.gather(*map(self.cluster.start_node, self.cluster.nodes))
 
     async def must_not_start(self, node: str, reason: str) -> None:
-        """The node must refuse to start, with these words."""
+        """The node must refuse to start, with this message."""
         try:
             await self.cluster.start_node(node)
         except HarnessError as error:
@@ -161,7 +161,7 @@ class IncidentSite:
                 ) from None
 
     async def must_wait(self, reason: str) -> None:
-        """A change of membership must stay unfinished, and its status come to say these words."""
+        """A change of membership must stay unfinished, and its status must eventually contain this text."""
         await asyncio.sleep(A_WHILE_S)
         for _ in range(int(TIMEOUT_S / POLL_S)):
             lines = await self.cluster.operators.unfinalized()
@@ -198,7 +198,7 @@ class IncidentSite:
         return {key.removeprefix(KEY_PREFIX): each for key, each in (self.directory or self.archive).objects().items()}
 
     async def until_shipped(self) -> None:
-        """The archive must come to hold every object, and no other."""
+        """The archive must eventually hold every object, and no other."""
         there = {path: body for path, body in self.bodies.items() if body is not None}
         await until("all is archived", lambda: {path: body for path, (_, body) in self.archived().items()} == there)
 
@@ -207,11 +207,11 @@ class IncidentSite:
         return self.cluster.sim_node(node).expect_inside().running
 
     async def at(self, node: str, work: Coroutine[Any, Any, Result]) -> Result:
-        """Do something as a part of a node."""
+        """Run code in a node's context."""
         return await self.cluster.sim_node(node).complete(work)
 
     async def lose_cluster(self) -> None:
-        """All nodes are gone, and new machines stand in their place."""
+        """All nodes are gone, and new machines replace them."""
         for node in self.cluster.nodes:
             await self.cluster.kill(node)
             for disk in self.cluster.numbered_disks(node).values():
@@ -226,7 +226,7 @@ class IncidentSite:
         await until(f"{node} has given the disk up", lambda: "failed" in running.node.disks().values())
 
     async def repair_disks(self, node: str) -> None:
-        """Stop a node, and put all its disks in order."""
+        """Stop a node, and repair all its disks."""
         await self.stop(node)
         for disk in self.cluster.numbered_disks(node).values():
             disk.is_failing = False

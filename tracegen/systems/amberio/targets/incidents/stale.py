@@ -1,6 +1,6 @@
 """Incidents in which a node has missed writes, and something else goes wrong before it has caught up.
 
-Of three replicas, only one can then tell the truth, so a mistake is not outvoted. A node may ask to try again.
+Of three replicas, only one then has the current state, so a mistake is not outvoted. A node may ask to try again.
 """
 
 import asyncio

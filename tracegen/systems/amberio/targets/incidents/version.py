@@ -95,7 +95,7 @@ class VersionReader:
         await self._get(206, self._body[first : last + 1], range=f"bytes={first}-{last}")
 
     async def _conditionally(self, whole: Response) -> None:
-        """RFC 9110, section 13.2.2: an entity tag counts for more than a date."""
+        """RFC 9110, section 13.2.2: an entity tag takes precedence over a date."""
         etag, modified = header(whole, b"etag"), header(whole, b"last-modified")
         await self._get(304, b"", if_modified_since=modified)
         await self._get(304, b"", if_none_match=f'"other", {etag}', if_modified_since=LONG_AGO)

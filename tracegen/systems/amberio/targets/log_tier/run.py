@@ -1,4 +1,4 @@
-"""One run: clients write, read the present and the past, list and restore, while three series of faults go on.
+"""One run: clients write, read the present and the past, list and restore, while three series of faults continue.
 
 At the end all faults are healed. The lag must then end, the restore drill must pass, and after the loss of all disks,
 each node must read everything as it was.
@@ -112,7 +112,7 @@ class _Run:
                 self._world.counts[name] += 1
 
     async def _at(self, name: str, work: Work, timeout_s: float = TIMEOUT_S) -> bool:
-        """Do this on a node; False if it fails as it may."""
+        """Do this on a node; False if it fails in a permitted way."""
         if name not in self._world.nodes:
             return False
         owner, service = self._world.nodes[name]
@@ -197,7 +197,7 @@ class _Run:
         await self._compare(service, at)
 
     async def _restore(self, service: LogService) -> None:
-        """One path; if nobody has written beside it, that must be as it was."""
+        """One path; if nobody has written concurrently, it must be as it was."""
         model, path = self._model, self._rng.choice(PATHS[2:])
         at, before = self._rng.randint(min(model.manifest.floor, model.acknowledged), model.acknowledged), model.last
         try:

@@ -1,4 +1,4 @@
-"""Compares all that a store at rest says of its registers with the model."""
+"""Compares everything that an idle store reports about its registers with the model."""
 
 import random
 from collections.abc import Awaitable
@@ -28,7 +28,7 @@ SHORT_LOG_PAGES: Final = TOTAL_BYTES // 32 // PAGE_BYTES
 
 
 async def audit(process: StoreProcess, cache_bytes: int, rng: random.Random) -> None:
-    """No row may be corrupt. Disks that are out of service must refuse, and the others go on."""
+    """No row may be corrupt. Disks that are out of service must refuse, and the others continue."""
     model, is_whole = process.model, len(process.serving) == len(process.each)
     rows = {path: row for path, row in model.rows.items() if process.directory_of(path) in process.serving}
     queries = _queries(process, rows, rng)

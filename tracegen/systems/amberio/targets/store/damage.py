@@ -125,7 +125,7 @@ def try_damaged_files(
 ) -> None:
     """A file of the engine `files` is corrupted, vanishes, or goes back to its `earlier` content, on a copy of a disk.
 
-    The engine must then refuse to open, or have what it had, but for rows that it knows to be lost.
+    The engine must then refuse to open, or have what it had, except for rows that it knows to be lost.
     """
     directory = rng.choice(list(machine.setup.weights))
     files = dict(machine.disks[directory].files("/files/"))

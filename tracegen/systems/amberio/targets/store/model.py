@@ -16,7 +16,7 @@ PATHS: Final = (
     *(f"{start}{name}" for start in ("a", "a/", TIERED) for name in ("1", "10", 'é"%', "z.rec", "\U0001f600")),
     *("a/" + "é" * 210, "a/" * 20, "a//../.tmp"),
 )
-"""Some continue others, and some need escaping in JSON, or are no name for a file."""
+"""Some continue others, and some need escaping in JSON, or are not valid file names."""
 
 
 class FloorModel(NamedTuple):

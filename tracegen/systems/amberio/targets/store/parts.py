@@ -80,7 +80,7 @@ class PartCalls:
         self._unused_since_s: dict[Part, float] = {}
         self._candidates: set[Part] = set()
         self._invalidated: set[Part] = set()
-        """After a put has failed, the store may take a part for missing until the next one."""
+        """After a put has failed, the store may consider a part missing until the next one."""
         self._last_used: Part | None = None
         self._now_s = 0.0
         if bodies.last is not None:

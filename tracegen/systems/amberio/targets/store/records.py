@@ -1,4 +1,4 @@
-"""Calls for what a store keeps beside registers: floors, disk generations, counters, agreed deletions, imports."""
+"""Calls for what a store keeps besides registers: floors, disk generations, counters, agreed deletions, imports."""
 
 import random
 from collections.abc import AsyncIterator, Hashable, Sequence

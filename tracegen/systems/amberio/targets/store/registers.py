@@ -93,7 +93,7 @@ def _written(kind: StepKind, found: Register, ballot: Ballot, rng: random.Random
 
 
 class RegisterCalls:
-    """The calls of one incarnation. `pending` has the steps without an answer, in the order in which they began."""
+    """The calls of one incarnation. `pending` has the steps without a response, in the order in which they began."""
 
     def __init__(self, process: StoreProcess, marks: WatermarkCalls, rng: random.Random) -> None:
         self.pending: dict[PendingStep, None] = {}

@@ -69,7 +69,7 @@ class _Run:
             disk.close()
 
     async def _live(self, is_last: bool) -> None:
-        """Returns when the process ends: perhaps in the midst of its calls."""
+        """Returns when the process ends: perhaps in the middle of its calls."""
         rng, process = self._rng, None
         while process is None:
             with suppress(Killed):

@@ -1,4 +1,4 @@
-"""When the high-water marks of a store's disks must rise (impl/storage/watermarks.py), and when they must not."""
+"""When the watermarks of a store's disks must rise (impl/storage/watermarks.py), and when they must not."""
 
 from collections import Counter
 from pathlib import Path
@@ -36,13 +36,13 @@ class WatermarkCalls:
         self.rises[directory] += 1
 
     def committed(self, directory: Path, rises_before: int) -> None:
-        """A step is answered that began after so many rises."""
+        """A step is answered that began after this many rises."""
         self._model.expect(directory not in self._due, "a step is answered before a due watermark has risen")
         if rises_before == self.rises[directory]:
             self._unmarked.add(directory)
 
     async def keep(self) -> None:
-        """A commit that no mark covers would be missing from a rolled-back disk unnoticed."""
+        """A commit that no watermark covers would be missing from a rolled-back disk unnoticed."""
         numbers, process = self._model.numbers, self._process
         expected = self._unmarked & self._due.keys()
         known = {f"{node}/1": numbers.asked["mark", node] + 1 for node in OTHERS}
@@ -59,7 +59,7 @@ class WatermarkCalls:
             )
 
     async def stay_when_idle(self) -> None:
-        """Call it when idle: the marks rise at most once more."""
+        """Call it when idle: the watermarks rise at most once more."""
         marks = []
         for _ in range(2):
             self.fall_due()

@@ -28,7 +28,7 @@ FREE_BYTES: Final = (0, 0, 5000, 40_000)
 DELETES: Final = 30
 """On a full disk: together they write more than its reserve."""
 FAILING_TICKS: Final = 200
-"""A failing disk is looked at so often in a round, so that it may work again after a single error."""
+"""A failing disk is polled this many times in a round, so that it may work again after a single error."""
 TAKEN_WHEN_FULL: Final[tuple[StepKind, ...]] = ("delete", "delete", "forget", "refuse", "promise")
 SHORT_BYTES: Final = 3 * 1024 * 1024
 """Enough for a round, if the engine's log stays short."""
@@ -79,7 +79,7 @@ class StoreWorkload:
         return not self.process.failing
 
     async def load(self) -> None:
-        """Concurrent calls of all kinds. A node has one task for marks, and none writes another's counter."""
+        """Concurrent calls of all kinds. A node has one task for watermarks, and none writes another's counter."""
         calls, weights = list(self._calls), list(self._calls.values())
         await asyncio.gather(
             *(self._keep_calling(lambda: self._rng.choices(calls, weights)[0](), CALLS) for _ in range(CALLERS)),
@@ -138,7 +138,7 @@ class StoreWorkload:
         await self._free_space()
 
     async def _delete_when_full(self) -> None:
-        """Full disks are reported, and take deletes, also beside puts that they refuse."""
+        """Full disks are reported, and accept deletes, even while they refuse puts."""
         process = self.process
         for directory in process.each:
             self.leave_free_space(directory, 0)
@@ -159,7 +159,7 @@ class StoreWorkload:
         await self._free_space()
 
     def leave_free_space(self, directory: Path, free_bytes: int) -> None:
-        """Other programs take the free space of a disk, but for this much."""
+        """Other programs take the free space of a disk, except for this much."""
         self.process.full.add(directory)
         if self._machine.setup.engine == "memory":
             taken_bytes = self.process.budget.free_bytes() - free_bytes
@@ -216,7 +216,7 @@ class StoreWorkload:
         await self._while_corrupt()
 
     async def _walk_while_corrupt(self) -> None:
-        """Whichever walk meets a corrupt row has it written again, or reported."""
+        """Any scan that finds a corrupt row has it written again, or reported."""
         store = self.process.store
         walk = self._rng.choice((store.queries.registers_with_parts, store.queries.tombstones))
         met = {row.path for row in (await walk("", len(PATHS))).corrupt}
