@@ -258,7 +258,7 @@ def on_copy(register: Register, floor: Register, path: str, agreed: AgreedCopy) 
         was_accepted=known(register.accepted),
         was_generation=register.generation,
     )
-    return Step(Register(promised, ballot, head, register.archived, register.is_stable), True, copy)
+    return Step(Register(promised, ballot, head, register.archived, register.is_finalized), True, copy)
 
 
 def on_drop(register: Register, path: str) -> Step:
