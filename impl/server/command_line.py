@@ -65,7 +65,7 @@ def commands(called: str = "") -> TyperGroup:
     """The commands. If `called` is one of them, no module is imported for the others: a node must start fast."""
     found = typer.main.get_command(app)
     assert isinstance(found, TyperGroup)
-    is_known = any(called in names for names in (found.commands, *COMMANDS.values()))
+    is_known = called in found.commands or any(called in names for names in COMMANDS.values())
     for heading, apps in COMMANDS.items():
         for name, location in apps.items():
             if name == called or not is_known:

@@ -115,7 +115,7 @@ class Nodes:
         own = {"limits": self.limits, "healing": self.healing, "s3": self.s3, "routes": self.routes.get(node)}
         tree = merged(common, self.preset.sections, self.sections(), own, self.more, self.per_node.get(node, {}))
         text = json.dumps(tree, default=str)  # JSON is YAML
-        if "$ROOT/archive" in text:
+        if "archive" in self.preset.sections or "$ROOT/archive" in text:
             (self.root / "archive").mkdir(exist_ok=True)
         file = self.root / f"{node}.yaml"
         file.touch(0o600)
@@ -302,7 +302,8 @@ class Nodes:
     def request(self, line: str, body: bytes | None = None, by: str = "root", at: str = "n1", **headers: str) -> Reply:
         """Send a request such as `PUT /photos` with the key of an account."""
         named = {name.replace("_", "-"): value for name, value in headers.items()}
-        return self.ask(at, *line.split(), body, {"Authorization": f"Bearer {token(f'AKIA{by.upper()}')}", **named})
+        method, target = line.split()
+        return self.ask(at, method, target, body, {"Authorization": f"Bearer {token(f'AKIA{by.upper()}')}", **named})
 
     def iam(self, action: str, by: str = "root", **parameters: str) -> Any:
         """The result of a call to IAM or STS that must succeed."""

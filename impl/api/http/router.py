@@ -79,7 +79,7 @@ class Router(routing.Router):
         batches: bool = False,
     ) -> None:
         self.routes = RouteTable(routes)
-        self.frontend = frontend
+        self.frontend: Frontend = frontend
         self.upgrades = upgrades or {}
         self.upgrades_tls = upgrades_tls
         self.render_error = render_error

@@ -100,7 +100,7 @@ class Rig:
 
     def __init__(self, router: Router, listener: Listener, node: NodeDouble, api: NativeApi, clock: TestClock) -> None:
         self.router = router
-        self.frontend = router.frontend
+        self.frontend: Frontend = router.frontend
         self.listener = listener
         self.node = node
         self.api = api
