@@ -70,14 +70,14 @@ class Unauthorised(AmberioError):
     """The request lacks a valid proof that its sender has the cluster's secret."""
 
     code, status = "AccessDenied", 403
-    remedy = "Answer the challenge ([nodes](nodes.md)), with the right `auth.cluster_secret`."
+    remedy = "Answer the challenge ([nodes](../operate/nodes.md)), with the right `auth.cluster_secret`."
 
 
 class Locked(AmberioError):
     """The version is under a retention or a legal hold; nothing was changed."""
 
     code, status = "ObjectLocked", 403
-    remedy = "Wait until the retention ends, or have the legal hold lifted ([object lock](object-lock.md))."
+    remedy = "Wait until the retention ends, or have the legal hold lifted ([object lock](../operate/object-lock.md))."
 
 
 class NeverWritten(AmberioError):
@@ -168,7 +168,9 @@ class QuotaExceeded(AmberioError):
     """The write would exceed the bucket's quota; nothing was written."""
 
     code, status, outcome = "QuotaExceeded", 403, "failed"
-    remedy = "Delete objects, old versions or unfinished uploads, or have the [quota](admin.md#quotas) raised."
+    remedy = (
+        "Delete objects, old versions or unfinished uploads, or have the [quota](../operate/admin.md#quotas) raised."
+    )
 
 
 class RangeNotSatisfiable(AmberioError):
@@ -237,14 +239,17 @@ class LogUnavailable(NotReady):
     """The ordered log cannot be reached, or cannot be used; nothing was done."""
 
     code = "LogUnavailable"
-    remedy = "Check that the log is running, then retry ([log tier](log-tier.md))."
+    remedy = "Check that the log is running, then retry ([log tier](../operate/log-tier.md))."
 
 
 class LogGap(NotReady):
     """The log, the archive and this node do not form one history without a gap; nothing was done."""
 
     code = "LogGap"
-    remedy = "Restore what was lost, or continue from the archive ([log tier](log-tier.md#when-something-is-lost))."
+    remedy = (
+        "Restore what was lost, or continue from the archive "
+        "([log tier](../operate/log-tier.md#when-something-is-lost))."
+    )
 
 
 class HistoryExpired(InvalidArgument):
@@ -292,7 +297,7 @@ class NotArchived(OutcomeUnknown):
     """
 
     code, status, retry_after_s = "NotArchived", 424, None
-    remedy = "Use another key, or have an operator see why the archive refuses it ([archive](archive.md))."
+    remedy = "Use another key, or have an operator see why the archive refuses it ([archive](../operate/archive.md))."
 
 
 class DiskFull(AmberioError):
@@ -306,28 +311,28 @@ class DiskFailed(AmberioError):
     """The disk that keeps this slot here has failed and is out of service; nothing was done. Try another replica."""
 
     code, status, outcome, retry_after_s = "DiskFailed", 503, "failed", 1
-    remedy = "Use another node, and replace the disk ([backup](backup.md))."
+    remedy = "Use another node, and replace the disk ([backup](../operate/backup.md))."
 
 
 class ChecksumMismatch(AmberioError):
     """No replica has an intact copy of a part; corrupt bytes are never served."""
 
     code, status = "DataCorrupted", 500
-    remedy = "Restore the object from your own copy, or from a backup ([backup](backup.md))."
+    remedy = "Restore the object from your own copy, or from a backup ([backup](../operate/backup.md))."
 
 
 class KeyUnavailable(AmberioError):
     """The node lacks a master key that the cluster uses, or cannot reach the key service; nothing was written."""
 
     code, status, outcome, retry_after_s = "KeyUnavailable", 503, "failed", 1
-    remedy = "Use another node, and check this one's keys ([encryption](encryption.md))."
+    remedy = "Use another node, and check this one's keys ([encryption](../operate/encryption.md))."
 
 
 class NoSuchMasterKey(AmberioError):
     """Neither the configuration nor Vault has a usable key of this name."""
 
     code, status = "NoSuchMasterKey", 400
-    remedy = "Name another key, or have an operator add it ([encryption](encryption.md))."
+    remedy = "Name another key, or have an operator add it ([encryption](../operate/encryption.md))."
 
 
 class BadSeal(ChecksumMismatch):
@@ -338,28 +343,28 @@ class MembershipConflict(AmberioError):
     """The cluster cannot make this change as it is now; nothing was changed."""
 
     code, status = "MembershipConflict", 409
-    remedy = "Do what the message says ([membership](membership.md))."
+    remedy = "Do what the message says ([membership](../operate/membership.md))."
 
 
 class VolumeConflict(AmberioError):
     """The volume is in use or has snapshots, or the name is taken; nothing was changed."""
 
     code, status = "VolumeConflict", 409
-    remedy = "Do what the message says ([volumes](volumes.md))."
+    remedy = "Do what the message says ([volumes](../operate/volumes.md))."
 
 
 class VolumeDenied(AmberioError):
     """The client is not among the volume's hosts, or the export is read-only."""
 
     code, status = "VolumeDenied", 403
-    remedy = "Add the host, or write to a clone ([volumes](volumes.md))."
+    remedy = "Add the host, or write to a clone ([volumes](../operate/volumes.md))."
 
 
 class VolumeLost(AmberioError):
     """The node no longer holds the volume; writes that were not flushed may be lost."""
 
     code, status, outcome = "VolumeLost", 503, "unknown"
-    remedy = "Connect again, and recover as after a loss of power ([volumes](volumes.md))."
+    remedy = "Connect again, and recover as after a loss of power ([volumes](../operate/volumes.md))."
 
 
 class PeerError(AmberioError):
@@ -369,7 +374,7 @@ class PeerError(AmberioError):
     """
 
     code, status = "PeerUnavailable", 503
-    remedy = "Check that the node runs, and can be reached ([nodes](nodes.md))."
+    remedy = "Check that the node runs, and can be reached ([nodes](../operate/nodes.md))."
 
 
 class TargetUnavailable(AmberioError):
@@ -390,7 +395,7 @@ class ArchiveUnavailable(ArchiveError):
     """
 
     code, status, retry_after_s = "ArchiveUnavailable", 503, 1
-    remedy = "Try again; `GET /_/api/v1/archive` says what is wrong ([archive](archive.md))."
+    remedy = "Try again; `GET /_/api/v1/archive` says what is wrong ([archive](../operate/archive.md))."
 
 
 class ArchiveThrottled(ArchiveError):

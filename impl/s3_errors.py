@@ -34,14 +34,16 @@ class S3Error(AmberioError):
 
 class AccessControlListNotSupported(S3Error, status=400):
     message = "The bucket does not allow ACLs"
-    remedy = "Use a bucket policy ([access](access.md))."
+    remedy = "Use a bucket policy ([access](../operate/access.md))."
 
 
 class AccessDenied(S3Error, status=403):
     """The key, the policy of the bucket or the ACL of the object does not allow this."""
 
     message = "Access Denied"
-    remedy = "Give the reference in the answer to the owner, who can [look up why](iam.md#why-was-this-denied)."
+    remedy = (
+        "Give the reference in the answer to the owner, who can [look up why](../operate/iam.md#why-was-this-denied)."
+    )
 
 
 class AuthorizationHeaderMalformed(S3Error, status=400):
@@ -126,7 +128,7 @@ class IncorrectNumberOfFilesInPostRequest(S3Error, status=400):
 
 class InvalidAccessKeyId(S3Error, status=403):
     message = "The access key ID that you provided does not exist in our records."
-    remedy = "Check that the key is in `s3.credentials_file`, or active in [IAM](iam.md)."
+    remedy = "Check that the key is in `s3.credentials_file`, or active in [IAM](../operate/iam.md)."
 
 
 class InvalidArgument(S3Error, status=400):
@@ -168,7 +170,7 @@ class InvalidEncryptionAlgorithm(S3Error, status=400, code="InvalidEncryptionAlg
 
 class InvalidObjectState(S3Error, status=403):
     message = "Restore is not allowed for the object's current storage class"
-    remedy = "Just read the object: no [lifecycle](lifecycle.md) rule has moved it."
+    remedy = "Just read the object: no [lifecycle](../operate/lifecycle.md) rule has moved it."
 
 
 class InvalidPart(S3Error, status=400):
@@ -196,7 +198,7 @@ class InvalidPolicyDocument(S3Error, status=400):
 
 class InvalidQuery(S3Error, status=400):
     message = "The SQL expression is not valid, does not fit the object, or exceeds a limit."
-    remedy = "Correct what the message names ([queries](select.md))."
+    remedy = "Correct what the message names ([queries](../operate/select.md))."
 
 
 class InvalidRange(S3Error, status=416):
@@ -366,7 +368,7 @@ class NoSuchVersion(S3Error, status=404):
 
 class NoSuchWebsiteConfiguration(S3Error, status=404):
     message = "The specified bucket does not have a website configuration"
-    remedy = "Give the bucket one ([websites](website.md))."
+    remedy = "Give the bucket one ([websites](../operate/website.md))."
 
 
 class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
@@ -378,7 +380,7 @@ class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
 
 class ObjectLockConfigurationNotFound(S3Error, status=404, code="ObjectLockConfigurationNotFoundError"):
     message = "Object Lock configuration does not exist for this bucket"
-    remedy = "Enable [object lock](object-lock.md) if you need it."
+    remedy = "Enable [object lock](../operate/object-lock.md) if you need it."
 
 
 class OperationAborted(S3Error, status=409):
