@@ -197,7 +197,7 @@ SURVEYED: Final = {
 }
 """How many seeds of each target a survey has."""
 SURVEYED_ON_PROCESSES: Final = (
-    *("archive-in-a-directory", "archive-large-objects", "archive-lost-answers", "archive-refuses-keys"),
+    *("archive-in-a-directory", "archive-large-objects", "archive-lost-responses", "archive-refuses-keys"),
     "archive-taken-over",
 )
 """Scenarios for what the simulator replaces: boto3, and the real environment."""

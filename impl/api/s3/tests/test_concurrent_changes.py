@@ -7,7 +7,7 @@ import pytest
 from impl.api.s3.tests.rig import BUCKET, Reply, S3Rig, run
 from impl.api.tests.double import NodeDouble
 
-AT_ONCE = 50
+CONCURRENCY = 50
 TAGS = b"<Tagging><TagSet><Tag><Key>k</Key><Value>%d</Value></Tag></TagSet></Tagging>"
 STATEMENT = b'{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::the-bucket/%d"}'
 POLICY = b'{"Version":"2012-10-17","Statement":[%b]}' % STATEMENT
@@ -33,9 +33,9 @@ def test_changes_at_the_same_time_are_all_made(path: str) -> None:
                 nodes[number % 3].request("PUT", path, query, body, {"amz-sdk-invocation-id": f"{number}"})
             )
 
-        responses = await asyncio.gather(*map(change, range(AT_ONCE)))
+        responses = await asyncio.gather(*map(change, range(CONCURRENCY)))
         assert {response.status for response in responses} <= {200, 204}
         register = f"/b/{path[1:]}" if path == BUCKET else path[1:]
-        assert first.node.heads[register].generation == AT_ONCE + 1
+        assert first.node.heads[register].generation == CONCURRENCY + 1
 
     run(steps, Slow())

@@ -6,7 +6,7 @@ import { exchange, fieldsOf, inParallel, remember, s3, send, sleep } from "../re
 
 const PART_BYTES = 16 * 1024 * 1024;
 const PARTS_MAX = 10_000;
-const AT_ONCE = 2;
+const CONCURRENCY = 2;
 const ATTEMPTS = 5;
 
 let running = 0;
@@ -16,7 +16,7 @@ addEventListener("beforeunload", (event) => running && event.preventDefault());
 export async function upload({ bucket, prefix }, files) {
   let done = 0;
   running++;
-  await inParallel(files, AT_ONCE, async ([name, file]) => {
+  await inParallel(files, CONCURRENCY, async ([name, file]) => {
     if (await uploadShown({ bucket, key: prefix + name }, file)) done++;
   });
   running--;
@@ -92,7 +92,7 @@ async function inParts(whole, { onSent, signal }) {
     );
   };
   try {
-    await inParallel(parts, AT_ONCE, sendPart);
+    await inParallel(parts, CONCURRENCY, sendPart);
     const listed = parts.map((part) => `<Part><PartNumber>${part.number}</PartNumber><ETag>${part.etag}</ETag></Part>`);
     await patiently(step("POST", `<CompleteMultipartUpload>${listed.join("")}</CompleteMultipartUpload>`), { signal });
   } catch (error) {
