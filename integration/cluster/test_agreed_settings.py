@@ -89,6 +89,7 @@ MAY_DIFFER = {
         log: followers follower_lag_s
     """,
     "a pace, a size or a timeout: a difference makes requests slow or fail, but not wrong": """
+        jobs: key_rotation upload_metrics
         archive: lag_bytes_max lag_s_max ship_concurrency quarantine_retry_s
         limits: header_bytes_max request_line_bytes_max object_bytes_max connections_max connections_per_address_max
         limits: requests_max idle_s header_s body_stall_s write_stall_s slow_bytes_min unread_bytes_max lame_duck_s
