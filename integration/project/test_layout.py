@@ -33,8 +33,8 @@ def test_no_folder_has_more_files_than_a_reader_can_take_in() -> None:
 AMBERIOS_OWN = {
     "URLs": r"/_/api|/internal/v1|healthz|slots/resolve",
     "headers": r"(?i)x-amberio-|amberio-(generation|ship)",
-    "slot hash": r"xxh3_64\w*\(.*%",
-    "manifest": r"register\.toml[\"']",
+    "slot hash": r"= \"xxh3_64\"|xxh3_64\w*\(.*%",
+    "manifest": r"register/manifest\.toml[\"']",
 }
 
 
