@@ -7,7 +7,7 @@ from pathlib import Path
 from impl import metrics
 from impl.metrics import FAMILIES
 from integration.support import presets
-from integration.support.cluster import Nodes, running
+from integration.support.cluster import Nodes, running, wait_until
 from integration.support.packages import ROOT
 
 SECTIONS = {
@@ -19,6 +19,7 @@ SECTIONS = {
 
 def test_a_node_serves_each_metric_of_the_table_and_no_other(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, more=SECTIONS, disk_names=("a", "b"))) as nodes:
+        wait_until(lambda: b"amberio_storage_wal_segments" in nodes.scrape())  # the log tier opens in the background
         text = nodes.scrape().decode()
     served = re.findall(r"^# TYPE (\S+?)(?:_total)? (counter|gauge|histogram)$", text, re.MULTILINE)
     assert set(served) == {(family.name, family.type) for family in FAMILIES}

@@ -52,14 +52,14 @@ def preferred_by(nodes: Nodes, node: str, prefix: str) -> str:
     return next(path for number in range(1000) if nodes.replicas(path := f"{prefix}{number}")[0] == node)
 
 
-ONE_QUESTION_TO_EACH = {"ask": 2, "answer": 2}
+ONE_REQUEST_TO_EACH = {"ask": 2, "response": 2}
 
 
 def test_the_first_put_of_a_path_by_its_preferred_node_is_one_round_trip(tapped: Tapped) -> None:
     path = preferred_by(tapped.nodes, "n1", "first-put-")
     tapped.frames()
     assert tapped.nodes.put("n1", path, b"x" * 4096).status == 201
-    assert tapped.frames() == ONE_QUESTION_TO_EACH
+    assert tapped.frames() == ONE_REQUEST_TO_EACH
 
 
 def test_every_further_put_is_one_round_trip_whichever_node_is_preferred(tapped: Tapped) -> None:
@@ -68,7 +68,7 @@ def test_every_further_put_is_one_round_trip_whichever_node_is_preferred(tapped:
     tapped.frames()
     for number in range(5):
         assert tapped.nodes.put("n1", path, b"again %d" % number).status == 201
-        assert tapped.frames() == ONE_QUESTION_TO_EACH
+        assert tapped.frames() == ONE_REQUEST_TO_EACH
 
 
 def test_a_get_is_one_round_trip(tapped: Tapped) -> None:
@@ -76,7 +76,7 @@ def test_a_get_is_one_round_trip(tapped: Tapped) -> None:
     tapped.nodes.wait_until_replicated("read")
     tapped.frames()
     assert tapped.nodes.get("n1", "read").body == b"x" * 4096
-    assert tapped.frames() == ONE_QUESTION_TO_EACH
+    assert tapped.frames() == ONE_REQUEST_TO_EACH
 
 
 def test_a_list_is_one_round_trip(tapped: Tapped) -> None:
@@ -85,7 +85,7 @@ def test_a_list_is_one_round_trip(tapped: Tapped) -> None:
         tapped.nodes.wait_until_replicated(f"listed/{number:02}")
     tapped.frames()
     assert len(tapped.nodes.page("n1", prefix="listed/", limit="100")["items"]) == 20
-    assert tapped.frames() == {"scan": 2, "rows": 2}
+    assert tapped.frames() == {"scan": 2, "response": 2}
 
 
 REPEATS = 20

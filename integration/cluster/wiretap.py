@@ -13,8 +13,8 @@ import msgspec
 
 RECORD = struct.Struct("!I16s")
 HEADER = struct.Struct("!IIB")
-NAMES = {1: "ask", 2: "answer", 3: "scan", 4: "rows", 5: "put_part", 6: "stored", 7: "get_part", 8: "part_follows"}
-REQUESTS, RESPONSES = (1, 3), (2, 4, 9)  # ask and scan; answer, rows and failed
+NAMES = {1: "ask", 2: "response", 9: "put_part", 10: "get_part", 11: "part_follows", 13: "scan"}
+REQUESTS, RESPONSES = (1, 13), (2, 3)  # ask and scan; response and failed
 LEASED = ("/b/", "/c/", "/u/")
 
 
@@ -94,7 +94,9 @@ class Wiretap:
                 if kind in REQUESTS:
                     pending.add(request_id)
                 elif kind in RESPONSES:
-                    pending.discard(request_id)
+                    if request_id not in pending:
+                        continue  # to a background call
+                    pending.remove(request_id)
                 if kind in NAMES:
                     self._count_frame(NAMES[kind], request_id, rest[at - length : at])
             rest = rest[end:]
@@ -104,5 +106,5 @@ class Wiretap:
         if name == "ask" and msgspec.msgpack.decode(payload)[1].startswith(LEASED):
             self.leased_reads += 1
             self._leased_ids.add(request_id)
-        elif name != "answer" or request_id not in self._leased_ids:
+        elif name != "response" or request_id not in self._leased_ids:
             self.frames[name] += 1
