@@ -89,8 +89,8 @@ def see_a_part_collected(nodes: KeepingNodes, path: str) -> None:
     nodes.wait_until_replicated(path)
     assert nodes.delete("n2", path).status == 200
     wait_until(lambda: all(digest(body) not in nodes.parts(node) for node in nodes.names))
-    passes = {node: nodes.counted(node, "amberio_gc")["looks"] for node in nodes.names}
-    wait_until(lambda: all(nodes.counted(node, "amberio_gc")["looks"] > passes[node] for node in nodes.names))
+    passes = {node: nodes.counted(node, "amberio_gc")["passes"] for node in nodes.names}
+    wait_until(lambda: all(nodes.counted(node, "amberio_gc")["passes"] > passes[node] for node in nodes.names))
 
 
 def test_what_no_head_names_any_more_goes_after_the_grace_time_and_all_else_stays(nodes: KeepingNodes) -> None:

@@ -12,7 +12,6 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
-from tracegen.faults.registry import NEMESES as POWERED
 from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio import scenario as scenarios
@@ -39,10 +38,7 @@ ONE_FAULT = {
 
 
 CONTAINER_NEMESES = ("memory_limit", "loss")
-MACHINE_NEMESES = (
-    *("power_cut", "disk_full", "disk_error", "slow_disk", "bit_rot", "bad_sectors"),
-    *("clock_jump", "clock_skew", "mangle", "half_open", "glitches"),
-)
+SIMULATOR_NEMESES = ("disk_error", "mangle", "half_open", "glitches")
 
 
 def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> AmberioScenario:
@@ -137,8 +133,8 @@ def test_a_clock_that_is_an_hour_off_changes_nothing_but_the_times_written(tmp_p
     assert report.inadequate == [] and report.problems == []
 
 
-@pytest.mark.parametrize("nemesis", [kind for kind in MACHINE_NEMESES if kind not in POWERED])
-def test_real_processes_refuse_what_befalls_machines(nemesis: str) -> None:
+@pytest.mark.parametrize("nemesis", SIMULATOR_NEMESES)
+def test_real_processes_refuse_what_needs_the_simulator(nemesis: str) -> None:
     scenario = scenario_of(FaultSpec(nemesis, at_s=0.4, for_s=1.0))
     with pytest.raises(HarnessError, match=f"one.toml uses {nemesis}, .* use --backend (docker or )?sim"):
         check_backend("process", scenario)
