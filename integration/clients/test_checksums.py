@@ -14,7 +14,7 @@ from integration.support.s3_fixtures import refused
 from integration.support.tls import TlsNodes
 from integration.support.tls import nodes as nodes
 
-pytestmark = [pytest.mark.clients, pytest.mark.parametrize("nodes", ["direct"], indirect=True)]
+pytestmark = [pytest.mark.clients, pytest.mark.parametrize("nodes", ["httptools"], indirect=True)]
 
 DIGESTS = {
     "CRC32": lambda body: checksums.crc32(body).to_bytes(4),

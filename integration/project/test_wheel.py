@@ -121,7 +121,8 @@ def test_a_scenario_runs_with_an_archive(backend: str, shell: Shell, tmp_path: P
 def test_a_run_of_another_installation_is_verified(shell: Shell, tmp_path: Path) -> None:
     (tmp_path / "tiny.toml").write_text(SCENARIO)
     bash('"$python" -m tracegen run tiny.toml --no-check --backend sim --out run', tmp_path, {"python": sys.executable})
-    shell("mkdir spec; touch spec/register/manifest.toml spec/__init__.py; checker verify run; test -s run/report.html")
+    shell("mkdir -p spec/register; touch spec/register/manifest.toml spec/__init__.py")
+    shell("checker verify run; test -s run/report.html")
 
 
 def test_quickstart_serves_the_console_and_passes_the_s3_check(venv: Path, shell: Shell, tmp_path: Path) -> None:

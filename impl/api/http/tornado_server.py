@@ -96,7 +96,11 @@ class _Stream:
             found = re.search(regex, self._buffer)
             end = found.end() if found else len(self._buffer)
             line, _, headers = self._buffer[:end].partition(b"\n")
-            if error := self._connection.head_error(len(line), len(headers) - 2, headers.count(b"\n")):
+            error = self._connection.head_error(len(line), len(headers) - 2, headers.count(b"\n"))
+            if self._buffer.count(b"\n", 0, end) != self._buffer.count(b"\r\n", 0, end):
+                # Tornado takes a bare LF for a line end, and a proxy in front of it may not.
+                error = error or MalformedRequest("a line of the request ends without CR; use CRLF")
+            if error:
                 self._connection.refuse(error)
             return end if found and not error else 0
 

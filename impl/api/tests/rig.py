@@ -142,7 +142,7 @@ async def serving(
     routes = (*api.routes(), metrics_route((metrics, gauges, ProcessMetrics(RealClock()))))
     if operation is not None:
         routes = (Route("/.*", {"GET": operation, "PUT": operation}),)
-    frontend = Frontend(
+    frontend: Frontend = Frontend(
         observer=metrics,
         clock=clock,
         limits=limits or HttpLimits(),

@@ -166,6 +166,7 @@ CHUNKED = b"PUT /_/api/v1/blobs/a HTTP/1.1\r\nHost: t\r\nTransfer-Encoding: chun
         (b"GET /_/api/v1/healthz HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n", (400, "MalformedRequest")),
         (b"GET /_/api/v1/healthz HTTP/1.1\r\nHost: a/b\r\n\r\n", (400, "MalformedRequest")),
         (b"GET /_/api/v1/healthz HTTP/9.1\r\nHost: a\r\n\r\n", (400, "MalformedRequest")),
+        (b"GET /_/api/v1/healthz HTTP/1.1\r\nHost: a\nX: y\r\n\r\n", (400, "MalformedRequest")),
         (b"GET somewhere HTTP/1.1\r\nHost: a\r\n\r\n", (400, "MalformedRequest")),
         (b"GET /_/api/v1/healthz HTTP/1.1\r\nHost: a\r\nbad header\r\n\r\n", (400, "MalformedRequest")),
         (b"PUT /_/api/v1/blobs/a HTTP/1.1\r\nHost: t\r\nContent-Length: x\r\n\r\n", (400, "MalformedRequest")),

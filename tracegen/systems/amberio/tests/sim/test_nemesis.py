@@ -38,7 +38,7 @@ ONE_FAULT = {
 
 
 CONTAINER_NEMESES = ("memory_limit", "loss")
-SIMULATOR_NEMESES = ("disk_error", "mangle", "half_open", "glitches")
+SIMULATOR_NEMESES = ("disk_error", "bit_rot", "mangle", "half_open", "glitches")
 
 
 def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> AmberioScenario:
