@@ -187,7 +187,7 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (with_nodes(node_id="a b"), "nodes[0].node_id is a b: use 1 to 32 letters, digits"),
         (with_nodes(node_id="n" * 33), "nodes[0].node_id is nnn"),
         (with_nodes(disks=[{"path": "a"}, {"path": "b"}, {"path": "a"}]), "/a: another disk of this node has it"),
-        (with_nodes(disks=[{"path": f"/{n}"} for n in range(33)]), "nodes[0].disks is a list of 33: at most 32 disks"),
+        (with_nodes(disks=[{"path": f"/{n}"} for n in range(33)]), "nodes[0].disks is a list of 33: a node has at most 32"),
         (with_nodes(disks=[{"path": "/a", "weight": 0}]), "disks[0].weight is 0: use a number above 0"),
         (with_nodes(disks=[{"path": "/a", "weight": float("inf")}]), "disks[0].weight is inf: use a number above 0"),
         (with_nodes(disks=[{"weight": 1}]), "disks[0].path is missing: give a path"),
@@ -211,7 +211,7 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (tree(1, registry={"backend": "zk"}), "registry.backend is 'zk': use embedded or redis or etcd"),
         (tree(1, registry={"redis": {}}), "registry.redis is set: backend is embedded; remove this section, or set"),
         (redis(url="127.0.0.1:6379"), "registry.redis.url is 127.0.0.1:6379: use a URL such as redis://127.0.0.1:6379"),
-        (redis(url="redis://a:hush@b"), "registry.redis.url is a URL with a user or password in it: give them as"),
+        (redis(url="redis://a:hush@b"), "registry.redis.url is a URL with a user or password in it: use the"),
         (redis(username="u"), "registry.redis.password is missing: there is a username; give its password"),
         (
             tree(1, registry={"backend": "etcd", "etcd": {"endpoints": ["localhost:2379"]}}),
