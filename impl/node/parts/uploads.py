@@ -204,7 +204,7 @@ class Uploads:
         loan = self._read_budget.loan(lambda: True)
         for ref in refs:
             try:
-                await loan.take(self._advanced.part_bytes, self._timing.part_s)
+                await loan.take(ref.size_bytes, self._timing.part_s)
                 await self._part(slot, group, ref, source, must_keep=True)
             finally:
                 loan.give_back()
@@ -216,7 +216,7 @@ class Uploads:
         """
         loan = self._read_budget.loan(lambda: True)
         try:
-            await loan.take(self._advanced.part_bytes, self._timing.part_s)
+            await loan.take(ref.size_bytes, self._timing.part_s)
             if ref.code is None:
                 part = await self._part(slot, group, ref, source)
                 await self._replicator.put(slot, self._groups[slot], ref.digest, [part], len(part))
