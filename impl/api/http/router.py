@@ -200,6 +200,8 @@ class Exchange(HTTPMessageDelegate):
         request.received_ms = frontend.clock.now_ms()
         request.source_ip, request.tls_version = socket.source_ip, socket.tls_version
         request.is_tls = socket.tls_version is not None
+        if b"expect" in request.headers:  # Tornado replies only to this spelling, but in any version of HTTP
+            headers["Expect"] = headers["Expect"].lower() if request.version == "1.1" else ""
         try:
             _check_head(request)
             self._expect_body(_body_size_bytes(request, frontend.limits.object_bytes_max))

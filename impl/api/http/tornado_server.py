@@ -22,6 +22,9 @@ from impl.errors import MalformedRequest
 BUFFER_BYTES: Final = 64 * 1024
 """The socket is not read while more than this waits for Tornado."""
 _TARGET: Final = re.compile(rb"\s*\S* ?(\S*)")
+_BLANK_LINES: Final = re.compile(rb"(?:\r\n)*")
+_BARE_400: Final = b"HTTP/1.1 400 Bad Request\r\n\r\n"
+"""What Tornado writes when it cannot parse its input, even in the middle of a response."""
 _HOST: Final = re.compile(rb"(?i)\nhost:[ \t]*(\S*)")
 
 
@@ -50,6 +53,7 @@ class _Stream:
         self._reading: tuple[asyncio.Future[bytes], Callable[[], int]] | None = None
         self._on_close: Callable[[], None] | None = None
         self._in_request = False
+        self._stopped: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     # -- HttpStream
 
@@ -84,6 +88,8 @@ class _Stream:
         reading, self._reading, self._buffer = self._reading, None, bytearray()
         if reading is not None and not reading[0].done():
             reading[0].set_exception(StreamClosedError())
+        if not self._stopped.done():
+            self._stopped.set_result(None)
         if self._on_close is not None:
             self._on_close()
 
@@ -93,7 +99,8 @@ class _Stream:
         """Read the head of a request."""
 
         def head_bytes() -> int:
-            found = re.search(regex, self._buffer)
+            blank = _BLANK_LINES.match(self._buffer)
+            found = re.compile(regex).search(self._buffer, blank.end() if blank else 0)
             end = found.end() if found else len(self._buffer)
             line, _, headers = self._buffer[:end].partition(b"\n")
             error = self._connection.head_error(len(line), len(headers) - 2, headers.count(b"\n"))
@@ -123,9 +130,10 @@ class _Stream:
         return self._read(lambda: min(num_bytes, len(self._buffer)) if partial or len(self._buffer) >= num_bytes else 0)
 
     def write(self, data: bytes) -> "asyncio.Future[None]":
-        if self._connection.exchange is None and not self.closed():  # Tornado's bare 400, which gives no reason
-            self._connection.refuse(MalformedRequest("this is not an HTTP/1.1 request"))
-        return self._connection.write(data)
+        if not self._in_request or data != _BARE_400 or self.closed():
+            return self._connection.write(data)
+        self._connection.refuse(MalformedRequest("this is not an HTTP/1.1 request"))
+        return self._stopped  # Tornado closes the connection next, and our response must be sent first
 
     def set_close_callback(self, callback: Callable[[], None] | None) -> None:
         self._on_close = callback

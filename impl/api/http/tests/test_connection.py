@@ -296,6 +296,34 @@ def test_a_chunk_that_lies_about_its_size_writes_nothing(http_server: str) -> No
     run(http_server, scenario)
 
 
+def test_a_malformed_chunk_gets_one_response_in_the_format_of_the_api(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
+        client.send(CHUNKED + b"\r\n" + b"3\r\nabc\r\nxyz\r\n")
+        assert refusal(await client.reply()) == (400, "MalformedRequest")
+        assert await client.reader.read() == b"" and not rig.node.heads
+
+    run(http_server, scenario)
+
+
+def test_blank_lines_between_requests_are_skipped(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
+        for lines in range(6):
+            client.send(b"\r\n" * lines)
+            assert (await client.request("GET", BLOBS + "a")).status == 404
+
+    run(http_server, scenario)
+
+
+def test_http_1_0_never_gets_100_continue(http_server: str) -> None:
+    async def scenario(rig: Rig, client: Client) -> None:
+        client.send(b"PUT /_/api/v1/blobs/a HTTP/1.0\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n")
+        await until(lambda: bool(rig.frontend.in_flight))
+        client.send(b"a")
+        assert (await client.reply()).status == 201
+
+    run(http_server, scenario)
+
+
 def test_a_client_that_vanishes_in_its_upload_leaves_nothing_behind(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
         client.send(request_bytes("PUT", BLOBS + "a", bytes(LARGE_BYTES))[:-9])
@@ -309,9 +337,9 @@ def test_a_client_that_vanishes_in_its_upload_leaves_nothing_behind(http_server:
 
 def test_a_client_that_waits_for_100_continue_gets_it_when_its_body_is_wanted(http_server: str) -> None:
     async def scenario(rig: Rig, client: Client) -> None:
-        for size_bytes in (5, LARGE_BYTES):
+        for size_bytes, expect in ((5, "100-continue"), (LARGE_BYTES, "100-Continue")):
             body = bytes(size_bytes)
-            head = request_bytes("PUT", BLOBS + "a", body, {"Expect": "100-continue"}).removesuffix(body)
+            head = request_bytes("PUT", BLOBS + "a", body, {"Expect": expect}).removesuffix(body)
             client.send(head)
             assert (await client.reply()).status == 100
             client.send(body)
