@@ -68,12 +68,14 @@ nav:
   - Reference:
       - Configuration: reference/configuration.md
       - IAM and STS actions: reference/iam-actions.md
+      - Condition keys: reference/condition-keys.md
       - S3 operations: reference/s3.md
       - Smaller differences from S3: reference/s3-notes.md
       - Native and internal APIs: reference/native-api.md
       - Admin API: reference/admin-api.md
       - Commands: reference/commands.md
       - Manifests: reference/manifests.md
+      - The verdict: reference/verdict.md
       - Errors and exit codes: reference/errors.md
       - Metrics: reference/metrics.md
       - Limits: reference/overload.md
