@@ -12,12 +12,12 @@ SHARD ?= 1/1
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim honest hunt weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim sim-long sim-mutants weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
 
-# One stamp, so that a second `make` costs nothing: made anew when the lock or the project's metadata change.
+# One stamp, so that a second `make` costs nothing: rebuilt when the lock or the project's metadata change.
 .venv/.ready: ci/requirements.lock pyproject.toml
 	ci/setup "$(PYTHON)"
 	touch $@

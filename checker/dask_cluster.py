@@ -36,7 +36,7 @@ CONNECT_S: Final = 10.0
 """How long a scheduler has to answer."""
 ALONE_S: Final = 30.0
 """How long a cluster may have no workers. The nanny of a worker that died restarts it within a few seconds."""
-LOOK_EVERY_S: Final = 2.0
+POLL_EVERY_S: Final = 2.0
 NOT_INSTALLED: Final = ("No module named 'checker", "deserialization of the task graph")
 """The errors of a worker, and of a scheduler, that does not have this module."""
 NAMED_MAX: Final = 3
@@ -156,7 +156,7 @@ class DaskCluster:
         """Wait until at least one is done, and return those that are."""
         seen_s = time.monotonic()
         while True:
-            done, _ = wait(out, timeout=LOOK_EVERY_S, return_when=FIRST_COMPLETED)
+            done, _ = wait(out, timeout=POLL_EVERY_S, return_when=FIRST_COMPLETED)
             if done:
                 return done
             if self.threads:

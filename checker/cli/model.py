@@ -126,7 +126,7 @@ def _line(result: ModelResult | SpecMutantResult, width: int) -> str:
 def _summarize(console: Console, report: SuiteResult, *, is_standalone: bool) -> None:
     for model in report.models:
         if problem := model.error or model.problem:
-            about = f" ({model.says})" if model.says else ""
+            about = f" ({model.description})" if model.description else ""
             console.print(f"\nmodel {model.model}{about}: {problem}")
             for state in model.behaviour[-BEHAVIOUR_STATES:]:
                 console.print(state)

@@ -43,7 +43,7 @@ class BoundedModel:
     """A bounded model. `states` is the number of distinct states that its header promises, or None."""
 
     name: str
-    says: str
+    description: str
     module: Path
     config: Path
     states: int | None
@@ -105,7 +105,7 @@ class ModelResult(msgspec.Struct, frozen=True):
     """
 
     model: str
-    says: str
+    description: str
     distinct_states: int
     seconds: float
     cpu_seconds: float = 0.0
@@ -165,7 +165,7 @@ def _read_model(config: Path, libraries: Sequence[Path]) -> BoundedModel:
     first = text.partition("\n")[0]
     return BoundedModel(
         name=name,
-        says=first.removeprefix("\\*").strip() if first.startswith("\\*") else "",
+        description=first.removeprefix("\\*").strip() if first.startswith("\\*") else "",
         module=_find_module(module_name, (config.parent, *libraries)),
         config=config,
         states=int(count.group(1).replace(",", "")) if count else None,
@@ -288,7 +288,7 @@ def check_model(tool: tlc.Tool, model: BoundedModel, *, workers: int, timeout_s:
         problem = f"{outcome.distinct} distinct states, but {model.config.name} promises {model.states}"
     return ModelResult(
         model=model.name,
-        says=model.says,
+        description=model.description,
         distinct_states=outcome.distinct,
         seconds=outcome.seconds,
         cpu_seconds=_cpu_seconds() - before,

@@ -178,7 +178,7 @@ def _page(suites: Mapping[str, Suite], runs: Sequence[LongRun]) -> Iterator[str]
         yield "|---|---|--:|---|"
         for model in suite.models:
             run = _describe(current_run(runs, spec, model)) if model in suite.long_models else "(small)"
-            yield f"| {model.name} | {model.says} | {model.states or 0:,} | {run} |"
+            yield f"| {model.name} | {model.description} | {model.states or 0:,} | {run} |"
         yield "\n| spec mutant | why it must fail | in the model | breaks |"
         yield "|---|---|---|---|"
         yield from (

@@ -29,7 +29,7 @@ def timed(label: str) -> Iterator[list[str]]:
 
 
 def measure(title: str, system: System, count: int, *models: tuple[str, float]) -> None:
-    """Judge one history by each model, with its deadline in seconds."""
+    """Check one history against each model, with its deadline in seconds."""
     print(f"{count:,} {title}")
     with tempfile.TemporaryDirectory() as folder:
         file = Path(folder, "history.ndjson")

@@ -336,7 +336,7 @@ def generate(run_dir: Path, events: int, paths: int | None = None, seed: int = 1
         "schema": 1,
         "id": run_dir.name,
         "scenario": "bench",
-        "says": f"{cluster.events} synthetic events",
+        "description": f"{cluster.events} synthetic events",
         "seed": seed,
         "backend": "none",
         "started_ms": 0,

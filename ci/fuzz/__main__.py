@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from ci.fuzz.engine import by_chance, by_coverage, has_atheris
+from ci.fuzz.engine import at_random, by_coverage, has_atheris
 from ci.fuzz.targets import TARGETS
 
 NAMES = ", ".join(target.name for target in TARGETS)
@@ -20,7 +20,7 @@ def main(
     if unknown := set(targets or ()) - {target.name for target in TARGETS}:
         raise typer.BadParameter(f"there is no target {', '.join(sorted(unknown))}; there are {NAMES}")
     guided = has_atheris() and not unguided
-    print(f"{inputs:,} inputs each, {'guided by coverage' if guided else 'by chance, without atheris'}")
+    print(f"{inputs:,} inputs each, {'guided by coverage' if guided else 'at random, without atheris'}")
     crashes = 0
     for target in TARGETS:
         if targets and target.name not in targets:
@@ -28,7 +28,7 @@ def main(
         if guided:
             fed = by_coverage(target.name, target.seeds, inputs, seed)
         else:
-            fed = by_chance(target, target.seeds, inputs, seed)
+            fed = at_random(target, target.seeds, inputs, seed)
         understood = "" if fed.understood is None else f", {fed.understood:,} understood"
         edges = "" if fed.edges is None else f", {fed.edges:,} edges"
         print(f"{target.name:16} {fed.inputs:10,} inputs in {fed.seconds:6.0f} s{understood}{edges}", flush=True)

@@ -43,7 +43,7 @@ class Fed(msgspec.Struct, frozen=True):
     crash: str | None = None
 
 
-def by_chance(read: Callable[[bytes], bool], seeds: tuple[bytes, ...], count: int, seed: int) -> Fed:
+def at_random(read: Callable[[bytes], bool], seeds: tuple[bytes, ...], count: int, seed: int) -> Fed:
     """Feed `count` random inputs; the same seed gives the same inputs."""
     began_s = time.monotonic()
     understood = 0

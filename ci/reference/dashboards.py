@@ -194,7 +194,7 @@ _HARNESS: Final = (
     _stat("Scenarios tried", "none", f"count(sum by (scenario) ({_SCENARIOS}))"),
     _stat("Since the last run", "s", f"time() - max({series('tracegen_last_run_time_seconds')})"),
     Panel("Runs in the last hour", "none", {"{{result}}": f"sum by (result) (increase({series(_RUNS)}[1h]))"}),
-    Panel("Time to make and judge a run", "s", {"median": f"histogram_quantile(0.5, {_RUN_TIMES})"}),
+    Panel("Time to execute and check a run", "s", {"median": f"histogram_quantile(0.5, {_RUN_TIMES})"}),
     Panel("Runs by scenario", "none", {"{{scenario}}: {{result}}": f"sum by (scenario,result) ({_SCENARIOS})"}),
 )
 

@@ -89,7 +89,7 @@ class LogTier:
         self.cold = ColdTier(around.archive, around.prefix, around.trace, sizes.cache_bytes)
         self.applier = Applier(around.log, self.hot, self.cold, around.clock, self.meter, around.trace)
         self._appender = Appender(around.log, settings.bytes_max)
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._key_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._appended = 0
 
     async def now(self) -> int:
@@ -151,7 +151,7 @@ class LogTier:
         It may be called several times. Returns its last result, and the sequence number at which that took effect.
         Raises Overloaded if the log is full; and OutcomeUnknown, the only error after which the value may change.
         """
-        turn = self._turns.setdefault(key, asyncio.Lock())
+        turn = self._key_locks.setdefault(key, asyncio.Lock())
         async with self._in_time():
             await turn.acquire()
         try:

@@ -317,7 +317,7 @@ class Node:
                 return change
             if not holds(change, head):  # or the next generation might be the one that it expects
                 return change
-            generation = await self._write_anew(path, head)
+            generation = await self._write_again(path, head)
             if generation is None:
                 continue
             if change.condition.kind != "generation_is":
@@ -325,7 +325,7 @@ class Node:
             return msgspec.structs.replace(change, condition=Condition("generation_is", generation=generation))
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
-    async def _write_anew(self, path: str, head: Head) -> int | None:
+    async def _write_again(self, path: str, head: Head) -> int | None:
         """Write the current version again, unchanged, with its body on our disks; a concurrent write wins.
 
         Returns the new generation, or None if another write came first.
@@ -375,7 +375,7 @@ class Node:
         for ref in head.parts:
             await self._uploads.spread_again(*self._locate(path), ref, source)
         if head.is_imported:
-            await self._write_anew(path, head)
+            await self._write_again(path, head)
 
     async def head(self, path: str) -> Head | None:
         """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""

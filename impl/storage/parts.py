@@ -284,12 +284,12 @@ class PartStore(Collector):
             raise _as_error(error, digest) from error
         if self._fits(digest, (part,)):
             return part
-        aside = self._layout.corrupt(slot, digest)
+        quarantined = self._layout.corrupt(slot, digest)
         try:
-            self._disk.move(file, aside)
-            if self._fits(digest, (self._disk.read(aside),)):
+            self._disk.move(file, quarantined)
+            if self._fits(digest, (self._disk.read(quarantined),)):
                 # it was stored again since we read it
-                self._disk.move(aside, file)
+                self._disk.move(quarantined, file)
                 return self._disk.read(file)
         except FileNotFoundError:
             raise NeverWritten(f"there is no part {digest} here any more") from None

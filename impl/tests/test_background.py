@@ -24,13 +24,13 @@ class Work:
         self.is_content = asyncio.Event()
 
     async def run_pass(self) -> None:
-        self.calls.append("look")
+        self.calls.append("pass")
         if self._failures:
             raise self._failures.pop(0)
         self.is_content.set()
 
     async def wait(self) -> None:
-        self.calls.append("rest")
+        self.calls.append("wait")
         await asyncio.sleep(0)
 
 
@@ -43,7 +43,7 @@ async def kept(work: Work, *, waits_first: bool) -> BackgroundTask:
     return running
 
 
-@pytest.mark.parametrize(("waits_first", "begins"), [(True, ["rest", "look"]), (False, ["look"])])
+@pytest.mark.parametrize(("waits_first", "begins"), [(True, ["wait", "pass"]), (False, ["pass"])])
 def test_there_is_a_wait_before_each_pass_but_perhaps_the_first(waits_first: bool, begins: list[str]) -> None:
     async def scenario() -> list[str]:
         work = Work(InternalError("for a while"))
@@ -51,7 +51,7 @@ def test_there_is_a_wait_before_each_pass_but_perhaps_the_first(waits_first: boo
         return work.calls
 
     calls = asyncio.run(scenario())
-    assert calls[: len(begins) + 2] == [*begins, "rest", "look"]
+    assert calls[: len(begins) + 2] == [*begins, "wait", "pass"]
 
 
 def test_a_pass_that_fails_is_counted_and_the_next_one_comes() -> None:

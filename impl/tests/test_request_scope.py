@@ -102,7 +102,7 @@ def test_a_slow_request_is_displaced_for_an_account_with_less_or_if_it_is_stalle
     run_in_idle_time(check())
 
 
-def test_a_request_that_can_never_fit_is_told_which_setting_to_raise() -> None:
+def test_the_error_for_a_request_that_can_never_fit_names_the_setting_to_raise() -> None:
     with pytest.raises(DocumentTooLarge, match=r"limits\.documents_bytes_max"):
         asyncio.run(request(DocumentBudget(128 * MIB, wait_s=1), ALICE, 40, 40))
 

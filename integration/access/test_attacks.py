@@ -1,4 +1,4 @@
-"""What one account might do to another, to its operator or to its own limits, where two features meet."""
+"""What one account might do to another, to its operator or to its own limits, where two features interact."""
 
 import http.client
 import json
@@ -89,7 +89,7 @@ def all_bytes(owner: Caller, bucket: str) -> bytes:
     return b"".join(ask(owner, f"GET /{bucket}/{each['Key']}").body for each in listed)
 
 
-def test_the_name_of_metadata_cannot_end_an_answer_before_its_sandbox(mallory: Caller) -> None:
+def test_the_name_of_metadata_cannot_end_a_response_before_its_sandbox(mallory: Caller) -> None:
     page, name = f"/{mallory.bucket()}/page", quote("x-amz-meta-a: b\r\ncontent-length: 8\r\n\r\n<script>")
     written, read = ask(mallory, f"PUT {page}?{name}=c"), ask(mallory, f"GET {page}?response-content-type=text/html")
     assert "content-security-policy" in read.headers and written.status == 400

@@ -43,7 +43,7 @@ def test_any_node_reports_on_all_nodes_and_disks(nodes: Nodes) -> None:
     assert all(0 < disk["free_bytes"] < disk["size_bytes"] for disk in disks)
 
 
-def test_answers_fit_the_openapi_document(nodes: Nodes) -> None:
+def test_responses_fit_the_openapi_document(nodes: Nodes) -> None:
     nodes.request("PUT /described")
     document = nodes.amberio("cluster", "openapi").json
     for path in ("cluster", "identity", "buckets", "buckets/{bucket}/usage", "audit", "nodes/{node}/diagnostics"):

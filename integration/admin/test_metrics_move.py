@@ -134,7 +134,7 @@ def test_by_an_archive_that_is_away(nodes: WatchedNodes) -> None:
 
 
 def test_by_parts_that_are_corrupt_or_vanish_or_are_deleted(nodes: WatchedNodes) -> None:
-    parts_of_new(nodes, "local/rots")[0].write_bytes(bytes(PART_BYTES))
+    parts_of_new(nodes, "local/corrupt")[0].write_bytes(bytes(PART_BYTES))
     parts_of_new(nodes, "local/vanishes")[0].unlink()
     parts_of_new(nodes, "local/deleted")
     nodes.delete("n1", "local/deleted")

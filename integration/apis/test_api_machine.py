@@ -438,7 +438,7 @@ class BrokenNodes(Nodes):
         "tombstone-not-found",
         "range-off-by-one",
         pytest.param("swap-304-and-412", marks=pytest.mark.deep),
-        pytest.param("replay-tells-newest", marks=pytest.mark.deep),
+        pytest.param("replay-returns-newest", marks=pytest.mark.deep),
         pytest.param("etag-of-previous", marks=pytest.mark.deep),
         pytest.param("used-write-id-replayed", marks=pytest.mark.deep),
         pytest.param("ignore-if-none-match", marks=pytest.mark.deep),

@@ -88,7 +88,7 @@ def comparable(reply: Reply) -> tuple[int, dict[str, str], bytes]:
     return reply.status, headers, body
 
 
-def test_every_answer_is_the_same_on_both_ways(both: tuple[Nodes, Nodes]) -> None:
+def test_every_response_is_the_same_on_both_ways(both: tuple[Nodes, Nodes]) -> None:
     for method, target, body, headers in (*WRITES, *READS, *OTHERS):
         httptools, tornado = (nodes.ask("n1", method, target, body, headers) for nodes in both)
         assert comparable(httptools) == comparable(tornado), (method, target[:100], headers)

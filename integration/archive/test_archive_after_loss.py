@@ -98,7 +98,7 @@ def test_a_node_that_lost_its_disk_makes_no_new_archive_where_the_old_one_is_not
         assert list((tmp_path / "archive").iterdir()) == []
 
 
-def test_a_node_that_may_have_evicted_does_not_start_without_its_archive_until_told_to(tmp_path: Path) -> None:
+def test_a_node_that_may_have_evicted_does_not_start_without_its_archive_unless_forced(tmp_path: Path) -> None:
     with running(nodes := Importing(tmp_path / "nodes", 1, archive={"evict_above_bytes": 1})):
         assert nodes.put("n1", "bucket/key", b"small").status == 201
         nodes.stop("n1")

@@ -151,7 +151,7 @@ def test_a_permanent_failure_is_named_after_a_few_attempts(fault: Fault, kind: t
 
 
 @pytest.mark.parametrize("body", (b"body", LARGE), ids=("whole", "in parts"))
-def test_an_answer_that_is_lost_leaves_the_object_though_put_raised(body: bytes, moto: Moto) -> None:
+def test_a_response_that_is_lost_leaves_the_object_though_put_raised(body: bytes, moto: Moto) -> None:
     async def scenario() -> None:
         archive = await open_moto(moto, ONCE)
         moto.trouble = lambda environ: "lose" if is_last_of_put(environ) else None
@@ -171,7 +171,7 @@ def is_last_of_put(environ: dict[str, Any]) -> bool:
     )
 
 
-def test_a_conditional_put_that_meets_its_own_object_is_in_doubt_and_not_refused(moto: Moto) -> None:
+def test_a_conditional_put_that_finds_its_own_object_is_in_doubt_and_not_refused(moto: Moto) -> None:
     async def scenario() -> None:
         archive = await open_moto(moto, LIMITS)
         moto.trouble = in_turn("lose", None)

@@ -40,7 +40,7 @@ def test_what_hung_on_its_way_to_the_archive_is_not_sent_when_others_rely_on_its
     hanging = FaultSpec("archive_down", at_s=0.4, for_s=4.0, target="n1", how="stall")
     shape, archive = ClusterShape(5, 3, 2), ArchiveShape(kind="s3", mode="write_through", request_lifetime_s=1.0)
     scenario = AmberioScenario(
-        "late", "says", "tests", 8.0, 1, shape, LoadShape(), faults=(hanging,), path=Path("late.toml")
+        "late", "description", "tests", 8.0, 1, shape, LoadShape(), faults=(hanging,), path=Path("late.toml")
     )
     scenario = replace(scenario, archive=archive, operations=(*puts, *DELETES))
     report = simulate(scenario, seed, RunPaths(tmp_path / "run"))

@@ -121,7 +121,7 @@ def test_a_write_through_that_the_archive_does_not_take_is_unknown_and_shipped_l
     assert body_in_archive(moto, through, "doubt") == b"once"
 
 
-def test_a_lost_answer_of_the_archive_is_no_second_object_and_no_lost_one(moto: Moto, through: TieredNodes) -> None:
+def test_a_lost_response_of_the_archive_is_no_second_object_and_no_lost_one(moto: Moto, through: TieredNodes) -> None:
     lost: list[str] = []
 
     def lose_one(environ: dict[str, Any]) -> moto_server.Fault | None:
@@ -295,9 +295,9 @@ def test_what_is_deleted_is_forgotten_when_it_is_gone_from_the_archive_for_good(
         for path in paths:
             assert {nodes.get(node, path).status for node in nodes.names} == {404}
             assert in_archive(moto, nodes, path) is None
-            assert nodes.put("n3", path, b"anew").json["generation"] == 3
+            assert nodes.put("n3", path, b"rewritten").json["generation"] == 3
         until_shipped(nodes)
-        assert {body_in_archive(moto, nodes, path) for path in paths} == {b"anew"}
+        assert {body_in_archive(moto, nodes, path) for path in paths} == {b"rewritten"}
 
 
 def test_nothing_is_forgotten_before_the_import_is_done_as_it_would_come_back(moto: Moto, tmp_path: Path) -> None:

@@ -129,7 +129,7 @@ def test_a_large_object_is_copied_in_parts_moved_read_in_ranges_and_lent_by_a_ur
 
 
 @on_one_node
-def test_a_connection_ends_with_an_answer_that_came_instead_of_100_continue(
+def test_a_connection_ends_with_a_response_that_came_instead_of_100_continue(
     place: ClusterUnderTest, bucket: str
 ) -> None:
     """As S3 does. The AWS CLI sends empty files this way; on an open connection, its next request would hang."""

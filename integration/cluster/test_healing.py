@@ -183,7 +183,7 @@ def wait_until_forgotten(nodes: Nodes, paths: list[str]) -> None:
 
 
 @pytest.mark.deep
-def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgetting: Nodes) -> None:
+def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_again(forgetting: Nodes) -> None:
     paths = [f"gone/{number}" for number in range(8)]
     for path in paths:
         forgetting.put("n1", path, b"before")
@@ -193,10 +193,10 @@ def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_anew(forgett
     for path in paths:
         assert {forgetting.get(node, path).status for node in forgetting.names} == {404}
         assert forgetting.delete("n3", path).status == 404
-        anew = forgetting.put("n3", path, b"anew")
+        recreated = forgetting.put("n3", path, b"rewritten")
         # never a generation that a client has seen: conditions, versions and the archive rely on that
-        assert (anew.status, anew.json["generation"]) == (201, 4)
-        assert {forgetting.get(node, path).body for node in forgetting.names} == {b"anew"}
+        assert (recreated.status, recreated.json["generation"]) == (201, 4)
+        assert {forgetting.get(node, path).body for node in forgetting.names} == {b"rewritten"}
     metrics = forgetting.scrape().decode()
     assert float(re.findall(r"^amberio_tombstones_collected_total (\S+)", metrics, re.MULTILINE)[0]) >= len(paths)
 

@@ -74,7 +74,7 @@ def test_with_one_node_dead_everything_goes_on_at_the_others(nodes: Nodes) -> No
 
 
 @pytest.mark.deep
-def test_without_a_quorum_every_answer_says_what_became_of_the_request(nodes: Nodes) -> None:
+def test_without_a_quorum_every_response_says_what_became_of_the_request(nodes: Nodes) -> None:
     nodes.put("n1", "quorumless", b"before")
     nodes.kill("n2")
     nodes.kill("n3")

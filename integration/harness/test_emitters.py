@@ -128,7 +128,7 @@ def test_every_event_whose_id_was_returned_survives_a_kill(driver: Driver, run: 
     assert set(printed) <= {event.id for event in events(run)}
 
 
-def test_nothing_follows_a_torn_line_even_if_there_is_room_again(driver: Driver, run: Path) -> None:
+def test_nothing_follows_a_torn_line_even_if_there_is_free_space_again(driver: Driver, run: Path) -> None:
     with driver.started(run, "a", ENDLESS, free_bytes=1000) as process:
         printed = {line.strip() for line in itertools.takewhile("waiting\n".__ne__, process.stdout)}
         resource.prlimit(process.pid, resource.RLIMIT_FSIZE, resource.getrlimit(resource.RLIMIT_FSIZE))

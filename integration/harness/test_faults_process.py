@@ -26,7 +26,7 @@ def test_a_minority_that_dies_is_not_missed_and_comes_back_current(nodes: Nodes)
     assert nodes.page("n3", prefix="kept")["items"][0]["generation"] == 2
 
 
-def test_without_a_majority_nothing_is_acknowledged_and_a_doubt_is_called_unknown(nodes: Nodes) -> None:
+def test_without_a_majority_nothing_is_acknowledged_and_an_uncertain_outcome_is_reported_as_unknown(nodes: Nodes) -> None:
     nodes.put("n1", "alone", b"before")
     nodes.kill("n2")
     nodes.kill("n3")
@@ -73,12 +73,12 @@ def test_a_node_that_is_stopped_drains_and_exits_with_0(nodes: Nodes) -> None:
 
 def test_a_part_that_is_corrupt_is_served_from_another_replica_and_repaired(nodes: Nodes) -> None:
     body = b"precious" * 20_000
-    nodes.put("n1", "rotting", body)
-    nodes.wait_until_replicated("rotting")
+    nodes.put("n1", "corrupt", body)
+    nodes.wait_until_replicated("corrupt")
     (part,) = (nodes.disk("n1") / "slots").glob("*/parts/*")
     healthy = part.read_bytes()
     part.write_bytes(healthy[:1000] + b"?" + healthy[1001:])
-    assert nodes.get("n1", "rotting").body == body
+    assert nodes.get("n1", "corrupt").body == body
     assert part.read_bytes() == healthy
     assert [file.name for file in (nodes.disk("n1") / "corrupt").iterdir()] == [part.name]
 

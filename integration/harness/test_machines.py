@@ -16,7 +16,7 @@ FILES: Final = ("impl.storage.tests.test_conformance_engines", "EngineMachine", 
 RARE: Final = ("claim-not-unpromised", "adopt-below-promise", "tag-is-a-modification")
 """The ProposerMachine notices these in one walk of a thousand, or never: nothing adopts there, or asks for the time."""
 ELSEWHERE: Final = (
-    "row-unchecked",  # rows do not rot in the StorageMachine, but in impl/storage/tests/test_corrupt_rows.py
+    "row-unchecked",  # not covered by the StorageMachine, but by impl/storage/tests/test_corrupt_rows.py
     "summary-unchecked",  # nor do summaries, but in test_scans.py
     # the others need several objects or nodes, or a full, failing or lost disk: simulated clusters cover them
     "amended-version-becomes-current",

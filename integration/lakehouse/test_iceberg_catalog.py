@@ -171,11 +171,11 @@ def test_a_purge_spares_the_files_of_other_tables(nodes: Nodes) -> None:
     assert ask(nodes, "DELETE", "namespaces/db/tables/old?purgeRequested=true").status == 204
     assert ask(nodes, "GET", "namespaces/db/tables/swapped").status == 200
     twice = {
-        "name": "twin",
+        "name": "alias",
         "metadata-location": ask(nodes, "GET", "namespaces/db/tables/swapped").json["metadata-location"],
     }
     assert ask(nodes, "POST", "namespaces/db/register", twice).status == 200
-    assert ask(nodes, "DELETE", "namespaces/db/tables/twin?purgeRequested=true").status == 400
+    assert ask(nodes, "DELETE", "namespaces/db/tables/alias?purgeRequested=true").status == 400
     assert create(nodes, "outer", location="s3://lake/db").status == 200
     assert ask(nodes, "DELETE", "namespaces/db/tables/outer?purgeRequested=true").status == 400
     assert ask(nodes, "GET", "namespaces/db/tables/swapped").status == 200
@@ -189,7 +189,7 @@ def test_only_metadata_is_registered(nodes: Nodes) -> None:
     assert refused.status == 400 and b"no table" not in refused.body
 
 
-def test_a_create_and_a_drop_that_come_again_have_the_first_answer(nodes: Nodes) -> None:
+def test_a_create_and_a_drop_that_come_again_have_the_first_response(nodes: Nodes) -> None:
     keys = [{"Idempotency-Key": f"018f2c3a-0000-7000-8000-00000000010{number}"} for number in range(2)]
     body = {"name": "twice", "schema": SCHEMA}
     made = [ask(nodes, "POST", "namespaces/db/tables", body, headers=keys[0]) for _ in range(2)]

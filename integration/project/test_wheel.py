@@ -33,7 +33,7 @@ TEMPLATE = yaml.safe_load((ROOT / "ci/amberio.gitlab-ci.yml").read_text())[".amb
 SCENARIO = """
 name = "tiny"
 group = "tests"
-says = "One write, and no fault."
+description = "One write, and no fault."
 duration_s = 1.0
 workload = { deadline_s = 30.0 }
 operations = [{ at_s = 0.1, client = "a", node = "n1", kind = "put", key = "k", size_bytes = 20 }]

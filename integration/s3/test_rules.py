@@ -64,7 +64,7 @@ def set_rule(s3: Any, bucket: str, **rule: object) -> None:
     assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == rules
 
 
-def test_a_rule_removes_what_explain_said_it_would(nodes: Nodes, s3: Any, bucket: str, hook: Webhook) -> None:
+def test_a_rule_removes_what_explain_predicted(nodes: Nodes, s3: Any, bucket: str, hook: Webhook) -> None:
     for key in ("old", "new"):
         s3.put_object(Bucket=bucket, Key=key)
     subscribe(s3, bucket, "hook")

@@ -107,8 +107,8 @@ def test_a_body_that_is_corrupt_on_the_only_other_node_keeps_the_cluster_from_no
         wait_until_caught_up(nodes, "n2")
         assert {nodes.get(node, "good").body for node in nodes.names} == {b"good"}
         assert nodes.get("n2", "lost").status >= 500, "it is an error, and neither a 404 nor other bytes"
-        assert nodes.put("n2", "lost", b"anew").status in (200, 201)
-        assert {nodes.get(node, "lost").body for node in nodes.names} == {b"anew"}
+        assert nodes.put("n2", "lost", b"rewritten").status in (200, 201)
+        assert {nodes.get(node, "lost").body for node in nodes.names} == {b"rewritten"}
 
 
 def test_a_node_that_lost_its_disk_does_not_vote_before_all_others_have_heard_of_it(nodes: Nodes) -> None:

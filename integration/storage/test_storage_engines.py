@@ -57,7 +57,7 @@ def test_a_cluster_in_memory_keeps_everything_while_its_nodes_are_killed_in_turn
         assert not list(tmp_path.glob("disks/*/slots")), "bodies are in memory, too"
 
 
-def test_a_cluster_in_memory_that_loses_a_quorum_answers_nothing_until_all_of_it_starts_anew(tmp_path: Path) -> None:
+def test_a_cluster_in_memory_that_loses_a_quorum_answers_nothing_until_all_of_it_starts_again(tmp_path: Path) -> None:
     nodes = all_on("memory", tmp_path)
     with running(nodes):
         nodes.put_all("n1")
@@ -70,7 +70,7 @@ def test_a_cluster_in_memory_that_loses_a_quorum_answers_nothing_until_all_of_it
         nodes.close()
         nodes.limits = {}
         nodes.start()
-        assert nodes.get("n1", "kept/1").status == 404 and nodes.put("n1", "kept/1", b"anew").status == 201
+        assert nodes.get("n1", "kept/1").status == 404 and nodes.put("n1", "kept/1", b"rewritten").status == 201
 
 
 def test_a_node_in_memory_cannot_be_declared_new(tmp_path: Path) -> None:

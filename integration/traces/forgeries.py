@@ -216,7 +216,7 @@ def _acceptor(behaviour: Behaviour, until: TraceEntry) -> dict[str, Any] | None:
 
 
 def by_who_only_found_it(behaviour: Behaviour, entry: TraceEntry) -> TraceEntry | None:
-    """An acknowledgement of another coordinator's proposal, by a node that a quorum told of having accepted it."""
+    """An acknowledgement of another coordinator's proposal, by a node that learned that a quorum accepted it."""
     found = {tuple(cause.fields.get("was_accepted") or ()) for cause in entry.causes if cause.kind == "Promise"}
     ballot = list(found.pop()) if len(found) == 1 else []
     if not ballot or ballot[1] == entry.node or any(cause.kind != "Promise" for cause in entry.causes):

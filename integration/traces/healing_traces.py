@@ -94,7 +94,7 @@ def a_new_disk_is_empty(trace: HealingBuilder) -> TraceBuilder:
     return trace
 
 
-def a_head_is_taken_over_and_proposed_anew(trace: HealingBuilder) -> TraceBuilder:
+def a_head_is_taken_over_and_proposed_again(trace: HealingBuilder) -> TraceBuilder:
     trace.write(A)
     trace.write(B, on=("n1", LOST))
     trace.replace_disk()
@@ -129,7 +129,7 @@ def write_ids_are_forgotten_with_the_tombstone(trace: HealingBuilder) -> TraceBu
 
 _VALID: Final = (
     a_new_disk_is_empty,
-    a_head_is_taken_over_and_proposed_anew,
+    a_head_is_taken_over_and_proposed_again,
     a_row_is_recovered_without_its_archive_record,
     only_a_promise_is_taken_over,
     write_ids_are_forgotten_with_the_tombstone,

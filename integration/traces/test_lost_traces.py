@@ -25,7 +25,7 @@ pytestmark = pytest.mark.gate
 SCENARIO = """
 name = "lost"
 group = "test"
-says = "A disk is lost."
+description = "A disk is lost."
 duration_s = 2.5
 [cluster]
 nodes = {nodes}
@@ -152,7 +152,7 @@ def test_one_of_two_nodes_loses_its_disk_and_gets_back_every_write_that_both_had
     """By default, each write needs both. The clients' histories are checked, and what each node has in the end."""
     lines = [line for lines in read(run_of(2, tmp_path)).values() for line in lines]
     rejoined = [line for line in lines if line["event"] == "Rejoin" and is_a_rejoin_of_something(line)]
-    assert rejoined and all(line["accepted"] == line["ballot"] for line in rejoined), "each was proposed anew"
+    assert rejoined and all(line["accepted"] == line["ballot"] for line in rejoined), "each was proposed again"
 
 
 @pytest.mark.deep

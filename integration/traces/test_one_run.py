@@ -112,7 +112,7 @@ def test_a_response_that_its_node_did_not_give_is_refused(
     assert id in {name for anomaly in unserved(run) for name in witness_ids(anomaly)}
 
 
-def test_a_read_is_not_served_from_an_event_after_its_answer(run: Path) -> None:
+def test_a_read_is_not_served_from_an_event_after_its_response(run: Path) -> None:
     """A read of a later generation cannot have been served at the beginning of the run."""
     id = change_operations(
         run, lambda line: line["kind"] == "get" and (line["generation"] or 0) > 3, invoke_us=0, return_us=1

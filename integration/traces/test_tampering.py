@@ -50,7 +50,7 @@ def test_records_that_nobody_touched_are_accepted(runs: tuple[Records, Records],
     assert objection(runs[0].write(tmp_path / "run")) == ""
 
 
-def test_answers_and_files_that_were_tampered_with_are_refused_without_a_replay(
+def test_responses_and_files_that_were_tampered_with_are_refused_without_a_replay(
     runs: tuple[Records, Records], tmp_path: Path
 ) -> None:
     """A selection; the slower test below covers the others."""

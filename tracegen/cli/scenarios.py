@@ -42,7 +42,7 @@ def scenarios_command(
     if coverage:
         _coverage(chosen, seed, as_json)
     elif as_json:
-        echo_json({scenario.name: scenario.says for scenario in chosen})
+        echo_json({scenario.name: scenario.description for scenario in chosen})
     elif names:
         for scenario in chosen:
             echo("\n".join(_description(scenario, scenario.seed if seed is None else seed)))
@@ -55,7 +55,7 @@ def _list(chosen: Sequence[AmberioScenario]) -> None:
     for area, members in groupby(chosen, key=lambda scenario: scenario.path.parent.name):
         echo(area)
         for scenario in members:
-            echo(f"  {scenario.name:{width}}  {scenario.says}")
+            echo(f"  {scenario.name:{width}}  {scenario.description}")
     echo("\ntracegen scenarios NAME describes one; tracegen run NAME runs it")
 
 
@@ -65,7 +65,7 @@ def _description(scenario: AmberioScenario, seed: int) -> list[str]:
     total = sum(load.mix.values())
     mix = ", ".join(f"{kind} {100 * weight / total:.0f}%" for kind, weight in load.mix.items() if weight)
     lines = [
-        f"{scenario.name} ({scenario.group}): {scenario.says}",
+        f"{scenario.name} ({scenario.group}): {scenario.description}",
         f"  cluster   {shape.nodes} nodes, {shape.factor} replicas, {shape.min_write_replicas} acknowledge a write",
         f"  load      {scenario.duration_s:g} s, {load.clients_per_node} clients at each node, {pace}",
         f"  mix       {mix}",

@@ -54,7 +54,7 @@ class Scenario:
     """
 
     name: str
-    says: str
+    description: str
     group: str = "more"
     duration_s: float = 20.0
     seed: int = 1

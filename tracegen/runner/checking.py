@@ -133,5 +133,5 @@ async def verify(run_paths: RunPaths, *options: str) -> Verdict:
     except CannotCheck as error:
         text = (output + errors).decode("utf-8", "replace")
         raise HarnessError(
-            f"the checker left no verdict on {run_paths.root} ({error}); it said:\n{text.strip()}"
+            f"the checker left no verdict on {run_paths.root} ({error}); its output:\n{text.strip()}"
         ) from None

@@ -32,7 +32,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     schema: int = SCHEMA
     id: str
     scenario: str
-    says: str
+    description: str
     seed: int
     backend: str
     started_ms: int
@@ -110,7 +110,7 @@ def describe_run(report: RunReport) -> list[str]:
     """The scenario and the cluster."""
     copies = "; {factor} replicas, {min_write_replicas} must have a write" if report.replication else ""
     lines = [
-        summary_line("scenario", f"{report.scenario}, seed {report.seed}: {report.says}"),
+        summary_line("scenario", f"{report.scenario}, seed {report.seed}: {report.description}"),
         summary_line("nodes", " ".join(report.nodes) + copies.format_map(report.replication)),
     ]
     if report.archive is not None:

@@ -219,7 +219,7 @@ class _Execution:
             system=self._system.name,
             options={name: redacted(str(value), options) for name, value in options.items()},
             scenario=scenario.name,
-            says=scenario.says,
+            description=scenario.description,
             seed=scenario.seed,
             backend=self._backend,
             started_ms=recorder.clock.epoch_ms_at_zero_us,

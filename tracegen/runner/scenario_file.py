@@ -51,7 +51,7 @@ def parse_scenario(
     reader = TableReader(table, "", errors)
     common = Scenario(
         name=reader.text("name"),
-        says=reader.text("says"),
+        description=reader.text("description"),
         group=reader.text("group", "more"),
         duration_s=reader.number("duration_s", 10.0, 0.0 if reader.has("rotation") else 1.0, DURATION_S_MAX),
         seed=reader.integer("seed", 1, 0, 2**32),
@@ -80,7 +80,7 @@ def to_toml(scenario: Scenario, preface: Sequence[str] = ()) -> str:
     content = {
         "name": scenario.name,
         "group": scenario.group or "more",
-        "says": scenario.says or scenario.name,
+        "description": scenario.description or scenario.name,
         "duration_s": scenario.duration_s,
         "seed": scenario.seed,
         "system": scenario.system,

@@ -122,12 +122,12 @@ def draw(
     rng = random.Random(f"{seed}/soak")
     base = rng.choice(able)
     others = [fault for other in able if other is not base for fault in other.faults if may_join(fault, base)]
-    faults, says = base.faults, base.says
+    faults, description = base.faults, base.description
     if others and rng.random() < CROSSED_SHARE:
         more = rng.choice(others)
         faults = (*faults, more)
-        says = f"{says} And {more.nemesis} of {more.target} at {more.at_s:g} s."
-    return replace(base, name=f"soak-{base.name}", says=says, seed=seed, faults=faults, prefix=base.key_prefix)
+        description = f"{description} And {more.nemesis} of {more.target} at {more.at_s:g} s."
+    return replace(base, name=f"soak-{base.name}", description=description, seed=seed, faults=faults, prefix=base.key_prefix)
 
 
 def draw_for(system: System, seed: int) -> Scenario:
@@ -139,7 +139,7 @@ def draw_for(system: System, seed: int) -> Scenario:
     names = rng.sample(base.rotation.faults, len(base.rotation.faults))
     base = replace(base, name=f"soak-{base.name}", seed=seed, rotation=Rotation(tuple(names)))
     built_in = [name for name in names if name in PRESETS and name not in system.own_faults()]
-    planned = replace(base, says="Faults at random times.", rotation=None)
+    planned = replace(base, description="Faults at random times.", rotation=None)
     for name in rng.choices(built_in, k=PLUGIN_FAULTS_MAX) if built_in else ():
         fault = draw_spec(name, rng, Rotation.for_s)
         fault = replace(fault, at_s=round(rng.uniform(QUIET_S, PLUGIN_RUN_S - fault.for_s), 2))

@@ -7,9 +7,9 @@ from typing import Final
 from checker.history.amberio.generations import AFTER_ALL, Generation, PathHistory, returned_us
 from checker.history.amberio.operations import ObjectOperation
 
-LAST_LOOK: Final = "final-"
+FINAL_READER_PREFIX: Final = "final-"
 """Prefix of the clients that read everything once the cluster has healed."""
-Answered = tuple[int, int, ObjectOperation | None]
+Returned = tuple[int, int, ObjectOperation | None]
 
 
 class GenerationOrder:
@@ -22,7 +22,7 @@ class GenerationOrder:
     def __init__(self, known: PathHistory) -> None:
         self.known = known
         self.numbers = sorted(known.generations)
-        self.earliest_returned: list[Answered] = self._suffix_minimum()
+        self.earliest_returned: list[Returned] = self._suffix_minimum()
         self._response_us = [response_us for response_us, _, _ in self.earliest_returned]
         self._latest_asked: list[int] = []
 
@@ -73,8 +73,8 @@ class GenerationOrder:
             return self.numbers[at + 1] != self.numbers[at] + 1
         return any(write.invoke_us <= returned_us(operation) for write in self.known.spare)
 
-    def _suffix_minimum(self) -> list[Answered]:
-        earliest: Answered = (AFTER_ALL, 0, None)
+    def _suffix_minimum(self) -> list[Returned]:
+        earliest: Returned = (AFTER_ALL, 0, None)
         found = [earliest] * len(self.numbers)
         for at in range(len(self.numbers) - 1, -1, -1):
             number = self.numbers[at]
@@ -93,7 +93,7 @@ class GenerationOrder:
             report("no-future", f"{before}, which is the write that made it", early, late)
         elif made:
             report("write-order", f"{before}, which then made generation {number}", early, late)
-        elif late.client.startswith(LAST_LOOK):
+        elif late.client.startswith(FINAL_READER_PREFIX):
             report("nothing-lost", f"{before}, which found generation {number} when all was healed", early, late)
         else:
             report("real-time", f"{before}, which returned generation {number}", early, late)

@@ -56,10 +56,10 @@ class Register:
             return self, msgspec.structs.replace(operation, status=200, paths=paths)
         if operation.kind == "get":
             status = 200 if head.live else 410 if head.deleted else 404
-            return self, self._answer(operation, status, head)
+            return self, self._respond(operation, status, head)
         replayed = dict(self.recent).get(operation.write_id or "")
         if replayed is not None:
-            return self, self._answer(operation, 200, replayed)
+            return self, self._respond(operation, 200, replayed)
         held = {
             "none": True,
             "absent": not head.live,
@@ -73,12 +73,12 @@ class Register:
         if operation.kind == "delete" and not head.live:
             if head.generation == 0:
                 return self, msgspec.structs.replace(operation, outcome="failed", status=404, generation=0)
-            return self, self._answer(operation, 200, head)
+            return self, self._respond(operation, 200, head)
         after = Head(head.generation + 1, operation.kind == "delete", operation.write_id or "")
-        return Register(after, (*self.recent, (after.write_id, after))), self._answer(operation, 201, after)
+        return Register(after, (*self.recent, (after.write_id, after))), self._respond(operation, 201, after)
 
     @staticmethod
-    def _answer(operation: ObjectOperation, status: int, head: Head) -> ObjectOperation:
+    def _respond(operation: ObjectOperation, status: int, head: Head) -> ObjectOperation:
         sha256 = sha256_of(head.write_id) if head.live and operation.kind == "get" else operation.sha256
         return msgspec.structs.replace(
             operation,

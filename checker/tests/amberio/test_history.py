@@ -406,8 +406,8 @@ def test_nothing_may_be_found_where_a_tombstone_was_if_it_was_forgotten() -> Non
 
 
 def test_generations_may_be_left_out_only_where_something_was_forgotten() -> None:
-    anew = put("w2", 80, 90, 5, condition="generation_is", condition_generation=0)
-    history = [*DELETED, get("r2", 60, 70, 0), anew, get("r3", 95, 99, 5, "w2")]
+    recreated = put("w2", 80, 90, 5, condition="generation_is", condition_generation=0)
+    history = [*DELETED, get("r2", 60, 70, 0), recreated, get("r3", 95, 99, 5, "w2")]
     assert check_operations(history, FORGOT) == []
     made_three = {PATH: Forgotten((2,), frozenset({4}))}
     assert "written-once" in {anomaly.name for anomaly in check_operations(history, made_three)}

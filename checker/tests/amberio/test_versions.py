@@ -166,7 +166,7 @@ WRONG = {
         "content-kept",
         ["r/1", "t/1", "w1/1"],
     ),
-    "a tag that brought back what was said beside an older body": (
+    "a tag that brought back the attributes of an older body": (
         [
             put("w1", 0, 10, 1, version=None, versioned=False, note="w1"),
             tag("t", 20, 30, 2),
@@ -228,7 +228,7 @@ WRONG = {
         ["c/1", "d/1"],
     ),
     "a copy of what never was there": ([copy("c", 40, 1, "b/s", "s1")], "copied-rightly", ["c/1"]),
-    "a read of a version that is older than what was told of its path": (
+    "a read of a version that is older than what was returned for its path": (
         [W1, W2, get_version("r", 40, 1, 1, "w1")],
         "real-time",
         ["r/1", "w2/1"],

@@ -161,7 +161,7 @@ def test_a_hard_task_yields_to_the_others_and_continues_without_duplicates(
 
 
 @pytest.mark.parametrize(("key", "reason"), [("dies", "process died"), ("raises", "KeyError('oops') at ")])
-def test_a_check_that_ends_early_keeps_its_partial_answers(key: str, reason: str) -> None:
+def test_a_check_that_ends_early_keeps_its_partial_responses(key: str, reason: str) -> None:
     verdict = check_history(Unruly(), of_keys("fine", key, "wrong"), deadline_s=600)
     assert verdict.keys == {"fine": "accepted", "wrong": "refused", key: "unchecked"}
     assert verdict.status == "refused" and reason in verdict.reasons[0]

@@ -20,7 +20,7 @@ def first_broken(lock: LockRun) -> BrokenRule | None:
     return CauseRules(manifest, traces).first_broken(behaviour, Packer(manifest, traces).records(behaviour))
 
 
-def say_in_manifest(lock: LockRun, old: str, new: str) -> None:
+def edit_manifest(lock: LockRun, old: str, new: str) -> None:
     text = lock.manifest.read_text()
     assert text.count(old) == 1
     lock.manifest.write_text(text.replace(old, new))
@@ -30,7 +30,7 @@ TAKE = "causes = { count = 1, Make = { was_fence = "
 
 
 def test_a_field_implied_by_the_kind_of_the_cause_must_have_that_value(lock: LockRun) -> None:
-    say_in_manifest(lock, TAKE, TAKE.replace("count = 1", 'count = 1, by_kind = { mode = { Make = "hasty" } }'))
+    edit_manifest(lock, TAKE, TAKE.replace("count = 1", 'count = 1, by_kind = { mode = { Make = "hasty" } }'))
     lock.turns(2)
     broken = first_broken(lock)
     assert broken is not None
@@ -39,7 +39,7 @@ def test_a_field_implied_by_the_kind_of_the_cause_must_have_that_value(lock: Loc
 
 
 def test_other_kinds_of_causes_leave_the_field_free(lock: LockRun) -> None:
-    say_in_manifest(lock, TAKE, TAKE.replace("count = 1", 'count = 1, by_kind = { mode = { Make = "patient" } }'))
+    edit_manifest(lock, TAKE, TAKE.replace("count = 1", 'count = 1, by_kind = { mode = { Make = "patient" } }'))
     lock.turns(2)
     lock.files["b", 1][2]["mode"] = "hasty"  # after a Give
     assert lock.files["b", 1][2]["event"] == "Take"
@@ -50,7 +50,7 @@ def test_a_cause_that_may_be_named_once_is_not_named_twice(lock: LockRun) -> Non
     lock.turns(1)
     lock.add("c", "Look", "door", "a.1.3", fence=15, held=False)
     assert first_broken(lock) is None
-    say_in_manifest(
+    edit_manifest(
         lock, 'causes = { count = 1, Take = ["fence"] }', 'causes = { count = 1, once = true, Take = ["fence"] }'
     )
     broken = first_broken(lock)
@@ -64,7 +64,7 @@ PARTS = 'parts = { taken = ["Take"], made = ["Make"] }, when = { made = "held" }
 
 def look_of(lock: LockRun, held: bool, *causes: str) -> BrokenRule | None:
     """Look at a lock, under a manifest that requires as causes its Take and, if it is held, its Make; the fault."""
-    say_in_manifest(lock, 'causes = { count = 1, Take = ["fence"] }', f"causes = {{ {PARTS} }}")
+    edit_manifest(lock, 'causes = { count = 1, Take = ["fence"] }', f"causes = {{ {PARTS} }}")
     lock.add("a", "Make", "door", fence=5, by="a")
     lock.add("a", "Take", "door", "a.1.2", fence=15, was_fence=5, mode="patient")
     lock.add("b", "Look", "door", *causes, fence=15, held=held)
@@ -99,7 +99,7 @@ def test_a_part_without_its_cause_and_a_cause_without_a_part_are_errors(
 
 
 def test_a_cause_that_must_be_of_the_same_node_is_not_of_another(lock: LockRun) -> None:
-    say_in_manifest(lock, TAKE, TAKE.replace("count = 1", 'count = 1, own = ["Make"]'))
+    edit_manifest(lock, TAKE, TAKE.replace("count = 1", 'count = 1, own = ["Make"]'))
     lock.add("a", "Make", "door", fence=5, by="a")
     lock.add("a", "Take", "door", "a.1.2", fence=15, was_fence=5, mode="patient")
     assert first_broken(lock) is None
@@ -112,7 +112,7 @@ def test_a_cause_that_must_be_of_the_same_node_is_not_of_another(lock: LockRun) 
 @pytest.fixture
 def opening(lock: LockRun) -> LockRun:
     """A manifest that requires a restarted node to look before it takes; b has restarted."""
-    say_in_manifest(lock, 'replay = "ReplayLook"\n', 'replay = "ReplayLook"\nopens = ["Take"]\n')
+    edit_manifest(lock, 'replay = "ReplayLook"\n', 'replay = "ReplayLook"\nopens = ["Take"]\n')
     lock.add("a", "Make", "door", fence=5, by="a")
     return lock
 
@@ -169,7 +169,7 @@ def test_an_incarnation_records_what_it_found_only_once(opening: LockRun) -> Non
     ],
 )
 def test_a_manifest_with_a_rule_about_nothing_is_refused(lock: LockRun, old: str, new: str, expected: str) -> None:
-    say_in_manifest(lock, old, new)
+    edit_manifest(lock, old, new)
     with pytest.raises(CannotCheck) as raised:
         manifests.read(lock.manifest)
     assert expected in str(raised.value)

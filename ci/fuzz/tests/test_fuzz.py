@@ -5,7 +5,7 @@ import time
 import pytest
 
 from ci.fuzz import engine
-from ci.fuzz.engine import by_chance, by_coverage, has_atheris
+from ci.fuzz.engine import at_random, by_coverage, has_atheris
 from ci.fuzz.targets import TARGETS, FuzzTarget
 from impl.errors import DiskFull, InvalidArgument
 
@@ -18,13 +18,13 @@ EACH = [pytest.param(each, id=each.name, marks=pytest.mark.deep if each.name in 
 
 @pytest.mark.parametrize("target", EACH)
 def test_no_input_makes_a_parser_do_anything_but_refuse(target: FuzzTarget) -> None:
-    fed = by_chance(target, target.seeds, INPUTS, seed=2)
+    fed = at_random(target, target.seeds, INPUTS, seed=2)
     assert (fed.inputs, fed.crash) == (INPUTS, None)
 
 
 @pytest.mark.parametrize("target", EACH)
 def test_some_inputs_are_understood_and_some_are_not(target: FuzzTarget) -> None:
-    fed = by_chance(target, target.seeds, INPUTS, seed=3)
+    fed = at_random(target, target.seeds, INPUTS, seed=3)
     assert fed.understood is not None and 0 < fed.understood < INPUTS
 
 
@@ -33,14 +33,14 @@ def test_a_crash_is_reported_with_its_input() -> None:
         if b"<<" in fuzzed:
             raise ZeroDivisionError
 
-    fed = by_chance(FuzzTarget("planted", read, (b"<a>",)), (b"<a>",), 100_000, seed=1)
+    fed = at_random(FuzzTarget("planted", read, (b"<a>",)), (b"<a>",), 100_000, seed=1)
     assert fed.crash is not None and fed.crash.startswith("ZeroDivisionError() for b'")
     assert fed.inputs < 100_000
 
 
 def test_a_hang_is_a_crash(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "SLOWEST_S", 0.05)
-    fed = by_chance(FuzzTarget("planted", lambda _: time.sleep(60), (b"",)), (b"",), 10, seed=1)
+    fed = at_random(FuzzTarget("planted", lambda _: time.sleep(60), (b"",)), (b"",), 10, seed=1)
     assert fed.crash is not None and fed.crash.startswith("Hang(")
 
 
@@ -51,8 +51,8 @@ def test_a_refusal_is_no_crash_but_a_fault_of_ours_is() -> None:
     def fail(fuzzed: bytes) -> None:
         raise DiskFull("no input can do that")
 
-    assert by_chance(FuzzTarget("planted", refuse, (b"",)), (b"",), 10, seed=1).crash is None
-    assert by_chance(FuzzTarget("planted", fail, (b"",)), (b"",), 10, seed=1).crash is not None
+    assert at_random(FuzzTarget("planted", refuse, (b"",)), (b"",), 10, seed=1).crash is None
+    assert at_random(FuzzTarget("planted", fail, (b"",)), (b"",), 10, seed=1).crash is not None
 
 
 @pytest.mark.deep

@@ -24,7 +24,7 @@ class Operator:
             raise self.failures.pop()
 
     def edit(self, keys: KeysFile, *edits: Callable[[], object]) -> list[str]:
-        """Make these edits while the node runs, with several looks after each; returns what it has reloaded."""
+        """Make these edits while the node runs, with several polls after each; returns what it has reloaded."""
         self.reloaded = []
 
         async def run_pass() -> None:

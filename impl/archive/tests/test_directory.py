@@ -166,7 +166,7 @@ def written(tree: ArchiveTree, body: bytes) -> ObjectMetadata:
     return ObjectMetadata("a", f"etag of {part.token}", 1, "text/plain", {}, (part,))
 
 
-def test_a_commit_whose_answer_was_lost_may_be_repeated(tmp_path: Path) -> None:
+def test_a_commit_whose_response_was_lost_may_be_repeated(tmp_path: Path) -> None:
     tree = opened(tmp_path)
     put(tree, "a", A)
     about = written(tree, B)
@@ -280,8 +280,8 @@ def test_a_flipped_bit_anywhere_is_seen_by_whole_reads_and_by_ranges(at: int, bi
             assert tree.read("a", start, 150, None)[1] == (b"x" * 100 + b"y" * 50)[start:]
         except ArchiveCorrupted:
             pass
-        put(tree, "a", b"anew")
-        assert body_of(tree, "a") == b"anew"
+        put(tree, "a", b"rewritten")
+        assert body_of(tree, "a") == b"rewritten"
         tree.close()
 
 

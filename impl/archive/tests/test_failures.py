@@ -62,7 +62,7 @@ def error_response(status: int, code: str, headers: dict[str, str] | None = None
 @pytest.mark.parametrize(
     ("status", "code", "kind"), RESPONSES, ids=lambda value: str(getattr(value, "__name__", value))
 )
-def test_each_answer_has_its_meaning(status: int, code: str, kind: type[AmberioError]) -> None:
+def test_each_response_has_its_meaning(status: int, code: str, kind: type[AmberioError]) -> None:
     error = as_archive_error(error_response(status, code), "put_object a")
     assert type(error) is kind
     assert "put_object a" in str(error) and str(status) in str(error)

@@ -119,7 +119,7 @@ def test_an_upload_that_fails_anywhere_is_aborted(operation: str, at: int, is_ca
     asyncio.run(scenario())
 
 
-def test_an_upload_whose_completion_lost_its_answer_is_found_to_be_complete() -> None:
+def test_an_upload_whose_completion_lost_its_response_is_found_to_be_complete() -> None:
     async def scenario() -> None:
         bucket = StubBucket()
         body = bytes(3 * PART_BYTES)

@@ -122,7 +122,7 @@ def test_one_probe_at_a_time_checks_whether_an_outage_is_over() -> None:
 
 
 @pytest.mark.parametrize("refusal", (NotInArchive("no"), ArchiveChanged("no"), ArchiveRefused("no")), ids=str)
-def test_a_refusal_is_an_answer_it_is_not_repeated_and_opens_no_circuit(refusal: ArchiveError) -> None:
+def test_a_refusal_is_a_response_it_is_not_repeated_and_opens_no_circuit(refusal: ArchiveError) -> None:
     async def scenario() -> None:
         rig = Rig()
         for calls in range(1, 51):
@@ -157,7 +157,7 @@ LOST, SLOW, GONE, DONE = ArchiveUnavailable("lost"), ArchiveThrottled("slow"), N
     st.sampled_from(("put_object", "delete_object", "complete_upload", "get_object", "upload_part")),
     st.lists(st.sampled_from((LOST, SLOW, GONE, DONE)), min_size=1, max_size=6),
 )
-def test_a_write_without_an_answer_stays_in_doubt_until_one_succeeds(
+def test_a_write_without_a_response_stays_in_doubt_until_one_succeeds(
     operation: str, outcomes: list[ArchiveError | str]
 ) -> None:
     async def scenario() -> None:
@@ -203,12 +203,12 @@ def test_no_more_are_sent_at_once_than_allowed_and_no_more_wait() -> None:
         assert most == 3 and responses.count("done") == 8
         assert sum(isinstance(response, ArchiveThrottled) for response in responses) == 12
         assert (rig.requests.in_flight, rig.requests.waiting) == (0, 0)
-        assert await rig.requests.ask("get_object", request) == "done", "turns were lost"
+        assert await rig.requests.ask("get_object", request) == "done", "request slots have leaked"
 
     run_in_idle_time(scenario())
 
 
-def test_a_request_without_an_answer_ends_in_time_and_gives_its_slot_back() -> None:
+def test_a_request_without_a_response_ends_in_time_and_gives_its_slot_back() -> None:
     async def scenario() -> None:
         rig = Rig(replace(LIMITS, attempt_s=0.01, attempts_max=2, in_flight_max=1))
 

@@ -11,7 +11,7 @@ LIMITS = ArchiveLimits(retry_budget=5, retries_per_response=0.25, failures_max=3
 
 
 @given(st.lists(st.sampled_from(("take", "answered")), max_size=200))
-def test_retries_are_never_more_than_the_budget_and_a_share_of_the_answers(events: list[str]) -> None:
+def test_retries_are_never_more_than_the_budget_and_a_share_of_the_responses(events: list[str]) -> None:
     budget = RetryBudget(LIMITS)
     taken = responses = 0
     for event in events:
@@ -24,7 +24,7 @@ def test_retries_are_never_more_than_the_budget_and_a_share_of_the_answers(event
         assert 0 <= budget.left <= LIMITS.retry_budget
 
 
-def test_a_used_up_budget_comes_back_with_answers() -> None:
+def test_a_used_up_budget_comes_back_with_responses() -> None:
     budget = RetryBudget(LIMITS)
     assert [budget.take() for _ in range(6)] == [True] * 5 + [False]
     for _ in range(4):
@@ -67,7 +67,7 @@ def test_the_circuit_lets_all_through_or_none_or_one(events: list[tuple[str, flo
         assert sum(given_in == "half-open" for _, given_in in outstanding) <= 1
 
 
-def test_failures_in_a_row_open_the_circuit_and_an_answer_among_them_does_not() -> None:
+def test_failures_in_a_row_open_the_circuit_and_a_response_among_them_does_not() -> None:
     breaker = Breaker(LIMITS)
     for is_alive in (False, False, True, False, False, None):
         report(breaker, 0.0, is_alive=is_alive)
@@ -76,7 +76,7 @@ def test_failures_in_a_row_open_the_circuit_and_an_answer_among_them_does_not() 
     assert breaker.opened == 1 and breaker.state == "open"
 
 
-def test_the_pause_doubles_with_each_probe_in_vain_and_an_answer_forgets_them() -> None:
+def test_the_pause_doubles_with_each_failed_probe_and_a_response_resets_it() -> None:
     breaker = Breaker(LIMITS)
     for _ in range(LIMITS.failures_max):
         report(breaker, 0.0, is_alive=False)

@@ -110,7 +110,7 @@ def test_after_a_fence_messages_of_earlier_disk_generations_are_dropped() -> Non
         async with linked(KnownDouble(1), responder_disk) as (earlier, responder):
             await until(lambda: is_up(earlier))
             later = peers_of(responder.port, known=KnownDouble(2))
-            later._control["n2"]._name = "control of disk generation 2"  # that a node dials anew closes nothing here
+            later._control["n2"]._name = "control of disk generation 2"  # that a node dials again closes nothing here
             later._bulk["n2"]._name = "bulk of disk generation 2"
             later.open()
             await until(lambda: is_up(later))

@@ -100,7 +100,7 @@ def test_any_byte_changed_in_either_greeting_ends_the_handshake(data: st.DataObj
             respond(bytes(changed))
 
 
-def test_an_answer_to_another_greeting_proves_nothing() -> None:
+def test_a_response_to_another_greeting_proves_nothing() -> None:
     """Neither one recorded earlier, nor one that a third node gave, nor one's own greeting sent back."""
     earlier = Dialling(SECRET, hello(nonce="3" * 32))
     to_third = Dialling(SECRET, hello(receiver="n3"))

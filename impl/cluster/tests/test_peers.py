@@ -69,7 +69,7 @@ actions = st.sampled_from(
 
 @settings(max_examples=15, deadline=None)
 @given(st.lists(actions, min_size=3, max_size=20))
-def test_every_question_is_answered_exactly_once_whatever_the_connection_does(program: list[str]) -> None:
+def test_every_request_is_answered_exactly_once_whatever_the_connection_does(program: list[str]) -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         responses = Responses()
         for action in program:
@@ -97,7 +97,7 @@ def test_every_question_is_answered_exactly_once_whatever_the_connection_does(pr
     play(scenario)
 
 
-def test_a_caller_that_fails_on_its_answer_keeps_nobody_else_from_theirs() -> None:
+def test_a_caller_that_fails_on_its_response_keeps_nobody_else_from_theirs() -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         def fail(node: str, reply: Reply | AmberioError) -> None:
             raise RuntimeError("a bug")
@@ -115,7 +115,7 @@ def test_a_caller_that_fails_on_its_answer_keeps_nobody_else_from_theirs() -> No
     play(scenario)
 
 
-def test_an_answer_goes_to_its_own_question_however_late_the_others_are() -> None:
+def test_a_response_goes_to_its_own_request_however_late_the_others_are() -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         responses = Responses()
         names = [responses.ask(peers, path, 5.0) for path in ("hold", "now", "hold", "now")]
@@ -131,7 +131,7 @@ def test_an_answer_goes_to_its_own_question_however_late_the_others_are() -> Non
     play(scenario)
 
 
-def test_a_request_times_out_and_its_late_answer_is_dropped() -> None:
+def test_a_request_times_out_and_its_late_response_is_dropped() -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         responses = Responses()
         began_s = asyncio.get_running_loop().time()
@@ -148,7 +148,7 @@ def test_a_request_times_out_and_its_late_answer_is_dropped() -> None:
     play(scenario)
 
 
-def test_without_a_connection_the_answer_is_an_error_at_once() -> None:
+def test_without_a_connection_the_response_is_an_error_at_once() -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         await responder.stop()
         await until(lambda: not is_up(peers))
@@ -228,7 +228,7 @@ def test_a_server_that_does_not_know_the_secret_is_not_trusted() -> None:
     run_in_idle_time(run())
 
 
-def test_an_answer_that_cannot_be_read_is_an_error_to_its_question(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_response_that_cannot_be_read_is_an_error_to_its_request(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         responses = Responses()
         monkeypatch.setattr(
@@ -294,7 +294,7 @@ async def linked(responder: Responder, channel: str) -> tuple[asyncio.StreamRead
     return reader, writer
 
 
-def test_a_node_that_dials_anew_leaves_no_half_open_connection_behind() -> None:
+def test_a_node_that_dials_again_leaves_no_half_open_connection_behind() -> None:
     async def scenario() -> None:
         responder = Responder()
         await responder.start()
@@ -325,7 +325,7 @@ def test_parts_come_and_go_whole() -> None:
     play(scenario)
 
 
-def test_questions_are_answered_while_parts_wait_for_the_other_nodes_disk() -> None:
+def test_requests_are_answered_while_parts_wait_for_the_other_nodes_disk() -> None:
     async def scenario(peers: Peers, responder: Responder) -> None:
         responder.parts.gate.clear()
         puts = [asyncio.ensure_future(peers.put_part("n2", 1, f"d{n}", [PART] * 8, 20.0)) for n in range(10)]

@@ -23,7 +23,7 @@ WALK_S: Final = 600.0
 Result = TypeVar("Result")
 
 Seen = dict[Copy, str]
-"""Copies of a stripe's shards, each with the trace event in which its holder said so."""
+"""Copies of a stripe's shards, each with the trace event in which its holder reported it."""
 
 
 class Holders:

@@ -202,7 +202,7 @@ class Uninitialised:
 
     @property
     def not_restored(self) -> Sequence[str]:
-        """The nodes that were not restored along with this one, though the operator said that all were."""
+        """The nodes that were not restored along with this one, though the operator stated that all were."""
         disk_generation = self._store.records.disk_generation if self._store.records.is_restored else 0
         return sorted(
             node for node, response in self._responses.items() if 0 < response.disk_generation < disk_generation

@@ -44,7 +44,7 @@ def test_where_two_disagree_a_third_that_was_silent_before_is_not_waited_for() -
     run(scenario())
 
 
-def test_a_third_that_answered_lately_decides() -> None:
+def test_a_third_that_responded_recently_decides() -> None:
     async def scenario() -> None:
         deciding = deciding_among(Others(n1=LONG_S, n2=LONG_S))
         deciding.count("n1", has_responded=True, agreed=None)
@@ -72,7 +72,7 @@ def test_nobody_is_given_up_before_as_many_have_answered_as_a_quorum_has() -> No
     run(scenario())
 
 
-def test_what_our_own_replica_took_before_counts_as_an_answer() -> None:
+def test_what_our_own_replica_took_before_counts_as_a_response() -> None:
     async def scenario() -> None:
         peers = cast(Peers, Others(n3=LONG_S))
         deciding = QuorumWait(peers, ("n2", "n3"), quorum=2, last_s=LONG_S, responded=1)

@@ -13,7 +13,7 @@ from impl.protocol.messages import Failure
 from impl.tests.waiting import until
 
 
-def test_where_too_few_disks_have_space_for_a_quorum_the_answer_comes_at_once(tmp_path: Path) -> None:
+def test_where_too_few_disks_have_space_for_a_quorum_the_response_comes_at_once(tmp_path: Path) -> None:
     async def scenario(coordinator: Coordinator, others: Others) -> None:
         running = asyncio.ensure_future(coordinator.run("q", READ))
         await until(lambda: len(others.requests) == 2)

@@ -98,5 +98,5 @@ def test_replicas_are_asked_once_and_read_no_head_whether_they_agree_or_not(repl
     assert with_heads.call_count == 1, "that is for the general list"
 
 
-def test_packed_answers_from_before_a_disk_was_lost_are_not_counted() -> None:
+def test_packed_responses_from_before_a_disk_was_lost_are_not_counted() -> None:
     assert asyncio.run(after([("put", "b/1", (0, 1))], 5, forgets=True))[2] == 2

@@ -139,7 +139,7 @@ class Node:
         return {path for path in PATHS if self.file_of(path).exists()}
 
     async def collect(self) -> None:
-        """Two looks, between which the grace period passes."""
+        """Two passes, between which the grace period passes."""
         await self.collector.run_pass()
         await self.clock.sleep(2 * GRACE_S)
         await self.collector.run_pass()
@@ -244,7 +244,7 @@ def test_a_directory_that_cannot_be_listed_keeps_no_task_from_the_others(tmp_pat
     asyncio.run(scenario())
 
 
-def test_parts_that_a_corrupt_row_may_name_stay_until_the_object_is_written_anew_and_all_others_are_collected(
+def test_parts_that_a_corrupt_row_may_name_stay_until_the_object_is_written_again_and_all_others_are_collected(
     tmp_path: Path,
 ) -> None:
     async def scenario() -> None:

@@ -8,7 +8,7 @@ from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.tests.rig import context_of, seen_by
 
 
-def test_a_head_that_meets_a_bug_does_not_keep_later_ones_from_being_retried() -> None:
+def test_a_head_that_hits_a_bug_does_not_keep_later_ones_from_being_retried() -> None:
     why = Quarantine("an unexpected error", 0, False)
     store = Mock(queries=Mock(quarantined=AsyncMock(side_effect=[[("a", why), ("b", why)], []])))
     shipper = Mock(ship=AsyncMock(side_effect=[ValueError("a bug"), None]))

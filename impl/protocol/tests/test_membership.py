@@ -63,7 +63,7 @@ def test_a_node_that_returns_to_a_slot_never_claims_there_again() -> None:
 
 
 @pytest.mark.parametrize(("nodes", "quorum"), [("abd", 2), ("def", 2), ("abcde", 3), ("ab", 2), ("abc", 3)])
-def test_a_joint_quorum_meets_the_quorums_of_both_sides(nodes: str, quorum: int) -> None:
+def test_a_joint_quorum_intersects_the_quorums_of_both_sides(nodes: str, quorum: int) -> None:
     both = joint(ReplicaSet(tuple("abc"), 2), ReplicaSet(tuple(nodes), quorum))
     assert all(map(both.is_quorum, combinations(both.nodes, both.both_quorums())))
     quorums = [some for size in range(7) for some in combinations(both.nodes, size) if both.is_quorum(some)]

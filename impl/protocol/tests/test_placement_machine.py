@@ -39,7 +39,7 @@ class PlacementMachine(RuleBasedStateMachine):
         self.seen: dict[tuple[frozenset[Site], int], Table] = {}
         self.joined = 0
 
-    def place_anew(self) -> tuple[Sets, Sets]:
+    def recompute_placement(self) -> tuple[Sets, Sets]:
         """Compute the table for the current nodes; returns the replica sets before and after."""
         before = [set(replicas) for replicas in self.table]
         self.table = self.placing(tuple(self.sites.values()), self.factor, SLOTS)
@@ -54,7 +54,7 @@ class PlacementMachine(RuleBasedStateMachine):
         name = f"n{self.joined}"
         was_short = len(self.sites) < self.factor
         self.sites[name] = Site(name, rack, weight)
-        for before, after in zip(*self.place_anew(), strict=True):
+        for before, after in zip(*self.recompute_placement(), strict=True):
             assert after - before <= {name}, "a node that joins moves nothing between others"
             assert len(before - after) == (0 if was_short or name not in after else 1), (
                 "one goes for the one that comes"
@@ -64,7 +64,7 @@ class PlacementMachine(RuleBasedStateMachine):
     @rule(name=consumes(nodes))
     def leave(self, name: str) -> None:
         del self.sites[name]
-        for before, after in zip(*self.place_anew(), strict=True):
+        for before, after in zip(*self.recompute_placement(), strict=True):
             assert before - after <= {name}, "what a node that leaves did not hold stays where it is"
             assert len(after - before) <= len(before - after)
 
@@ -72,7 +72,7 @@ class PlacementMachine(RuleBasedStateMachine):
     def grow_or_shrink(self, name: str, weight: float) -> None:
         site = self.sites[name]
         self.sites[name] = Site(name, site.rack, weight)
-        for before, after in zip(*self.place_anew(), strict=True):
+        for before, after in zip(*self.recompute_placement(), strict=True):
             if weight >= site.weight:
                 assert after - before <= {name}, "a node that grows takes, and moves nothing between others"
             if weight <= site.weight:
@@ -82,7 +82,7 @@ class PlacementMachine(RuleBasedStateMachine):
     def move_to_another_rack(self, name: str, rack: str) -> None:
         site = self.sites[name]
         self.sites[name] = Site(name, rack, site.weight)
-        for before, after in zip(*self.place_anew(), strict=True):
+        for before, after in zip(*self.recompute_placement(), strict=True):
             others = (after - before - {name}, before - after - {name})
             assert max(map(len, others)) <= 1, "at most one other comes and one other goes"
             assert rack != site.rack or before == after
@@ -90,7 +90,7 @@ class PlacementMachine(RuleBasedStateMachine):
     @rule(factor=factors)
     def replicate_more_or_less(self, factor: int) -> None:
         before, self.factor = self.table, factor
-        self.place_anew()
+        self.recompute_placement()
         for old, new in zip(before, self.table, strict=True):
             shorter = min(len(old), len(new))
             assert old[:shorter] == new[:shorter], "the replicas that stay are those of the highest rank"

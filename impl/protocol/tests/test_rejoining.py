@@ -20,7 +20,7 @@ def groups(draw: st.DrawFn) -> ReplicaSet:
 
 
 @given(st.lists(groups(), min_size=1, max_size=4), st.sets(st.sampled_from(NODES[1:])))
-def test_the_nodes_that_answered_meet_every_quorum_that_the_node_may_have_voted_in(
+def test_the_nodes_that_responded_intersect_every_quorum_that_the_node_may_have_voted_in(
     sets: list[ReplicaSet], answered: set[str]
 ) -> None:
     decided = may_decide(sets, "n1", answered)
@@ -80,7 +80,7 @@ def test_a_replica_takes_over_the_highest_head_that_others_have_and_promises_as_
 
 
 @given(groups().filter(lambda group: "n1" in group.nodes and len(group.nodes) > 1))
-def test_a_replica_that_lost_its_disk_gets_answers_from_a_member_of_each_quorum_that_it_was_in(
+def test_a_replica_that_lost_its_disk_gets_responses_from_a_member_of_each_quorum_that_it_was_in(
     group: ReplicaSet,
 ) -> None:
     others = [node for node in group.nodes if node != "n1"]

@@ -53,7 +53,7 @@ class BucketGuard:
     async def create_empty(self, name: str, write: Callable[[Condition], Awaitable[Written]]) -> Written:
         """Create a bucket by calling `write`, provided that nothing is stored under its name. "refused": it exists.
 
-        Raises BucketAlreadyExists if something is stored, and OperationAborted if every attempt met a conflict.
+        Raises BucketAlreadyExists if something is stored, and OperationAborted if every attempt hit a conflict.
         """
         for _ in range(ATTEMPTS_MAX):
             head = await self._node.head(path_of(name))

@@ -34,7 +34,7 @@ class Writers:
         self.node = node
         self.settings = settings
         self.outboxes = Outboxes(node)
-        self.turns = PathQueues()
+        self.queues = PathQueues()
         self.congested: Collection[str] = ()
 
     def into(self, bucket: Bucket | None, by: Origin) -> ObjectWriter:
@@ -134,7 +134,7 @@ class _Writer:
     async def _reported(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
         if not (self._bucket.documents.notification or self._bucket.documents.replication):
             return await make(**terms)
-        async with self._writers.turns.turn(path):
+        async with self._writers.queues.turn(path):
             entry = self._entry(operation, path, terms)
             if entry is None or (terms["write_id"] and recorded(await self._node.head(path), entry.write_id)):
                 # nothing new to report; but confirm earlier changes before this one pushes them out of the head

@@ -57,7 +57,7 @@ class Burst:
 
     def __init__(self, asked: list[Step], store: Store, is_dead: Callable[[], bool]) -> None:
         self.asked = asked
-        self.answers: list[tuple[Step, Response]] = []
+        self.responses: list[tuple[Step, Response]] = []
         self._store = store
         self._is_dead = is_dead
         self._unanswered: set[int] = set()
@@ -91,7 +91,7 @@ class Burst:
 
     def _on_response(self, step: Step, answer: Response) -> None:
         if not self._is_dead():
-            self.answers.append((step, answer))
+            self.responses.append((step, answer))
         self._unanswered.discard(id(step))
         if isinstance(answer, DiskFull) and self._may_ask_again:
             self._may_ask_again -= 1

@@ -52,7 +52,7 @@ class KeptRegisters:
         waiting = {path: [step for step in burst.asked if step.path == path and step.what != "read"] for path in PATHS}
         published = {path: [self.of(path)] for path in PATHS}
         refused: list[AmberioError] = []
-        for step, response in burst.answers:
+        for step, response in burst.responses:
             if isinstance(response, Register):
                 continue
             if isinstance(response, AmberioError):
@@ -69,7 +69,7 @@ class KeptRegisters:
             if response.taken:
                 self.registers[step.path] = response.register
                 published[step.path].append(response.register)
-        for step, response in burst.answers:
+        for step, response in burst.responses:
             if isinstance(response, Register) and not is_dead:
                 assert response in published[step.path], "nobody sees a state before it is on disk"
         return refused
@@ -85,7 +85,7 @@ class KeptRegisters:
                 if step.path == path and step.what != "read":
                     chain.append(step.decide(chain[-1]).register)
             seen = [self.of(path)]
-            seen += [got for step, got in burst.answers if step.path == path and isinstance(got, Register)]
+            seen += [got for step, got in burst.responses if step.path == path and isinstance(got, Register)]
             assert left[path] in chain, "nothing is there that nobody asked for"
             last = len(chain) - 1 - chain[::-1].index(left[path])
             assert all(chain.index(register) <= last for register in seen), "what was answered outlives trouble"

@@ -43,7 +43,7 @@ HEADS: Final = (
     head(5, None, deleted=True),
     _replace(head(6, None, deleted=True), marker=True, version=6, older=_VERSIONS),
 )
-Answers = dict[object, object]
+QueryResults = dict[object, object]
 
 
 def slot_of(path: str) -> int:
@@ -98,10 +98,10 @@ PAGES: Final = (("", 99), ("a", 2))
 DELETIONS: Final = list(product(PATHS, BALLOTS))
 
 
-def answers(engine: Engine, view: View) -> Answers:
+def query_results(engine: Engine, view: View) -> QueryResults:
     """All that an engine says of itself, and what one of its views answers."""
     waiting = view.unshipped(NOTHING_AFTER, 99)
-    found: Answers = {
+    found: QueryResults = {
         "state": _without_zeros(engine.state()),
         "events": engine.events(),
         "registers": view.read_all(PATHS),
@@ -173,7 +173,7 @@ class Model(msgspec.Struct, frozen=True):
         imported = {**self.imported, **{row[:3]: row[3] for row in batch.imported}}
         return Model(puts, frozenset(kept | agreed), imported, tuple(filter(None, events)), self.state.after(batch))
 
-    def answers(self) -> Answers:
+    def query_results(self) -> QueryResults:
         whole = {path: self.puts[path].register for path in sorted(self.puts, key=str.encode)}
         rows = {path: _replace(each, head=each.head and without_body(each.head)) for path, each in whole.items()}
         deleted = _deletions(self.puts)
@@ -190,7 +190,7 @@ class Model(msgspec.Struct, frozen=True):
         at = {
             path: Register(each.accepted, each.accepted) if each.is_tombstone else each for path, each in rows.items()
         }
-        found: Answers = {
+        found: QueryResults = {
             "state": _without_zeros(self.state),
             "events": [event for group in self.events for event in group],
             "registers": whole,

@@ -23,7 +23,7 @@ from impl.storage.engine import Batch
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
 from impl.storage.memory import MemoryQuota
 from impl.storage.tests.engines import QUICK
-from impl.storage.tests.model import Model, answers, batches
+from impl.storage.tests.model import Model, query_results, batches
 from impl.storage.tests.power import PoweredFiles, Trouble
 
 TROUBLES: Final = get_args(Trouble)
@@ -90,14 +90,14 @@ class EngineMachine(RuleBasedStateMachine):
             self.open()
         except Damaged as error:
             raise AssertionError("what a crash leaves is not damage") from error
-        found = answers(self.engine, self.view)
+        found = query_results(self.engine, self.view)
         if ENGINES[self.name].is_durable:
-            self.model = next((model for model in possible if model.answers() == found), self.model)
-        assert found == self.model.answers()
+            self.model = next((model for model in possible if model.query_results() == found), self.model)
+        assert found == self.model.query_results()
 
     @invariant()
-    def answers_as_the_model_does(self) -> None:
-        assert answers(self.engine, self.view) == self.model.answers()
+    def matches_the_model(self) -> None:
+        assert query_results(self.engine, self.view) == self.model.query_results()
 
     def open(self) -> None:
         self.engine = open_engine(self.name, self.directory, EngineOptions(self.disk, MemoryQuota(1 << 30)))
@@ -112,7 +112,7 @@ class EngineMachine(RuleBasedStateMachine):
 
 
 @pytest.mark.parametrize("name", ENGINES)
-def test_an_engine_answers_as_the_model_does_over_restarts_kills_and_power_cuts(name: str, is_small: bool) -> None:
+def test_an_engine_matches_the_model_over_restarts_kills_and_power_cuts(name: str, is_small: bool) -> None:
     walk(partial(EngineMachine, name), examples=3 if is_small else 25, steps=15)
 
 

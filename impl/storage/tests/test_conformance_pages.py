@@ -189,11 +189,11 @@ def test_only_a_deletion_that_is_agreed_on_is_passed_over_until_something_new_is
         assert await listed(store) == (["a", "c"], []), "a promise changes nothing of what is accepted"
         assert len((await store.queries.scan("", None, 100)).registers) == 3
 
-    async def write_anew(store: Store) -> None:
+    async def write_again(store: Store) -> None:
         assert await listed(store) == (["a", "c"], [])
         await store.registers.apply("b", slot("b"), deleting("b", 6))
         assert await listed(store) == (["a", "c"], ["b"])
         await store.registers.apply("b", slot("b"), accepting("b", 7))
         assert await listed(store) == (["a", "b", "c"], [])
 
-    play(engine, tmp_path, agree, write_anew)
+    play(engine, tmp_path, agree, write_again)

@@ -215,7 +215,7 @@ def test_after_a_failed_fsync_the_node_stops_rather_than_answer_from_memory(
 def test_a_step_is_durable_though_the_log_cannot_be_copied_back(
     tmp_path: Path, failing_disk: type[FailingFile], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A disk that fills up between the two: nobody may be told that the step was lost."""
+    """A disk that fills up between the two: the step must not be reported as lost."""
     monkeypatch.setattr(database, "WAL_PAGES_MAX", 1)
 
     async def scenario() -> None:

@@ -47,13 +47,13 @@ def of_two(tmp_path: Path) -> Iterator[list[ConfiguredDisk]]:
 @contextmanager
 def _quarantined(place: ConfiguredDisk) -> Iterator[Path]:
     """While this lasts, the disk is not there."""
-    aside = place.path.with_suffix(".aside")
-    place.path.rename(aside)
-    yield aside
+    moved = place.path.with_suffix(".removed")
+    place.path.rename(moved)
+    yield moved
     for file in place.path.iterdir():
         file.unlink()
     place.path.rmdir()
-    aside.rename(place.path)
+    moved.rename(place.path)
 
 
 def test_with_a_disk_that_came_back_empty_a_node_is_uninitialised_and_knows_which_slots_it_has_lost(

@@ -222,7 +222,7 @@ class StorageMachine(RuleBasedStateMachine):
         refused = self.resolve(burst)
         assert all(isinstance(error, InternalError | DiskFailed) for error in refused)
         assert self.store.disks.failed.is_set() or not refused, "who cannot know what is durable stops"
-        with suppress(InternalError):  # APSW passes on what its VFS said while SQLite copied the log back at last
+        with suppress(InternalError):  # APSW propagates the VFS's error from the last checkpoint
             self.runner.run(self.close())
         self.disk.start_again()
         emitted, traced = self.tracer.durable, self.traced
@@ -309,7 +309,7 @@ class StorageMachine(RuleBasedStateMachine):
         return found
 
     def learn_part(self, key: Part | None) -> None:
-        """A part that nobody was told of is there whole, or as it was before."""
+        """An unacknowledged part is either complete or unchanged."""
         if key is None or self.kept_parts.is_whole.get(key):
             return
         before = ChecksumMismatch if key in self.kept_parts.is_whole else NeverWritten

@@ -59,18 +59,18 @@ _Change = _Made | _Renamed | _Removed
 class BackingStore:
     """A directory as a disk. Thread-safe. Paths are absolute, below `root`.
 
-    `aside` is a directory on the same file system, for removed files that may come back.
+    `removed_dir` is a directory on the same file system, for removed files that may come back.
     """
 
-    def __init__(self, root: Path, aside: Path) -> None:
+    def __init__(self, root: Path, removed_dir: Path) -> None:
         self.root = root
-        self._aside = aside
+        self._removed_dir = removed_dir
         self._before: dict[int, _Before] = {}
         self._changes: list[_Change] = []
         self._kept = 0
         self._is_held = False
         self._lock = threading.RLock()
-        aside.mkdir(parents=True, exist_ok=True)
+        removed_dir.mkdir(parents=True, exist_ok=True)
 
     # -- files
 
@@ -212,7 +212,7 @@ class BackingStore:
 
     def _preserve(self, path: Path) -> Path:
         self._kept += 1
-        kept = self._aside / str(self._kept)
+        kept = self._removed_dir / str(self._kept)
         path.rename(kept)
         return kept
 

@@ -166,7 +166,7 @@ def main() -> None:
     """Serve until the input ends."""
     *paths, write_back_s = sys.argv[1:]
     directory, mountpoint = map(Path, paths)
-    backing_store = BackingStore(directory, directory.with_name(directory.name + ".aside"))
+    backing_store = BackingStore(directory, directory.with_name(directory.name + ".removed"))
     threading.Thread(target=_obey, args=(backing_store, mountpoint), daemon=True).start()
     threading.Thread(target=_write_back, args=(backing_store, float(write_back_s)), daemon=True).start()
     serve(Passthrough(backing_store, throttle_of(directory)), mountpoint)

@@ -24,7 +24,7 @@ UP_S: Final = 20.0
 POLL_S: Final = 0.02
 _RESET: Final = "-j REJECT --reject-with tcp-reset"
 PROBE_BYTES: Final = 1024 * 1024
-"""A disk with room for this much does not count as full."""
+"""A disk with this much free space does not count as full."""
 
 
 class Machine:

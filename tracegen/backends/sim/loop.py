@@ -42,7 +42,7 @@ class Owner:
         self.working: list[Callable[[], Any]] = []
         self.last_result_s = 0.0
         """By then, the results of all work that its threads have done so far will have arrived."""
-        self._look_again_at = TASKS_KEPT
+        self._prune_at = TASKS_KEPT
         self._tasks_made = 0
 
     def remember(self, task: "asyncio.Task[Any]") -> None:
@@ -50,8 +50,8 @@ class Owner:
         self._tasks_made += 1
         task.set_name(self._tasks_made)
         self.tasks.append(task)
-        if len(self.tasks) >= self._look_again_at:
-            self._look_again_at = 2 * len(self.unfinished()) + TASKS_KEPT
+        if len(self.tasks) >= self._prune_at:
+            self._prune_at = 2 * len(self.unfinished()) + TASKS_KEPT
 
     def unfinished(self) -> "list[asyncio.Task[Any]]":
         """The tasks that are not done. The others are dropped, and with them whatever their exceptions hold."""
@@ -137,7 +137,7 @@ def _on_full_disks(glitch: Glitch, func: Callable[..., Any], *args: Any) -> Any:
         return func(*args)
 
 
-def _settle(future: "asyncio.Future[Any]", result: Any, error: Exception | None) -> None:
+def _resolve(future: "asyncio.Future[Any]", result: Any, error: Exception | None) -> None:
     if future.cancelled():
         return
     if error is None:
@@ -298,9 +298,9 @@ class SimLoop(asyncio.BaseEventLoop):
         if owner is not None:
             owner.last_result_s = max(owner.last_result_s, at_s)
         if at_s > self._now_s:
-            self.call_at(at_s, _settle, future, result, error)
+            self.call_at(at_s, _resolve, future, result, error)
         else:
-            _settle(future, result, error)
+            _resolve(future, result, error)
 
     async def sleep(self, seconds: float) -> None:
         """Like asyncio.sleep, but without a system call for the process id each time."""

@@ -214,10 +214,10 @@ class SimDisk:
     # -- for the node
 
     def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
-        self._need_room(sum(map(len, chunks)))
+        self._require_space(sum(map(len, chunks)))
         if self.is_broken_off():
             return
-        self.give_room(len(self._files.get(str(file), SimFile()).content))
+        self.release_space(len(self._files.get(str(file), SimFile()).content))
         made = SimFile()
         made.write(b"".join(chunks), 0)
         made.sync()
@@ -278,13 +278,13 @@ class SimDisk:
         self.refusals += 1
         raise OSError(errno.EIO, "the simulated disk fails")
 
-    def _need_room(self, size_bytes: int) -> None:
+    def _require_space(self, size_bytes: int) -> None:
         if self._is_failing:
             self._refuse()
-        if not self.take_room(size_bytes):
+        if not self.allocate_space(size_bytes):
             raise OSError(errno.ENOSPC, "the simulated disk is full")
 
-    def take_room(self, size_bytes: int) -> bool:
+    def allocate_space(self, size_bytes: int) -> bool:
         """Use up this much free space. Returns False if there is not enough."""
         if self.free_bytes is None or size_bytes <= 0:
             return True
@@ -294,7 +294,7 @@ class SimDisk:
         self.free_bytes -= size_bytes
         return True
 
-    def give_room(self, size_bytes: int) -> None:
+    def release_space(self, size_bytes: int) -> None:
         """Release this much space."""
         if self.reuses_space and self.free_bytes is not None:
             self.free_bytes += max(size_bytes, 0)
@@ -352,7 +352,7 @@ class SimDisk:
 
     def drop(self, name: str) -> None:
         """A file is gone, if there was one."""
-        self.give_room(len(self._files.pop(name, SimFile()).content))
+        self.release_space(len(self._files.pop(name, SimFile()).content))
 
 
 class _Vfs(apsw.VFS):
@@ -416,7 +416,7 @@ class _VfsFile:
         if not self._may_write():
             return
         more_bytes = offset + len(data) - len(self._file.content)
-        if not self._disk.take_room(more_bytes if self._disk.reuses_space else len(data)):
+        if not self._disk.allocate_space(more_bytes if self._disk.reuses_space else len(data)):
             raise apsw.FullError("the simulated disk is full")
         self._file.write(bytes(data), offset)
         if offset in self._file.corrupt:
@@ -424,7 +424,7 @@ class _VfsFile:
 
     def xTruncate(self, newsize: int) -> None:
         if self._may_write():
-            self._disk.give_room(len(self._file.content) - newsize)
+            self._disk.release_space(len(self._file.content) - newsize)
             self._file.truncate(newsize)
 
     def xSync(self, flags: int) -> None:

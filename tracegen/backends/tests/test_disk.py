@@ -43,7 +43,7 @@ class Disk:
 
 @pytest.fixture
 def disk(tmp_path: Path) -> Iterator[Disk]:
-    powered = PoweredDisk(tmp_path / "platter", tmp_path / "mount", tmp_path / "log", write_back_s=3600)
+    powered = PoweredDisk(tmp_path / "backing", tmp_path / "mount", tmp_path / "log", write_back_s=3600)
     with asyncio.Runner() as runner:
         try:
             runner.run(powered.mount())
@@ -163,7 +163,7 @@ def test_sqlite_loses_no_commit_unless_it_does_not_sync(disk: Disk, synchronous:
 
 
 def test_nothing_is_remembered_of_what_is_durable(tmp_path: Path) -> None:
-    backing_store = BackingStore(tmp_path / "disk", tmp_path / "aside")
+    backing_store = BackingStore(tmp_path / "disk", tmp_path / "removed")
     (tmp_path / "disk").mkdir()
     for number in range(100):
         path = tmp_path / "disk" / f"{number}.tmp"
@@ -174,12 +174,12 @@ def test_nothing_is_remembered_of_what_is_durable(tmp_path: Path) -> None:
         os.close(handle)
         backing_store.rename(path, path.with_suffix(""))
         backing_store.sync_directory(path.parent)
-    assert (backing_store._before, backing_store._changes, list((tmp_path / "aside").iterdir())) == ({}, [], [])
+    assert (backing_store._before, backing_store._changes, list((tmp_path / "removed").iterdir())) == ({}, [], [])
     assert backing_store.cut() == 0
 
 
 def test_what_lay_about_for_a_while_is_written_back(tmp_path: Path) -> None:
-    backing_store = BackingStore(tmp_path / "disk", tmp_path / "aside")
+    backing_store = BackingStore(tmp_path / "disk", tmp_path / "removed")
     (tmp_path / "disk").mkdir()
     file = tmp_path / "disk" / "file"
     handle = os.open(file, os.O_RDWR | os.O_CREAT)

@@ -138,7 +138,7 @@ def test_a_stall_holds_bytes_back_without_a_word_and_an_open_wire_delivers_them_
     run_in_idle_time(main())
 
 
-def test_a_stall_one_way_lets_requests_through_and_holds_their_answers() -> None:
+def test_a_stall_one_way_lets_requests_through_and_holds_their_responses() -> None:
     async def main() -> None:
         async with echo() as node:
             reader, writer = await node.dial()

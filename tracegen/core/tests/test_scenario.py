@@ -11,7 +11,7 @@ from tracegen.search.mutants import on_real_nodes
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario
 
-BEGIN = 'name = "x"\nsays = "something"\nduration_s = 8.0\n'
+BEGIN = 'name = "x"\ndescription = "something"\nduration_s = 8.0\n'
 
 
 def parsed(text: str) -> AmberioScenario:

@@ -83,7 +83,7 @@ def scenarios_in(api: str, versioning: str) -> st.SearchStrategy[AmberioScenario
     return st.builds(
         AmberioScenario,
         name=st.just("a-bucket") if api == "s3" else TEXTS,
-        says=TEXTS,
+        description=TEXTS,
         group=st.just("more"),
         duration_s=st.floats(10, 60),
         seed=st.integers(0, 2**32),

@@ -30,7 +30,7 @@ PAUSE = FaultSpec("pause", at_s=0.2, for_s=0.3, target="n1")
 
 def scenario_of(*faults: FaultSpec, workload: LoadShape | None = None) -> AmberioScenario:
     load = workload or LoadShape(clients_per_node=2, keys=4, deadline_s=0.4, mix={"put": 1, "get": 2, "list": 0.2})
-    return AmberioScenario("small", "says", "tests", 1.0, 5, SHAPE, load, faults=faults, path=Path("small.toml"))
+    return AmberioScenario("small", "description", "tests", 1.0, 5, SHAPE, load, faults=faults, path=Path("small.toml"))
 
 
 def run_on_stubs(

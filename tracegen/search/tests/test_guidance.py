@@ -89,7 +89,7 @@ def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> N
     def script(name: str, kind: str) -> str:
         file = tmp_path / f"{name}.toml"
         operations = f'[{{ client = "a", node = "n1", kind = "{kind}", key = "k" }}]'
-        file.write_text(f'name = "{name}"\nsays = "One writes."\nduration_s = 1.0\noperations = {operations}\n')
+        file.write_text(f'name = "{name}"\ndescription = "One writes."\nduration_s = 1.0\noperations = {operations}\n')
         return str(file)
 
     files = script("writes", "put"), script("may-write", "put_if_absent")
@@ -153,13 +153,13 @@ def test_what_reaches_something_rare_is_varied_more_than_what_all_runs_reach() -
     rare = common | {("Claim", "read")}
     for seed in range(1, 200):
         scenario = guide.next(seed)
-        guide.report(seed, scenario, rare if seed == 5 or "drawn-5" in scenario.says else common)
-    proposed = [guide.next(seed).says for seed in range(200, 300)]
-    assert sum("drawn-5" in says or "swarm" in says for says in proposed) > sum("drawn-1." in says for says in proposed)
+        guide.report(seed, scenario, rare if seed == 5 or "drawn-5" in scenario.description else common)
+    proposed = [guide.next(seed).description for seed in range(200, 300)]
+    assert sum("drawn-5" in description or "swarm" in description for description in proposed) > sum("drawn-1." in description for description in proposed)
     assert guide.reached == rare
 
 
-def test_the_same_answers_make_the_same_scenarios() -> None:
+def test_the_same_responses_make_the_same_scenarios() -> None:
     def followed(guide: Guide) -> list[AmberioScenario]:
         made = []
         for seed in range(1, 40):

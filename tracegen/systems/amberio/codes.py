@@ -29,7 +29,7 @@ class Shape(msgspec.Struct, frozen=True):
     def tolerance(self) -> int:
         return self.m + min(self.local, 1)
 
-    def mended(self, indexes: Iterable[int]) -> set[int]:
+    def locally_recoverable(self, indexes: Iterable[int]) -> set[int]:
         """These shards, and each one that is the only one missing in its group."""
         known = set(indexes)
         for group in range(self.local):
@@ -39,7 +39,7 @@ class Shape(msgspec.Struct, frozen=True):
         return known
 
     def is_decodable(self, indexes: Iterable[int]) -> bool:
-        known, local = self.mended(indexes), set(range(self.k, self.k + self.local))
+        known, local = self.locally_recoverable(indexes), set(range(self.k, self.k + self.local))
         return len(known - local) + (bool(local) and local <= known) >= self.k
 
     def survives(self, copies: Collection[Copy], losses: int) -> bool:

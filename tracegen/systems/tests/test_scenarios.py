@@ -17,7 +17,7 @@ pytestmark = pytest.mark.gate
 
 OVERLAP = """
 name = "overlap"
-says = "A node is killed while another one is paused."
+description = "A node is killed while another one is paused."
 system = "toy"
 duration_s = 1.0
 options.reads = "forwarded"

@@ -92,7 +92,7 @@ class Leaky(ToySystem):
     assert "db://me:***@host" in output
 
 
-def test_an_oversized_answer_has_an_unknown_outcome() -> None:
+def test_an_oversized_response_has_an_unknown_outcome() -> None:
     with serving() as server, pytest.raises(templates.UnexpectedResponse, match="longer than"):
         server.trouble = lambda *_: Response(200, b"x" * 17_000_000)
         templates.RequestTemplate(http=f"GET {server.url}/b", timeout_s=60).send(Address("", 0), {})

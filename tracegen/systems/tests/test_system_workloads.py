@@ -121,7 +121,7 @@ def test_a_forgetful_store_is_refused(workload: str, tmp_path: Path) -> None:
     assert checked(Store(workload, forgets=True), tmp_path, clients=1).status == "refused"
 
 
-def test_a_system_that_runs_already_can_be_judged_twice(tmp_path: Path) -> None:
+def test_a_system_that_runs_already_can_be_checked_twice(tmp_path: Path) -> None:
     store = Store("set")
     assert [checked(store, tmp_path / run).status for run in "ab"] == ["accepted", "accepted"]
 

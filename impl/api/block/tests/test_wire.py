@@ -199,7 +199,7 @@ def test_a_host_that_was_shut_out_cannot_abort_the_commands_of_others(function: 
 
 
 @pytest.mark.gate
-def test_an_outsider_cannot_pile_up_answers_of_nvme_discovery() -> None:
+def test_an_outsider_cannot_pile_up_responses_of_nvme_discovery() -> None:
     """Each command of 72 bytes asks for a MiB."""
     connections = list[Connection]()
 

@@ -73,7 +73,7 @@ ANY_HEADER = CorsRule(("*",), ("GET",), ("*",))
 
 
 @given(st.text("ab,\r\n\0: é", max_size=9))
-def test_no_header_of_a_preflight_can_add_a_line_to_the_answer(names: str) -> None:
+def test_no_header_of_a_preflight_can_add_a_line_to_the_response(names: str) -> None:
     try:
         response = preflight([ANY_HEADER], "http://a.b", "GET", names)
     except CorsForbidden:
@@ -94,7 +94,7 @@ EXAMPLE = [
 ]
 
 
-def test_the_answers_to_the_example_of_s3s_manual() -> None:
+def test_the_responses_to_the_example_of_s3s_manual() -> None:
     vary = ("vary", "Origin, Access-Control-Request-Headers, Access-Control-Request-Method")
     assert actual(EXAMPLE, "http://anything.org", "GET") == (
         ("access-control-allow-origin", "*"),

@@ -40,7 +40,7 @@ def test_any_text_is_a_version_id_as_we_write_it_or_is_refused(text: str) -> Non
         return
 
 
-def test_without_versioning_no_answer_mentions_versions() -> None:
+def test_without_versioning_no_response_mentions_versions() -> None:
     head = written(Change("put", etag="e"))
     assert head is not None
     assert dict(versions.headers_of_head(UNVERSIONED, head)) == {"x-amberio-generation": "1"}

@@ -280,7 +280,7 @@ def test_a_corrupt_page_in_an_older_format_costs_only_its_rows(tmp_path: Path) -
         list(view_of(connection).of_slot(7))
 
 
-def test_a_list_that_meets_a_corrupt_page_has_it_repaired(
+def test_a_list_that_hits_a_corrupt_page_has_it_repaired(
     kept: tuple[Path, dict[str, Register]], tmp_path: Path
 ) -> None:
     async def scenario() -> None:

@@ -322,7 +322,7 @@ def acknowledged_too_early(operations: Sequence[ObjectOperation], past: Past, sh
         if shape.mode_of(operation.path) != "write_through" or not operation.node:
             continue
         path, generation, at_us = operation.path, operation.generation, operation.return_us
-        reply = f"{operation.client}/{operation.op} was told at {at_us / 1e6:.3f} s that {path} is"
+        reply = f"{operation.client}/{operation.op} learned at {at_us / 1e6:.3f} s that {path} is"
         if operation.kind in ("put", "copy"):
             newest = past.newest(path, at_us)
             is_overtaken = any(

@@ -115,7 +115,7 @@ def draw(seed: int) -> AmberioScenario:
     archive, of_archive = draw_archive(random.Random(f"{seed}/swarm/archive"), shape, f"{name}/", duration_s)
     scenario = AmberioScenario(
         name=name,
-        says=f"What seed {seed} draws.",
+        description=f"What seed {seed} draws.",
         group="swarm",
         duration_s=duration_s,
         seed=seed,

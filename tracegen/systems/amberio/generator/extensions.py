@@ -54,7 +54,7 @@ def brief(seed: int) -> AmberioScenario:
     """
     drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
     scenario = next(each for each in drawn if _is_small(each))
-    scenario = replace(scenario, name=f"swarm-{seed}", says=f"What seed {seed} draws.", seed=seed)
+    scenario = replace(scenario, name=f"swarm-{seed}", description=f"What seed {seed} draws.", seed=seed)
     return _with_operators(random.Random(f"{seed}/swarm/changes"), scenario, scenario.cluster.nodes + 1, BRIEF_LONGER_S)
 
 

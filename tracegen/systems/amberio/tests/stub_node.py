@@ -1,6 +1,6 @@
 """A fake node: it answers over HTTP like a real one, but stores nothing. The harness's tests run it as a process.
 
-Before each PUT it waits for `AMBERIO_STUB_WRITE_S` seconds, so that a test can strike during a write. With
+Before each PUT it waits for `AMBERIO_STUB_WRITE_S` seconds, so that a test can inject a fault during a write. With
 `AMBERIO_STUB_EXIT` it ends at once with that exit code, like a node that cannot start. `AMBERIO_STUB_READ` is the
 status of its answers to reads.
 """
@@ -57,7 +57,7 @@ def main() -> None:
     parser.add_argument("--node", required=True)
     options = parser.parse_args()
     if "AMBERIO_STUB_EXIT" in os.environ:
-        print("stub: told to end", file=sys.stderr)
+        print("stub: exiting on request", file=sys.stderr)
         sys.exit(int(os.environ["AMBERIO_STUB_EXIT"]))
     config = yaml.safe_load(options.config.read_text())
     (own,) = (node for node in config["initial_cluster"]["nodes"] if node["node_id"] == options.node)

@@ -119,7 +119,7 @@ def test_a_write_that_the_archive_has_when_it_is_acknowledged_is_not_early() -> 
 
 def test_a_write_acknowledged_before_the_archive_has_it_is_early() -> None:
     (line,) = early([op("put", 1, 2, 3)], (0.5, "run/k", 2), (2.5, "run/k", 3))
-    assert line == "n1-0/1 was told at 2.000 s that run/k is at generation 3, and the archive had only had 2"
+    assert line == "n1-0/1 learned at 2.000 s that run/k is at generation 3, and the archive had only had 2"
     assert early([op("put", 1, 2, 3)])
     assert not early([op("put", 1, 2, 3, "run/back/k"), op("put", 1, 2, 3, "run/none/k"), op("put", 1, None, 3)])
 
@@ -140,7 +140,7 @@ def test_an_acknowledged_deletion_has_left_nothing_older_in_the_archive() -> Non
     # a late write restores an older object for a while
     assert early([deletion], (0.5, "run/k", 3), (1.5, "run/k", None), (1.6, "run/k", 2)) == []
     (line,) = early([deletion], (0.5, "run/k", 3), (2.5, "run/k", None))
-    assert line == "n1-0/1 was told at 2.000 s that run/k is deleted as generation 4, and the archive still held 3"
+    assert line == "n1-0/1 learned at 2.000 s that run/k is deleted as generation 4, and the archive still held 3"
     assert early([deletion], (0.5, "run/k", 2), (1.5, "run/k", 3))
     # if two are answered with the same generation, one of them wrote nothing
     assert early([deletion, op("delete", 1, 2.7, 4)], (0.5, "run/k", 3), (2.5, "run/k", None)) == []

@@ -231,7 +231,7 @@ def test_a_simulated_fault_affects_those_that_it_hits_and_heals(
 
 
 @pytest.mark.parametrize("fault", BY_COUNT, ids=name_of)
-def test_a_simulated_fault_that_no_request_meets_does_not_take_effect(
+def test_a_simulated_fault_that_no_request_hits_does_not_take_effect(
     fault: PlannedFault, simulated: Simulated, tmp_path: Path
 ) -> None:
     clock = RunClock(simulated.loop.time, 0)
@@ -255,7 +255,7 @@ def test_a_simulated_late_write_arrives_after_a_later_one_unless_it_is_too_old_b
     simulated.run(main())
 
 
-def test_requests_left_without_an_answer_end_with_the_fault(simulated: Simulated) -> None:
+def test_requests_left_without_a_response_end_with_the_fault(simulated: Simulated) -> None:
     async def main() -> None:
         simulated.archive.route("n1").faults.outage = "silent"
         asked = asyncio.ensure_future(simulated.archive.probe_route("n1", 60.0))

@@ -218,7 +218,7 @@ def test_a_slow_way_takes_as_long_as_it_should_and_throttling_does_nothing(world
     world.run(main())
 
 
-def test_a_write_whose_answer_is_lost_is_done(world: World) -> None:
+def test_a_write_whose_response_is_lost_is_done(world: World) -> None:
     async def main() -> None:
         way = world.archive.route("n1")
         way.faults.lose = 1.0
@@ -230,7 +230,7 @@ def test_a_write_whose_answer_is_lost_is_done(world: World) -> None:
     world.run(main())
 
 
-def test_a_request_whose_answer_is_lost_fails_when_the_fault_ends(
+def test_a_request_whose_response_is_lost_fails_when_the_fault_ends(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def main() -> None:

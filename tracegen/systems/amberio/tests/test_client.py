@@ -37,14 +37,14 @@ class FakeCluster:
 
     nodes = ("n1", "n2")
 
-    def __init__(self, answers: Sequence[Response | None]) -> None:
-        self._answers = list(answers)
+    def __init__(self, responses: Sequence[Response | None]) -> None:
+        self._responses = list(responses)
 
     def connection(self, node: str) -> "FakeCluster":
         return self
 
     async def request(self, *_: object) -> Response:
-        response = self._answers.pop(0)
+        response = self._responses.pop(0)
         if response is None:
             raise Lost("no answer")
         return response
@@ -54,18 +54,18 @@ class FakeCluster:
 
 
 def written_down(
-    kind: str, answers: Sequence[Response | None], room: Path, api: Api | None = None
+    kind: str, responses: Sequence[Response | None], directory: Path, api: Api | None = None
 ) -> tuple[str, int | None]:
     """The outcome and the generation in the history."""
 
     async def main() -> None:
-        recorder = Recorder(room / "history.ndjson", RunClock())
+        recorder = Recorder(directory / "history.ndjson", RunClock())
         shared = Shared(
             1,
             "x/",
             ("x/k",),
             LoadShape(),
-            cast(Cluster, FakeCluster(answers)),
+            cast(Cluster, FakeCluster(responses)),
             ObjectRecorder(recorder),
             api or Native(),
         )
@@ -75,7 +75,7 @@ def written_down(
         recorder.close()
 
     asyncio.run(main())
-    (operation,) = read_operations(room)
+    (operation,) = read_operations(directory)
     return operation.outcome, operation.generation
 
 
@@ -93,10 +93,10 @@ def written_down(
         ("put", [None, None], ("unknown", None)),
     ],
 )
-def test_a_write_is_resolved_only_by_an_answer_that_no_late_attempt_can_belie(
-    kind: str, answers: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
+def test_a_write_is_resolved_only_by_a_response_that_no_late_attempt_can_contradict(
+    kind: str, responses: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
 ) -> None:
-    assert written_down(kind, answers, tmp_path) == outcome
+    assert written_down(kind, responses, tmp_path) == outcome
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_a_write_is_resolved_only_by_an_answer_that_no_late_attempt_can_belie(
         ("enabled", "multipart", [STARTED, MADE, None, None], ("unknown", None)),
     ],
 )
-def test_a_write_by_s3_is_resolved_only_by_an_answer_that_no_late_attempt_can_belie(
-    versioning: str, kind: str, answers: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
+def test_a_write_by_s3_is_resolved_only_by_a_response_that_no_late_attempt_can_contradict(
+    versioning: str, kind: str, responses: list[Response | None], outcome: tuple[str, int | None], tmp_path: Path
 ) -> None:
-    assert written_down(kind, answers, tmp_path, S3("x", versioning)) == outcome
+    assert written_down(kind, responses, tmp_path, S3("x", versioning)) == outcome

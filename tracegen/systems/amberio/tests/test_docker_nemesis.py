@@ -66,7 +66,7 @@ async def _nobody() -> str:
 
 def started(root: Path, nemeses: Sequence[str]) -> Iterator[World]:
     need_engine()
-    scenario = AmberioScenario("x", "says", cluster=SHAPE, faults=tuple(planned(each).spec for each in nemeses))
+    scenario = AmberioScenario("x", "description", cluster=SHAPE, faults=tuple(planned(each).spec for each in nemeses))
     cluster = asyncio.run(cluster_on("docker", Amberio.with_mutants(), scenario, RunPaths(root)))
     assert isinstance(cluster, MachineCluster)
     with asyncio.Runner() as runner:

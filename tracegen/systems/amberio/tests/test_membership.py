@@ -45,7 +45,7 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
 
 @pytest.mark.deep
 @pytest.mark.parametrize("mutants", [(), ("move-quorum-of-the-target",), ("move-copies-without-promises",)])
-def test_tlc_judges_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
+def test_tlc_checks_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
     status = "refused" if mutants else "accepted"
     outcome = run_case(Case(1, scenario="members-swapped"), tmp_path, mutants, keep=True)
     verdict = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))

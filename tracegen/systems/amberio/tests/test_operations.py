@@ -14,7 +14,7 @@ from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run
 
-BEGIN = 'name = "story"\nsays = "Somebody writes, somebody reads."\nduration_s = 2.0\n'
+BEGIN = 'name = "story"\ndescription = "Somebody writes, somebody reads."\nduration_s = 2.0\n'
 
 
 def parsed(operations: str, more: str = "") -> AmberioScenario:

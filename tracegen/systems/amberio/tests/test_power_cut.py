@@ -54,7 +54,7 @@ def test_the_unmutated_server_loses_nothing_with_its_power(tmp_path: Path) -> No
 
 
 def test_a_server_that_does_not_sync_is_caught(tmp_path: Path) -> None:
-    """Its trace shows forgotten promises, unless the node itself sees that its disk went back, and sets it aside."""
+    """Its trace shows forgotten promises, unless the node itself detects the rollback, and quarantines the disk."""
     _, verdict = checked(RunPaths(tmp_path / "run"), ["skip-fsync"])
     assert verdict.status == "refused"
     assert refusals_of(verdict) or any("discarded its disk's data" in each for each in problems_of(verdict))

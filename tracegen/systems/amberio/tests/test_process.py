@@ -72,7 +72,7 @@ def test_a_death_that_nobody_asked_for_is_reported(tmp_path: Path) -> None:
 def test_a_node_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def main() -> None:
         monkeypatch.setenv("AMBERIO_STUB_EXIT", "2")
-        with pytest.raises(HarnessError, match=r"ended by itself with exit code 2\n.*told to end"):
+        with pytest.raises(HarnessError, match=r"ended by itself with exit code 2\n.*exiting on request"):
             async with stub_cluster(tmp_path):
                 pass
 

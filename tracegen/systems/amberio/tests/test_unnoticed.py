@@ -54,6 +54,6 @@ def test_an_operation_at_a_healthy_node_must_neither_fail_nor_take_long() -> Non
 
 def test_clients_notice_no_replica_that_hangs_unless_an_upload_waits_for_it(tmp_path: Path) -> None:
     seed = HANGING_EVERY - 1
-    assert simulate(hanging(seed), seed, RunPaths(tmp_path / "honest")).problems == []
+    assert simulate(hanging(seed), seed, RunPaths(tmp_path / "baseline")).problems == []
     found = run_case(Case(seed, "hangs"), tmp_path, ["part-waits-for-all"])
     assert found.by == ("run",) and "which no fault had hit" in found.headline

@@ -63,24 +63,24 @@ def refused_by_tlc(run: Path) -> dict[str, str]:
         return {traces.keys[key]: traces.id(replay.behaviour(key)[place]) for key, place in refused.items()}
 
 
-def asked_twice(honest: list[list[Line]]) -> list[Line]:
+def asked_twice(baseline: list[list[Line]]) -> list[Line]:
     """A story in which a read's request arrives twice, and is answered twice."""
-    story = next(story for story in honest if any(line["event"] == "Report" for line in story))
+    story = next(story for story in baseline if any(line["event"] == "Report" for line in story))
     place = next(place for place, line in enumerate(story) if line["event"] == "Report")
     return [*story[: place + 1], dict(story[place]), *story[place + 1 :]]
 
 
 def test_what_it_refuses_tlc_refuses_at_the_same_event_and_only_that(runs: list[RunPaths], tmp_path: Path) -> None:
     draw = random.Random("corruption")
-    honest = stories(runs[0].root, EVENTS_MAX)
+    baseline = stories(runs[0].root, EVENTS_MAX)
     composed = ComposedRun(NODES)
     wrong: dict[str, str] = {}
     for attempt in range(STORIES):
-        what, lines = corrupted(draw.choice(honest), draw)
+        what, lines = corrupted(draw.choice(baseline), draw)
         if can_be_ordered(lines):
             wrong[str(attempt)] = what
             composed.add(str(attempt), lines)
-    composed.add("asked twice", asked_twice(honest))
+    composed.add("asked twice", asked_twice(baseline))
     composed.write(tmp_path / "run")
     fast = {violation.key: event_of(violation).id for violation in check_traces(tmp_path / "run").anomalies}
     slow = refused_by_tlc(tmp_path / "run")

@@ -125,7 +125,7 @@ class _Process:
         elif kind == "NameStripe":
             yield r"<<t, r>> \in admits", (event.stripe, event.task) in self._admits
         elif kind == "RebuildShards":
-            known = code.mended(index for _, index in event.sources)
+            known = code.locally_recoverable(index for _, index in event.sources)
             yield "CanRebuild(c, IndexesOf(sources), wanted)", known >= {*event.indexes} or code.is_decodable(known)
         elif kind == "DenyStripe":
             yield r"{p \in pins : p[2] = r} = {}", not pins

@@ -60,7 +60,7 @@ class Server:
         folder, condition = RACES.get(self.bucket.flaw, ("", ""))
         if folder in message.key and condition in message.headers and not self.bucket.refusal(message):
             del message.headers[condition]
-            await self._meet_rival(message.key)
+            await self._wait_for_rival(message.key)
         try:
             message = message._replace(body=await reader.readexactly(int(message.headers.get("content-length", 0))))
         except asyncio.IncompleteReadError as cut:
@@ -79,7 +79,7 @@ class Server:
             await reader.read()
         return None if isinstance(trouble, str) else trouble or self._apply(message)
 
-    async def _meet_rival(self, key: str) -> None:
+    async def _wait_for_rival(self, key: str) -> None:
         if self._rivals[key].n_waiting:
             await self._rivals[key].abort()  # releases the first, and all that come later
         with suppress(asyncio.BrokenBarrierError):

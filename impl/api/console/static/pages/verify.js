@@ -21,7 +21,7 @@ export async function start(identity) {
     ask({
       title: "Verify now",
       text: `TLC runs on ${identity.node}, at low priority, and may take a gigabyte of memory. The cluster serves meanwhile.`,
-      fields: [choice("Judge the paths used in the last", "minutes", SPANS)],
+      fields: [choice("Check the paths used in the last", "minutes", SPANS)],
       verb: "Verify",
       request: ({ minutes }) => admin("POST", path, { minutes: Number(minutes) }, ["verify", "--minutes", minutes]),
       done: follow,

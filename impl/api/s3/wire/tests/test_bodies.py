@@ -115,11 +115,11 @@ def hashed_at_once(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(bodies, "HASHED_INLINE_BYTES", request.param)
 
 
-def patient(examples: int = 60) -> settings:
+def without_deadline(examples: int = 60) -> settings:
     return settings(max_examples=examples, deadline=None)
 
 
-@patient()
+@without_deadline()
 @given(wholes, cuts, algorithms, st.booleans())
 def test_a_body_comes_out_as_it_came_in_with_its_digests(
     whole: bytes, places: list[int], algorithm: Algorithm, is_declared: bool
@@ -133,7 +133,7 @@ def test_a_body_comes_out_as_it_came_in_with_its_digests(
     assert (body.md5, body.checksum) == (md5(whole).hex(), checksum)
 
 
-@patient()
+@without_deadline()
 @given(wholes, st.sampled_from(list(PAYLOADS.values())), st.lists(st.integers(0, 400), max_size=8), cuts, algorithms)
 def test_a_chunked_body_comes_out_decoded_with_its_trailer_checked(
     whole: bytes, payload: Payload, places: list[int], chunk_places: list[int], algorithm: Algorithm
@@ -153,7 +153,7 @@ def test_a_chunked_body_comes_out_decoded_with_its_trailer_checked(
     assert (body.md5, body.checksum) == (md5(whole).hex(), checksum if has_trailer else None)
 
 
-@patient()
+@without_deadline()
 @given(wholes, cuts, algorithms, st.integers(0, 299), st.integers(0, 7))
 def test_one_wrong_bit_fails_every_declared_digest_and_reading_on_does_not_help(
     whole: bytes, places: list[int], algorithm: Algorithm, at: int, bit: int
@@ -170,7 +170,7 @@ def test_one_wrong_bit_fails_every_declared_digest_and_reading_on_does_not_help(
             assert refused_twice(CheckedBody(arriving, payload, {}, declared), error)
 
 
-@patient()
+@without_deadline()
 @given(wholes, algorithms, algorithms)
 def test_a_trailer_that_is_wrong_or_missing_is_refused(whole: bytes, announced: Algorithm, sent: Algorithm) -> None:
     wrong = Checksum(sent, base64.b64encode(bytes(len(oracle(sent, whole).raw))).decode())
@@ -184,14 +184,14 @@ def test_a_trailer_that_is_wrong_or_missing_is_refused(whole: bytes, announced: 
         assert refused_twice(body, S3Error)
 
 
-@patient()
+@without_deadline()
 @given(wholes, cuts)
 def test_a_body_that_is_cut_short_never_ends_well(whole: bytes, places: list[int]) -> None:
     body = CheckedBody(Arriving(cut(whole, places), len(whole) + 1, BodyCutShort("gone")), UNSIGNED, {}, Declared())
     assert refused_twice(body, BodyCutShort)
 
 
-@patient()
+@without_deadline()
 @given(wholes, st.integers(0, 300))
 def test_what_is_too_large_is_refused_before_it_is_read(whole: bytes, bytes_max: int) -> None:
     arriving = Arriving([whole] if whole else [], len(whole))

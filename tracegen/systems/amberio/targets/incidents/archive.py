@@ -200,7 +200,7 @@ async def refusal_comes_late(site: IncidentSite) -> None:
     await site.put("a", size_bytes=1)
 
 
-async def import_meets_an_outage(site: IncidentSite) -> None:
+async def import_during_an_outage(site: IncidentSite) -> None:
     """While an import waits for the archive, no path that may be there is called missing, nor its bucket free."""
     site.bodies |= OLD
     site.archive.faults.outage = "refuses"
@@ -272,7 +272,7 @@ INCIDENTS: Final = {
     ),
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
     "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"quarantine_retry_s": 3600})),
-    "import-meets-an-outage": Incident(import_meets_an_outage, THREE, IMPORTING, EXISTING),
+    "import-during-an-outage": Incident(import_during_an_outage, THREE, IMPORTING, EXISTING),
     "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
     "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_lifetime_s=0.5)),
     "index-has-gaps": Incident(index_has_gaps, ONE, BACK),

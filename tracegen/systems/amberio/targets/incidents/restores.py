@@ -53,13 +53,13 @@ async def cluster_is_founded_again(site: IncidentSite) -> None:
     await site.start(*site.cluster.nodes)
 
 
-async def empty_nodes_meet(site: IncidentSite) -> None:
+async def empty_nodes_bootstrap(site: IncidentSite) -> None:
     """Without --init, empty nodes wait for each other, and then serve."""
     await site.lose_cluster()
     *first, last = site.cluster.nodes
     starting = asyncio.create_task(site.start(*first))
     await asyncio.sleep(A_WHILE_S)
-    expect("who serves before all have met", [node for node in first if site.cluster.sim_node(node).is_serving], [])
+    expect("who serves before all have connected", [node for node in first if site.cluster.sim_node(node).is_serving], [])
     await asyncio.gather(starting, site.start(last))
     await site.put("a")
 
@@ -76,7 +76,7 @@ async def non_member_is_emptied(site: IncidentSite) -> None:
     await starting
 
 
-async def answer_is_lost_with_the_power(site: IncidentSite) -> None:
+async def response_is_lost_in_a_power_cut(site: IncidentSite) -> None:
     """After a power cut of all nodes, a retry gets its first outcome, also if its condition no longer holds."""
     site.bodies["a"], same_id = b"once", {WRITE_ID: "w"}
     await site.must(201, "PUT", "a", b"once", **same_id)
@@ -133,11 +133,11 @@ INCIDENTS: Final = {
     "cluster-is-restored": Incident(cluster_is_restored, THREE),
     "one-node-is-restored": Incident(one_node_is_restored, THREE),
     "cluster-is-founded-again": Incident(cluster_is_founded_again, THREE),
-    "empty-nodes-meet": Incident(empty_nodes_meet, THREE),
-    "empty-nodes-without-replicas-meet": Incident(empty_nodes_meet, ClusterShape(2, 1, 1, slots=4)),
-    "empty-node-is-alone": Incident(empty_nodes_meet, ClusterShape(1, 1, 1, slots=4)),
+    "empty-nodes-bootstrap": Incident(empty_nodes_bootstrap, THREE),
+    "empty-nodes-without-replicas-bootstrap": Incident(empty_nodes_bootstrap, ClusterShape(2, 1, 1, slots=4)),
+    "empty-node-is-alone": Incident(empty_nodes_bootstrap, ClusterShape(1, 1, 1, slots=4)),
     "non-member-is-emptied": Incident(non_member_is_emptied, ClusterShape(4, slots=4, spares=1)),
-    "answer-is-lost-with-the-power": Incident(answer_is_lost_with_the_power, THREE),
+    "response-is-lost-in-a-power-cut": Incident(response_is_lost_in_a_power_cut, THREE),
     "ballots-have-run-ahead": Incident(ballots_have_run_ahead, ClusterShape(4, slots=1)),
     "init-follows-a-lost-disk": Incident(init_follows_a_lost_disk, ClusterShape(slots=4, disks_per_node=2)),
     "rolled-back-node-starts-alone": Incident(rolled_back_node_starts_alone, THREE),

@@ -92,7 +92,7 @@ class StoreWorkload:
         for _ in range(self._rng.randrange(6)):
             self._registers.begin()
         await self._parts.store.close()
-        async with self.process.may_fail():  # APSW passes on what a simulated disk says to the last checkpoint
+        async with self.process.may_fail():  # APSW propagates a simulated disk's error from the last checkpoint
             await self.process.store.close()
             self._model.expect(not self._registers.pending, "the store is closed, and steps have no answer")
 
@@ -219,9 +219,9 @@ class StoreWorkload:
         """Any scan that finds a corrupt row has it written again, or reported."""
         store = self.process.store
         walk = self._rng.choice((store.queries.registers_with_parts, store.queries.tombstones))
-        met = {row.path for row in (await walk("", len(PATHS))).corrupt}
+        detected = {row.path for row in (await walk("", len(PATHS))).corrupt}
         await asyncio.sleep(ROUND_S)
-        left = met.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
+        left = detected.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
         self._model.expect(not left or self.process.may_shed, f"a scan has found the corrupt rows {left}, to no effect")
 
     async def _while_corrupt(self) -> None:

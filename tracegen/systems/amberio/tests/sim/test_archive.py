@@ -125,7 +125,7 @@ def test_what_a_node_sent_happens_though_it_is_killed_and_outlives_it() -> None:
     world.run(script())
 
 
-def test_a_node_that_is_cut_off_gets_no_answer_and_the_others_go_on() -> None:
+def test_a_node_that_is_cut_off_gets_no_response_and_the_others_go_on() -> None:
     world = World()
     world.bucket.cut_off.add("n1")
 
@@ -163,7 +163,7 @@ def test_nothing_arrives_during_an_outage_and_everything_does_after_it(outage: A
     world.run(script())
 
 
-def test_an_outage_that_begins_while_a_request_is_worked_on_loses_the_answer() -> None:
+def test_an_outage_that_begins_while_a_request_is_worked_on_loses_the_response() -> None:
     world = World()
 
     async def script() -> None:
@@ -179,7 +179,7 @@ def test_an_outage_that_begins_while_a_request_is_worked_on_loses_the_answer() -
 
 
 @pytest.mark.parametrize("body", (b"small", LARGE), ids=("whole", "in parts"))
-def test_an_answer_that_is_lost_leaves_the_object_though_put_raised(body: bytes) -> None:
+def test_a_response_that_is_lost_leaves_the_object_though_put_raised(body: bytes) -> None:
     world = World()
     world.bucket.faults = BucketFaults(lose=1.0, only=frozenset({"put_object", "complete_upload"}))
 
@@ -195,7 +195,7 @@ def test_an_answer_that_is_lost_leaves_the_object_though_put_raised(body: bytes)
     world.run(script())
 
 
-def test_throttling_refuses_and_says_when_to_come_again() -> None:
+def test_throttling_refuses_and_says_when_to_retry() -> None:
     world = World()
     world.bucket.faults = BucketFaults(throttle=1.0, retry_after_s=2.0)
 

@@ -25,7 +25,7 @@ def of_every_kind(seed: int, root: Path) -> RunPaths:
         for turn, nemesis in enumerate(("kill", "power_cut", "pause", "restart"))
     )
     scenario = AmberioScenario(
-        "exact", "says", "tests", 2.6, seed, ClusterShape(3, 3, 2), LOAD, faults=faults, path=Path("exact.toml")
+        "exact", "description", "tests", 2.6, seed, ClusterShape(3, 3, 2), LOAD, faults=faults, path=Path("exact.toml")
     )
     run_paths = RunPaths(root / str(seed))
     simulate(scenario, seed, run_paths)

@@ -43,7 +43,7 @@ SIMULATOR_NEMESES = ("disk_error", "bit_rot", "mangle", "half_open", "glitches")
 
 def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> AmberioScenario:
     return AmberioScenario(
-        "one", "says", "tests", duration_s, 1, ClusterShape(3, 3, 2), LOAD, faults=faults, path=Path("one.toml")
+        "one", "description", "tests", duration_s, 1, ClusterShape(3, 3, 2), LOAD, faults=faults, path=Path("one.toml")
     )
 
 
