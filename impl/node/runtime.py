@@ -105,17 +105,7 @@ class NodeRuntime(JobGroup):
 
         # The replica
         self._leases = ReadLeases(clock, context.settings.advanced)
-        grants = Grants(context.topology.nodes, self._recall_lease, context.tracer, clock, context.settings.advanced)
-        context.epochs.follow(lambda membership: grants.admit(membership.nodes()))
-        pinning = PartPinning(
-            context,
-            uploads,
-            stripes.names,
-            grants,
-            in_archive=lambda path, head: fetcher.source(path, head) if fetcher else None,
-            on_accepted=lambda path, head: self._striping.on_accepted(path, head),
-        )
-        replica = Replica(context, pinning, grants)
+        pinning, replica = self._build_replica(stripes, fetcher)
         progress = MoveProgress()
         calls = MoveCalls(context.topology.node_id, context.peers, Inventory(context, replica, progress).respond)
 
@@ -131,13 +121,7 @@ class NodeRuntime(JobGroup):
         lister = Lister(context, reader)
         context.epochs.follow(lambda _: lister.follow())
         requests = RequestHandlers(coordinator, reader, lister, uploads, self._leases)
-        tiering = importer = None
-        if archive and fetcher:
-            shipper = Shipper(context, archive.tier, reader, uploads, fetcher)
-            importer = Importer(
-                context, archive.tier, reader, coordinator, scan=context.settings.init_scan, on_bucket=on_bucket
-            )
-            tiering = Tiering(context, archive, fetcher, shipper, importer, lister)
+        tiering = _build_tiering(context, archive, fetcher, requests, on_bucket) if archive and fetcher else None
         self.tiering: Tiering | None = tiering
         self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
 
@@ -149,22 +133,11 @@ class NodeRuntime(JobGroup):
         self.rejoiner = Rejoiner(context, requests, calls, unfinished, self.moves.rejoin)
 
         # Links from other nodes
-        handlers = NodeHandlers(
-            self._fence_disk, read_repair.on_report, self._leases.release, calls.serve, self._striping
-        )
-        self._peer_server = PeerServer(context.endpoint, context.peers, replica, context.parts, handlers)
+        self._peer_server = self._build_peer_server(replica, read_repair, calls)
         self.rpc = self._peer_server.upgrade
         context.store.watermarks.follow(WatermarkPacer(context.marks, clock, self._peer_server.report_watermarks))
 
-        maintenance = JobGroup(
-            self.healer,
-            deletions,
-            TombstoneCollector(context, replica, grace_s=healing.tombstone_grace_s, may_forget=self._is_import_done),
-            gc,
-            Scrubber(context, uploads, bytes_per_s=healing.scrub_bytes_per_s),
-            RowScrubber(context, healing.scrub_row_bytes_per_s),
-            is_enabled=healing.enabled,
-        )
+        maintenance = self._build_maintenance(replica, deletions, gc)
         super().__init__(
             BackgroundTask("watermarks", context.marks.keep, every(clock, WATERMARKS_EVERY_S), waits_first=True),
             BackgroundTask(
@@ -180,7 +153,7 @@ class NodeRuntime(JobGroup):
             self._striping,
             self.moves,
             log_tier,
-            importer,
+            tiering.importer if tiering else None,
         )
 
     def start(self) -> None:
@@ -214,6 +187,39 @@ class NodeRuntime(JobGroup):
         yield metrics.SLOTS_WITHOUT_QUORUM.of(slots_without_quorum(context))
         yield metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
 
+    def _build_replica(self, stripes: StripeStore, fetcher: Fetcher | None) -> tuple[PartPinning, Replica]:
+        context, clock = self.context, self.context.clock
+        grants = Grants(context.topology.nodes, self._recall_lease, context.tracer, clock, context.settings.advanced)
+        context.epochs.follow(lambda membership: grants.admit(membership.nodes()))
+        pinning = PartPinning(
+            context,
+            self._uploads,
+            stripes.names,
+            grants,
+            in_archive=lambda path, head: fetcher.source(path, head) if fetcher else None,
+            on_accepted=lambda path, head: self._striping.on_accepted(path, head),
+        )
+        return pinning, Replica(context, pinning, grants)
+
+    def _build_peer_server(self, replica: Replica, read_repair: ReadRepair, calls: MoveCalls) -> PeerServer:
+        context = self.context
+        handlers = NodeHandlers(
+            self._fence_disk, read_repair.on_report, self._leases.release, calls.serve, self._striping
+        )
+        return PeerServer(context.endpoint, context.peers, replica, context.parts, handlers)
+
+    def _build_maintenance(self, replica: Replica, deletions: DeletionAgreement, gc: GarbageCollector) -> JobGroup:
+        context, healing = self.context, self.context.settings.healing
+        return JobGroup(
+            self.healer,
+            deletions,
+            TombstoneCollector(context, replica, grace_s=healing.tombstone_grace_s, may_forget=self._is_import_done),
+            gc,
+            Scrubber(context, self._uploads, bytes_per_s=healing.scrub_bytes_per_s),
+            RowScrubber(context, healing.scrub_row_bytes_per_s),
+            is_enabled=healing.enabled,
+        )
+
     async def _recall_lease(self, holder: str, path: str, timeout_s: float) -> None:
         if holder == self.context.topology.node_id:
             self._leases.release(path)
@@ -229,3 +235,12 @@ class NodeRuntime(JobGroup):
     def _is_import_done(self) -> bool:
         """The import cannot tell a forgotten deletion from a path never written, and would bring the object back."""
         return self.tiering is None or self.tiering.importer.progress.is_done
+
+
+def _build_tiering(
+    context: NodeContext, archive: ArchiveMonitor, fetcher: Fetcher, requests: RequestHandlers, on_bucket: OnBucket
+) -> Tiering:
+    reader, scan = requests.reader, context.settings.init_scan
+    shipper = Shipper(context, archive.tier, reader, requests.uploads, fetcher)
+    importer = Importer(context, archive.tier, reader, requests.coordinator, scan=scan, on_bucket=on_bucket)
+    return Tiering(context, archive, fetcher, shipper, importer, requests.lister)

@@ -91,13 +91,7 @@ def mutants_command(
     if backend != "sim" and (target or blind or together or everywhere or ranked):
         raise HarnessError("these options are for the simulator; add --backend sim")
     chosen, best = parse_seeds(seeds), read_seeds(ranked) if ranked else ()
-    names = [str(file) for each in only or () for file in catalogue.files_at(Path(each))]
-    mutants = {
-        name: catalogue.find(name)
-        for name in names or (catalogue.names(target) if backend == "sim" else on_real_nodes())
-    }
-    for name in mutants:
-        catalogue.changes_of([name])
+    mutants = _select(only or (), backend, target)
     if backend != "sim":
         plan = {name: real_cases(name, backend) for name in mutants}
         baselines = real_baselines(chosen or (() if only else REAL_BASELINE_SEEDS), backend)
@@ -115,10 +109,11 @@ def mutants_command(
         _execute(again, dict.fromkeys(mutants, tuple(map(Case, best))), together)
         search.measure(baselines)
     records = {name: search.records[name] for name in mutants}
+    with_ranked = again.records if best else {}
     if as_json:
-        echo_json({"mutants": records, "ranked": again.records if best else {}, "baselines": search.baselines})
+        echo_json({"mutants": records, "ranked": with_ranked, "baselines": search.baselines})
     console = Terminal(stderr=as_json, markup=False)
-    console.print(_table(records, again.records if best else {}))
+    console.print(_table(records, with_ranked))
     raise typer.Exit(_conclude(records, [*search.baselines.values()], console, must_be_adequate=backend != "sim"))
 
 
@@ -127,6 +122,18 @@ def _list(names: Sequence[str]) -> None:
     for name in names:
         echo(f"{name:{width}}  {catalogue.find(name).breaks}")
     echo(f"{len(names)} mutants, {len({*names} & {*on_real_nodes()})} of them with a scenario for real nodes")
+
+
+def _select(only: Sequence[str], backend: str, target: str | None) -> dict[str, Mutant]:
+    """The named mutants, or all for this backend and target. Fails early if one does not apply."""
+    names = [str(file) for each in only for file in catalogue.files_at(Path(each))]
+    mutants = {
+        name: catalogue.find(name)
+        for name in names or (catalogue.names(target) if backend == "sim" else on_real_nodes())
+    }
+    for name in mutants:
+        catalogue.changes_of([name])
+    return mutants
 
 
 def _own_cases(mutant: Mutant, target: str | None, seeds: Sequence[int], *, is_blind: bool) -> list[Case]:

@@ -89,20 +89,13 @@ def sim_command(
         passed = _follow(_ranking(results, rank) if rank else results, len(cases), tally, console, progress)
         refused = [each for each in tally.failing if each.kept and {TRACE, HISTORY} & set(each.by)]
         sample = refused + (passed[tlc_every - 1 :: tlc_every] if keep_all else passed) if tlc_every else []
-        for number, result in enumerate(sample, start=1):
-            progress.notify(f"TLC checks run {number} of {len(sample)}")
-            if tally.compare_with_tlc(result) and not (result.found or keep_all):
-                shutil.rmtree(result.kept, ignore_errors=True)
+        _check_with_tlc(sample, tally, progress, keep_all=keep_all)
     if shrink and find_target(target).generator:
         _shrink_first(tally, console)
     if as_json:
         echo_json(tally.as_dict())
     else:
-        if (faults := tally.table()).rows:
-            console.print(faults)
-        if tally.reached:
-            console.print(tally.seldom())
-        console.print("\n".join([*tally.disagreements, *tally.unchecked, *tally.lines()]))
+        _print_summary(tally, console)
     verdict = tally.verdict(is_mutated=bool(mutant))
     if junit:
         junit.write_bytes(as_junit(verdict))
@@ -134,6 +127,22 @@ def _follow(
         pace = f"{tally.runs_a_minute:,.0f} a minute, {(count - tally.runs) / tally.runs_a_minute:.0f} min left"
         progress.notify(f"{tally.runs} of {count} runs, {len(tally.failing)} failures, {pace}")
     return passed
+
+
+def _check_with_tlc(sample: list[RunResult], tally: SearchTally, progress: Progress, *, keep_all: bool) -> None:
+    """Compare each verdict with TLC's. Unless `keep_all`, delete the runs that both accept."""
+    for number, result in enumerate(sample, start=1):
+        progress.notify(f"TLC checks run {number} of {len(sample)}")
+        if tally.compare_with_tlc(result) and not (result.found or keep_all):
+            shutil.rmtree(result.kept, ignore_errors=True)
+
+
+def _print_summary(tally: SearchTally, console: Console) -> None:
+    if (faults := tally.table()).rows:
+        console.print(faults)
+    if tally.reached:
+        console.print(tally.seldom())
+    console.print("\n".join([*tally.disagreements, *tally.unchecked, *tally.lines()]))
 
 
 def _ranking(results: Iterator[RunResult], file: Path) -> Iterator[RunResult]:
