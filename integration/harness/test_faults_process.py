@@ -26,7 +26,9 @@ def test_a_minority_that_dies_is_not_missed_and_comes_back_current(nodes: Nodes)
     assert nodes.page("n3", prefix="kept")["items"][0]["generation"] == 2
 
 
-def test_without_a_majority_nothing_is_acknowledged_and_an_uncertain_outcome_is_reported_as_unknown(nodes: Nodes) -> None:
+def test_without_a_majority_nothing_is_acknowledged_and_an_uncertain_outcome_is_reported_as_unknown(
+    nodes: Nodes,
+) -> None:
     nodes.put("n1", "alone", b"before")
     nodes.kill("n2")
     nodes.kill("n3")

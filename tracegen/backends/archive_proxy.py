@@ -25,7 +25,7 @@ WRITES: Final = ("PUT", "POST", "DELETE")
 _OF_A_HOP: Final = (b"connection", b"keep-alive", b"expect", b"transfer-encoding", b"content-length")
 _ERROR: Final = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{}</Code><Message>{}</Message></Error>"
 
-Fate = Literal["cut request", "cut answer", "throttle", "lose", "late"]
+Fate = Literal["cut request", "cut response", "throttle", "lose", "late"]
 
 
 class Request:
@@ -141,13 +141,13 @@ class ArchiveProxy:
             return
         if faults.refuses(request.key):
             self.way.done["refuse"] += 1
-            client.answer(_failure(request, 403, "AccessDenied", "Access Denied"))
+            client.respond(_failure(request, 403, "AccessDenied", "Access Denied"))
             return
         if fate is not None:
             self.way.done[fate.partition(" ")[0]] += 1
         match fate:
             case "throttle":
-                client.answer(_failure(request, 503, "SlowDown", "please reduce your request rate"))
+                client.respond(_failure(request, 503, "SlowDown", "please reduce your request rate"))
                 return
             case "cut request":
                 client.end()
@@ -159,15 +159,15 @@ class ArchiveProxy:
         response = await self._ask(request)
         if self._is_kept_away(client):
             return
-        if fate == "cut answer":
-            client.answer(response[: len(response) // 2])
+        if fate == "cut response":
+            client.respond(response[: len(response) // 2])
             client.end()
         elif fate == "lose" and (is_half or not faults.lose):
             client.end()  # even if the fault is over by now, as no response will follow
         elif fate == "lose":
             client.is_silent = True
         else:
-            client.answer(response)
+            client.respond(response)
 
     async def _hold_back(self, seconds: float) -> None:
         self.late += 1
@@ -181,7 +181,7 @@ class ArchiveProxy:
         shares: Sequence[tuple[float, Fate]] = (
             (faults.throttle, "throttle"),
             (faults.cut / 2, "cut request"),
-            (faults.cut / 2, "cut answer"),
+            (faults.cut / 2, "cut response"),
             (faults.lose, "lose"),
             (faults.late if request.is_write else 0.0, "late"),
         )
@@ -267,7 +267,7 @@ class _Client(asyncio.Protocol):
         if self._proxy.is_refusing():
             self.end()
         elif expected and self._proxy.way.faults.outage is None:
-            self.answer(b"HTTP/1.1 100 Continue\r\n\r\n")
+            self.respond(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def on_body(self, body: bytes) -> None:
         self._request.body += body
@@ -278,10 +278,10 @@ class _Client(asyncio.Protocol):
         request, self._request = self._request, Request()
         self._proxy.take(request, self)
 
-    def answer(self, answer: bytes) -> None:
+    def respond(self, response: bytes) -> None:
         """Send the response, if the connection is still open."""
         if self._transport is not None:
-            self._transport.write(answer)
+            self._transport.write(response)
 
     def end(self) -> None:
         """Reset the connection."""

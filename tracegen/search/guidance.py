@@ -67,7 +67,9 @@ class Guide:
         varied = known.scenario
         for way in ways:
             varied = way(self._rng, varied, self._draw(seed))
-        return replace(varied, name=f"swarm-{seed}", description=f"Variation {seed} of {known.scenario.name}.", seed=seed)
+        return replace(
+            varied, name=f"swarm-{seed}", description=f"Variation {seed} of {known.scenario.name}.", seed=seed
+        )
 
     def report(self, seed: int, scenario: AmberioScenario, tuples: Iterable[Reached]) -> frozenset[Reached]:
         """Report what a run reached. Returns the part that is new."""

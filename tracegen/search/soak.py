@@ -127,7 +127,9 @@ def draw(
         more = rng.choice(others)
         faults = (*faults, more)
         description = f"{description} And {more.nemesis} of {more.target} at {more.at_s:g} s."
-    return replace(base, name=f"soak-{base.name}", description=description, seed=seed, faults=faults, prefix=base.key_prefix)
+    return replace(
+        base, name=f"soak-{base.name}", description=description, seed=seed, faults=faults, prefix=base.key_prefix
+    )
 
 
 def draw_for(system: System, seed: int) -> Scenario:

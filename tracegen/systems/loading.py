@@ -88,7 +88,9 @@ def default_scenario(
         faults = [kind for kind in system.faults if kind in system.own_faults() or not system.running_at]
     rotation = Rotation(tuple(dict.fromkeys(faults)), fault_s)
     description = f"In turn: {', '.join(rotation.faults)}." if faults else "No faults."
-    scenario = Scenario(system.name, description, duration_s=duration_s, rotation=rotation, clients=ClientLoad(**clients))
+    scenario = Scenario(
+        system.name, description, duration_s=duration_s, rotation=rotation, clients=ClientLoad(**clients)
+    )
     return system.bound(scenario)
 
 

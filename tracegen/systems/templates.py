@@ -1,4 +1,4 @@
-"""The requests of a TOML plug-in: Jinja templates of an HTTP request or a command, and expressions over the answer."""
+"""The requests of a TOML plug-in: Jinja templates of an HTTP request or a command, and expressions on the response."""
 
 import base64
 import http.client
@@ -107,21 +107,21 @@ def render(source: str, variables: Variables) -> str:
         raise HarnessError(f"the template {source!r} is wrong: {error}; it can use {', '.join(variables)}") from None
 
 
-def _body(answer: http.client.HTTPResponse) -> bytes:
-    body = answer.read(RESPONSE_BYTES_MAX + 1)
+def _body(response: http.client.HTTPResponse) -> bytes:
+    body = response.read(RESPONSE_BYTES_MAX + 1)
     if len(body) > RESPONSE_BYTES_MAX:
-        raise UnexpectedResponse(f"the answer is longer than {RESPONSE_BYTES_MAX:,} bytes")
-    if answer.length:  # a read with a limit does not check this
-        raise http.client.IncompleteRead(body, answer.length)
+        raise UnexpectedResponse(f"the response is longer than {RESPONSE_BYTES_MAX:,} bytes")
+    if response.length:  # a read with a limit does not check this
+        raise http.client.IncompleteRead(body, response.length)
     return body
 
 
-def _evaluate(source: str, variables: Variables, answer: str) -> Any:
+def _evaluate(source: str, variables: Variables, response: str) -> Any:
     try:
         value = _expression(source)(**variables)
         bool(value)  # raises if it is undefined
     except (jinja2.TemplateError, ValueError, TypeError) as error:
-        raise UnexpectedResponse(f"{source!r} fails ({error}) on {answer}") from None
+        raise UnexpectedResponse(f"{source!r} fails ({error}) on {response}") from None
     return value
 
 

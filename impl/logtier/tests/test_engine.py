@@ -26,7 +26,9 @@ def newest(log: list[LogRow], key: str, at: int) -> LogRow | None:
 
 @settings(max_examples=60, deadline=None)
 @given(steps, st.randoms(use_true_random=True))
-def test_a_read_is_exact_or_its_response_was_purged(steps: list[list[tuple[str, int]] | str], rng: random.Random) -> None:
+def test_a_read_is_exact_or_its_response_was_purged(
+    steps: list[list[tuple[str, int]] | str], rng: random.Random
+) -> None:
     log: list[LogRow] = []
     with tempfile.TemporaryDirectory(dir=QUICK) as directory, closing(RealFiles(Path(directory))) as files:
         engine = HotEngine(files, SMALL)

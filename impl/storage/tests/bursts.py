@@ -89,11 +89,11 @@ class Burst:
         else:
             self._store.registers.apply_then(step.path, slot_of(step.path), step.decide, on_response)
 
-    def _on_response(self, step: Step, answer: Response) -> None:
+    def _on_response(self, step: Step, response: Response) -> None:
         if not self._is_dead():
-            self.responses.append((step, answer))
+            self.responses.append((step, response))
         self._unanswered.discard(id(step))
-        if isinstance(answer, DiskFull) and self._may_ask_again:
+        if isinstance(response, DiskFull) and self._may_ask_again:
             self._may_ask_again -= 1
             again = msgspec.structs.replace(step)
             self.asked.append(again)

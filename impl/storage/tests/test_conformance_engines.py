@@ -23,7 +23,7 @@ from impl.storage.engine import Batch
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
 from impl.storage.memory import MemoryQuota
 from impl.storage.tests.engines import QUICK
-from impl.storage.tests.model import Model, query_results, batches
+from impl.storage.tests.model import Model, batches, query_results
 from impl.storage.tests.power import PoweredFiles, Trouble
 
 TROUBLES: Final = get_args(Trouble)

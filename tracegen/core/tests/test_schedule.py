@@ -33,7 +33,9 @@ def fault_specs(draw: st.DrawFn) -> FaultSpec:
 
 def scenario_of(faults: list[FaultSpec], nodes: int = 3) -> AmberioScenario:
     shape = ClusterShape(nodes, nodes, nodes // 2 + 1)
-    return AmberioScenario("x", "description", "group", 60.0, 1, shape, LoadShape(), faults=tuple(faults), path=Path("x.toml"))
+    return AmberioScenario(
+        "x", "description", "group", 60.0, 1, shape, LoadShape(), faults=tuple(faults), path=Path("x.toml")
+    )
 
 
 @given(st.lists(fault_specs(), max_size=4), SEEDS)

@@ -50,7 +50,10 @@ class SlowCluster:
 
 def injected(root: Path, *specs: FaultSpec, rate_per_s: float = 1000.0, breaks_at_s: float = 0.0) -> list[Fault]:
     faults = plan(
-        AmberioScenario("slow", "description", "tests", 9.0, 1, ClusterShape(3, 3, 2), LoadShape(), faults=specs, path=root), 1
+        AmberioScenario(
+            "slow", "description", "tests", 9.0, 1, ClusterShape(3, 3, 2), LoadShape(), faults=specs, path=root
+        ),
+        1,
     )
     cluster = cast(Cluster, SlowCluster(breaks_at_s))
 

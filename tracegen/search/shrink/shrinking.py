@@ -66,7 +66,8 @@ def shrink(run_paths: RunPaths, budget_s: float = BUDGET_S, notify: Notify = lam
         lines = _timeline_of(last, small) if last.run.exists() else []
         return Shrunk(
             scenario=replace(
-                small, description=f"Shrunk: {verdict.anomalies[0].explanation}" if verdict.anomalies else small.description
+                small,
+                description=f"Shrunk: {verdict.anomalies[0].explanation}" if verdict.anomalies else small.description,
             ),
             mutants=report.mutants,
             verdict=verdict,

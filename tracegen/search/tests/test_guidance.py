@@ -155,7 +155,9 @@ def test_what_reaches_something_rare_is_varied_more_than_what_all_runs_reach() -
         scenario = guide.next(seed)
         guide.report(seed, scenario, rare if seed == 5 or "drawn-5" in scenario.description else common)
     proposed = [guide.next(seed).description for seed in range(200, 300)]
-    assert sum("drawn-5" in description or "swarm" in description for description in proposed) > sum("drawn-1." in description for description in proposed)
+    assert sum("drawn-5" in description or "swarm" in description for description in proposed) > sum(
+        "drawn-1." in description for description in proposed
+    )
     assert guide.reached == rare
 
 

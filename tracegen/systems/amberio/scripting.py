@@ -79,6 +79,6 @@ def xml(**elements: object) -> str:
     return "".join(f"<{name}>{content}</{name}>" for name, content in elements.items())
 
 
-def texts(answer: Response, name: str) -> list[str]:
+def texts(response: Response, name: str) -> list[str]:
     """The text of each element of this name."""
-    return [each.text or "" for each in ElementTree.fromstring(answer.body).iterfind(f".//{{*}}{name}")]
+    return [each.text or "" for each in ElementTree.fromstring(response.body).iterfind(f".//{{*}}{name}")]

@@ -67,7 +67,9 @@ class BlockServer(System):
         self.running_at = {} if server else {SERVER: "elsewhere:0"}  # only `connect` knows its addresses
         self.faults = ("crash",) if server or crash else ()
         description, rotation = "Random requests, cut off in each round.", Rotation(tuple(self.faults), for_s=0.0)
-        self.scenario = Scenario("block", description, duration_s=0.0, seed=plan.seed, rotation=rotation, system=self.name)
+        self.scenario = Scenario(
+            "block", description, duration_s=0.0, seed=plan.seed, rotation=rotation, system=self.name
+        )
 
     def command(self, node: Node) -> list[str]:
         return ["bash", "-c", f"cd {shlex.quote(str(self.folder))}; {self._server}"]

@@ -55,14 +55,14 @@ class Server(ThreadingTCPServer):
             with closing(HTTPConnection(self.primary, timeout=FORWARD_S)) as connection:
                 connection.request("GET" if value is None else "PUT", key, value)
                 response = connection.getresponse()
-                answer = response.status, response.read()
+                result = response.status, response.read()
         except (OSError, HTTPException):
             if value is None and self.reads == "cached":
                 return self.cache.get(key, (404, b""))
             return 504, b"the primary does not answer"
         if value is None:
-            self.cache[key] = answer
-        return answer
+            self.cache[key] = result
+        return result
 
 
 class Handler(BaseHTTPRequestHandler):

@@ -24,7 +24,9 @@ def stub_system(scenario: AmberioScenario, run_paths: RunPaths) -> Amberio:
 def stub_cluster(
     root: Path, nodes: int = 2, *, keep: bool = False, archive: ArchiveShape = NO_ARCHIVE
 ) -> AbstractAsyncContextManager[ProcessCluster]:
-    scenario = AmberioScenario("stubs", "description", cluster=ClusterShape(nodes, nodes, nodes // 2 + 1), archive=archive)
+    scenario = AmberioScenario(
+        "stubs", "description", cluster=ClusterShape(nodes, nodes, nodes // 2 + 1), archive=archive
+    )
     return running(ProcessCluster(stub_system(scenario, RunPaths(root)), RunPaths(root), keep=keep))
 
 

@@ -80,7 +80,7 @@ def written_down(
 
 
 @pytest.mark.parametrize(
-    ("kind", "answers", "outcome"),
+    ("kind", "responses", "outcome"),
     [
         ("delete", [APPLIED], ("ok", 2)),
         ("delete", [None, REPLAYED], ("ok", 2)),
@@ -100,7 +100,7 @@ def test_a_write_is_resolved_only_by_a_response_that_no_late_attempt_can_contrad
 
 
 @pytest.mark.parametrize(
-    ("versioning", "kind", "answers", "outcome"),
+    ("versioning", "kind", "responses", "outcome"),
     [
         ("enabled", "put", [None, MADE], ("ok", 2)),
         ("enabled", "put", [UNDONE, MADE], ("failed", None)),

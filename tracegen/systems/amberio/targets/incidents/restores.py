@@ -59,7 +59,9 @@ async def empty_nodes_bootstrap(site: IncidentSite) -> None:
     *first, last = site.cluster.nodes
     starting = asyncio.create_task(site.start(*first))
     await asyncio.sleep(A_WHILE_S)
-    expect("who serves before all have connected", [node for node in first if site.cluster.sim_node(node).is_serving], [])
+    expect(
+        "who serves before all have connected", [node for node in first if site.cluster.sim_node(node).is_serving], []
+    )
     await asyncio.gather(starting, site.start(last))
     await site.put("a")
 

@@ -221,7 +221,9 @@ class StoreWorkload:
         walk = self._rng.choice((store.queries.registers_with_parts, store.queries.tombstones))
         detected = {row.path for row in (await walk("", len(PATHS))).corrupt}
         await asyncio.sleep(ROUND_S)
-        left = detected.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
+        left = (
+            detected.intersection(row.path for row in (await walk("", len(PATHS))).corrupt) - self._registers.reported
+        )
         self._model.expect(not left or self.process.may_shed, f"a scan has found the corrupt rows {left}, to no effect")
 
     async def _while_corrupt(self) -> None:

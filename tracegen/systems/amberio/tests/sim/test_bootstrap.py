@@ -32,7 +32,7 @@ def test_nodes_not_informed_that_their_disks_are_new_ask_each_other_and_serve(
 STOPPED_EARLY = """
 name = "stopped-early"
 group = "test"
-description = "A node is stopped while it still asks another one, which has lost its disk, how far its own disk had come."
+description = "A node is stopped while it asks another one, which has lost its disk, for its own watermark."
 duration_s = 4.0
 [cluster]
 nodes = 2
