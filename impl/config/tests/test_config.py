@@ -187,7 +187,10 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (with_nodes(node_id="a b"), "nodes[0].node_id is a b: use 1 to 32 letters, digits"),
         (with_nodes(node_id="n" * 33), "nodes[0].node_id is nnn"),
         (with_nodes(disks=[{"path": "a"}, {"path": "b"}, {"path": "a"}]), "/a: another disk of this node has it"),
-        (with_nodes(disks=[{"path": f"/{n}"} for n in range(33)]), "nodes[0].disks is a list of 33: a node has at most 32"),
+        (
+            with_nodes(disks=[{"path": f"/{n}"} for n in range(33)]),
+            "nodes[0].disks is a list of 33: a node has at most 32",
+        ),
         (with_nodes(disks=[{"path": "/a", "weight": 0}]), "disks[0].weight is 0: use a number above 0"),
         (with_nodes(disks=[{"path": "/a", "weight": float("inf")}]), "disks[0].weight is inf: use a number above 0"),
         (with_nodes(disks=[{"weight": 1}]), "disks[0].path is missing: give a path"),
