@@ -4,7 +4,6 @@ import re
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
-from itertools import repeat
 from typing import Final
 from urllib.parse import quote
 from xml.sax.saxutils import escape
@@ -28,7 +27,7 @@ def xml_text(text: str) -> str:
     represent some of them, and a strict parser then reports an error. That is better than a substitute: a client would
     continue its listing from a key that we never sent.
     """
-    if PLAIN.fullmatch(text):
+    if text.isalnum() or PLAIN.fullmatch(text):
         return text
     escaped = escape(text, _QUOTES)
     if escaped.isprintable():
@@ -58,13 +57,13 @@ def epoch_ms(moment: datetime) -> int:
 
 def iso_time(at_ms: int) -> str:
     """Milliseconds since the epoch as `2009-10-12T17:50:30.000Z`."""
-    return iso_times((at_ms,))[0]
+    day, ms = divmod(at_ms, _DAY_MS)
+    return f"{_day(day)}{_MINUTES[ms // 60_000]}{_SECONDS[ms // 1000 % 60]}{_MS[ms % 1000]}"
 
 
 def iso_times(times_ms: Iterable[int]) -> list[str]:
     """`iso_time` of each."""
-    days = map(divmod, times_ms, repeat(_DAY_MS))
-    return [f"{_day(day)}{_MINUTES[ms // 60_000]}{_SECONDS[ms // 1000 % 60]}{_MS[ms % 1000]}" for day, ms in days]
+    return [iso_time(at_ms) for at_ms in times_ms]
 
 
 @lru_cache(maxsize=4096)

@@ -139,25 +139,29 @@ def _typed(field: _Field, schema: inspect.Type) -> _Field:
 def _write_fields(parent: msgspec.Struct, encodes_keys: bool) -> str:
     """Builds text: a page of a listing has thousands of elements, and a tree of them costs several times as much."""
     pieces = []
-    for field in _fields(type(parent)).values():
-        value = getattr(parent, field.attribute)
-        if value is None or field.name == XSI_TYPE:
-            continue
-        if field.is_repeated:
-            items = "".join([_write_value(field, each, encodes_keys) for each in value])
-            pieces.append(f"<{field.name}>{items}</{field.name}>" if field.item else items)
-        else:
-            pieces.append(_write_value(field, value, encodes_keys))
+    for attribute, start, write_value, end in _writers(type(parent), encodes_keys):
+        if (value := getattr(parent, attribute)) is not None:
+            pieces.append(f"{start}{write_value(value)}{end}")
     return "".join(pieces)
 
 
-def _write_value(field: _Field, value: Any, encodes_keys: bool) -> str:
-    if field.markup is not None:
-        return field.markup(value)
-    if field.struct is not None:  # the members of a union are named by their tags
-        return element(value.__struct_config__.tag or field.item or field.name, value, encodes_keys)
+@cache
+def _writers(kind: type, encodes_keys: bool) -> list[tuple[str, str, Callable[[Any], str], str]]:
+    return [(each.attribute, *_writer(each, encodes_keys)) for each in _fields(kind).values() if each.name != XSI_TYPE]
+
+
+def _writer(field: _Field, encodes_keys: bool) -> tuple[str, Callable[[Any], str], str]:
+    """The text before a field's value, the function that writes the value, and the text after it."""
     name = field.item or field.name
-    return f"<{name}>{url_encoded(value) if encodes_keys and field.is_key else field.write(value)}</{name}>"
+    if field.is_repeated:
+        start, write_item, end = _writer(field._replace(is_repeated=False), encodes_keys)
+        before, after = (f"<{field.name}>", f"</{field.name}>") if field.item else ("", "")
+        return before, lambda items: "".join([f"{start}{write_item(each)}{end}" for each in items]), after
+    if field.markup is not None:
+        return "", field.markup, ""
+    if field.struct is not None:  # the members of a union are named by their tags
+        return "", lambda value: element(value.__struct_config__.tag or name, value, encodes_keys), ""
+    return f"<{name}>", url_encoded if encodes_keys and field.is_key else field.write, f"</{name}>"
 
 
 def _read_fields(parent: Element, fields: Mapping[str, _Field]) -> dict[str, Any]:
