@@ -101,7 +101,7 @@ class S3Api:
         began_s = self._clock.monotonic_s()
         seq: HeaderPairs = ()
         try:
-            with sequences.viewing(request) as view:
+            with sequences.Viewing(request) as view:
                 response = await self._respond(request)
             seq = sequences.headers_of(view)
         except Exception as error:
@@ -114,7 +114,9 @@ class S3Api:
         if _responds_instead_of_continue(request):
             request.keep_alive = False
         ids = (("x-amz-request-id", request.request_id), ("x-amz-id-2", self._node.node_id))
-        headers = (*ids, *seq, *response.headers, *await self._cross_origin.headers(request))
+        headers = ids + seq + response.headers
+        if b"origin" in request.headers:
+            headers += await self._cross_origin.headers(request)
         return Response(response.status, headers, response.body, response.length)
 
     def render_http_error(self, request: Request, error: AmberioError) -> Response:
@@ -149,7 +151,8 @@ class S3Api:
         arguments = query_arguments(request.query)
         if about.bucket is None and (request.method == "POST" or "Action" in arguments):
             return await self._iam(request)
-        headers = moved_to_query(arguments) | headers
+        if arguments:
+            headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
         request.operation = row.metric
         if self._settings.domains or row.place[1] == control.LEVEL:

@@ -184,8 +184,6 @@ def moved_to_query(arguments: Mapping[str, str]) -> dict[str, str]:
     Checksums are ignored, as in S3: when the URL is created there is no body yet, and SDKs add the checksum of an empty
     one.
     """
-    if not arguments:
-        return {}
     is_version_2 = "AWSAccessKeyId" in arguments
     # the last of several spellings counts, as it does for the signature
     found = {

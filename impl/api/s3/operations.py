@@ -547,8 +547,10 @@ def _place(request: Request, about: S3Resource, arguments: Mapping[str, str]) ->
     level = "service" if about.bucket is None else "bucket" if about.key is None else "object"
     if control.is_request(request.path, request.headers):
         level = control.LEVEL
-    given = sorted((arguments.keys() & SUB_RESOURCES) | bare_names(request.query))
-    named = [name for name in given if name not in _NOT_ALONE]
+    named = []
+    if arguments:
+        given = (arguments.keys() & SUB_RESOURCES) | bare_names(request.query)
+        named = sorted(given.difference(_NOT_ALONE))
     sub_resource = named[0] if named else ""
     place = (request.method, level, sub_resource)
     if len(named) <= 1 and place in _AT:

@@ -1,7 +1,5 @@
 """The headers by which S3 clients read a logged bucket as of a sequence number (docs/operate/log-tier.md)."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import Final
 
 from impl.api.http.arguments import is_number
@@ -25,16 +23,22 @@ _READS_OF_THE_PAST: Final = {
 """What each needs besides its usual permission: the past has objects that were deleted since."""
 
 
-@contextmanager
-def viewing(request: Request) -> Iterator[Viewpoint]:
-    """Let the node know from where this request reads. Raises InvalidArgument."""
-    at_least = request.header(AT_LEAST.encode())
-    view = Viewpoint(request.method in ("GET", "HEAD"), 0 if at_least is None else _number(AT_LEAST, at_least))
-    before = VIEWPOINT.set(view)
-    try:
-        yield view
-    finally:
-        VIEWPOINT.reset(before)
+class Viewing:
+    """A context in which the node knows from where this request reads. Raises InvalidArgument."""
+
+    def __init__(self, request: Request) -> None:
+        at_least = request.header(AT_LEAST.encode())
+        self._view = Viewpoint(
+            request.method in ("GET", "HEAD"), 0 if at_least is None else _number(AT_LEAST, at_least)
+        )
+
+    def __enter__(self) -> Viewpoint:
+        self._before = VIEWPOINT.set(self._view)
+        return self._view
+
+    def __exit__(self, *_: object) -> None:
+        VIEWPOINT.reset(self._before)
+        view = self._view
         view.only_reads, view.at = False, None  # for tasks that the request has started, and that outlive it
 
 

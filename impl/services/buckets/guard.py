@@ -181,4 +181,4 @@ def _still_there(written: WriteResult) -> Condition:
 
 def is_marked(bucket: Head) -> bool:
     """Is the bucket with this head marked for deletion?"""
-    return any(name == DELETING for name, _ in bucket.attributes)
+    return DELETING in dict(bucket.attributes)

@@ -207,7 +207,7 @@ def of_head(name: str, head: Head) -> Bucket:
 
 def creation_id_of(head: Head) -> str:
     """The creation id of the bucket in a live head, without decoding the rest."""
-    return next(value for name, value in head.attributes if name == _CREATION_ID)
+    return dict(head.attributes)[_CREATION_ID]
 
 
 def attributes(bucket: Bucket) -> Attributes:

@@ -62,12 +62,12 @@ async def put(call: S3Call) -> Response:
     condition = write_condition(call)
     call = await object_keys.for_write(call)
     stored = await store(call, body)
-    checksum = body.checksum
-    attributes = (*attributes, *metadata.of_checksum(checksum))
+    checksum = metadata.of_checksum(body.checksum)
+    attributes += checksum
     written = await write(call, stored, metadata.content_type(call.headers), attributes, condition)
     about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
     about += state_headers.of_write(call, stored.size_bytes, attributes)
-    return Response(200, (("ETag", f'"{written.etag}"'), *about, *metadata.of_checksum(checksum)))
+    return Response(200, (("ETag", f'"{written.etag}"'), *about, *checksum))
 
 
 async def store(call: S3Call, body: CheckedBody) -> Stored:
@@ -157,16 +157,12 @@ async def get(call: S3Call) -> Response:
         None,
         (0, head.size_bytes),
     )
-    content_headers |= {
-        _titled(name): value if call.request.is_grpc else metadata.http_value(name, value)
-        for name, value in metadata.header_pairs(head.attributes, is_checksum_wanted)
-        if name != metadata.TAGGING_COUNT or _may_read_tags(call)
-    }
-    content_headers |= {
-        name: metadata.header_text(call.arguments[argument])
-        for argument, name in _OVERRIDES.items()
-        if argument in call.arguments
-    }
+    for name, value in metadata.header_pairs(head.attributes, is_checksum_wanted):
+        if name != metadata.TAGGING_COUNT or _may_read_tags(call):
+            content_headers[_titled(name)] = value if call.request.is_grpc else metadata.http_value(name, value)
+    for argument, value in call.arguments.items():
+        if argument in _OVERRIDES:
+            content_headers[_OVERRIDES[argument]] = metadata.header_text(value)
     content_headers |= state_headers.of_read(call, head)
     if parts:
         content_headers["x-amz-mp-parts-count"] = str(parts)

@@ -33,7 +33,7 @@ class Algorithm(StrEnum):
 
     @property
     def header(self) -> str:
-        return f"{CHECKSUM_START}{self.value.lower()}"
+        return f"{CHECKSUM_START}{self.lower()}"
 
     @property
     def size_bytes(self) -> int:
@@ -292,7 +292,9 @@ def _algorithm_of(header: str) -> Algorithm:
 
 
 def _trailer(announced: str | None) -> Algorithm | None:
-    names = [name.strip().lower() for name in (announced or "").split(",") if name.strip()]
+    if announced is None:
+        return None
+    names = [name.strip().lower() for name in announced.split(",") if name.strip()]
     if len(names) > 1 or not all(map(_is_checksum, names)):
         raise InvalidRequest("The value specified in the x-amz-trailer header is not supported")
     return _algorithm_of(names[0]) if names else None

@@ -110,10 +110,8 @@ def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
 
     Raises MetadataTooLarge, InvalidStorageClass, and the errors of `tags_of_header`.
     """
-    kept = [(name, headers[name]) for name in _KEPT if headers.get(name)]
-    encoding = stored_encoding(headers.get("content-encoding", ""))
-    kept = [pair for pair in kept if pair[0] != "content-encoding"]
-    if encoding:
+    kept = [(name, headers[name]) for name in _KEPT if headers.get(name) and name != "content-encoding"]
+    if "content-encoding" in headers and (encoding := stored_encoding(headers["content-encoding"])):
         kept.append(("content-encoding", encoding))
     if (storage_class := headers.get(STORAGE_CLASS, "STANDARD")) != "STANDARD":
         if storage_class not in _STORAGE_CLASSES:
@@ -125,7 +123,7 @@ def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
     size_bytes = sum(len(name) - len(_USER) + len(value) for name, value in user)
     if size_bytes > USER_METADATA_BYTES_MAX:
         raise MetadataTooLarge(Size=size_bytes, MaxSizeAllowed=USER_METADATA_BYTES_MAX)
-    tags = with_tags((), tags_of_header(headers.get(_TAGGING, "")))
+    tags = with_tags((), tags_of_header(headers[_TAGGING])) if _TAGGING in headers else ()
     return (*kept, *user, *of_acl(acl), *tags)
 
 
@@ -141,7 +139,7 @@ def of_checksum(checksum: Checksum | None) -> Attributes:
     """The attributes that store a checksum."""
     if checksum is None:
         return ()
-    return ((checksum.algorithm.header, checksum.value), (CHECKSUM_TYPE, checksum.type.value))
+    return ((checksum.algorithm.header, checksum.value), (CHECKSUM_TYPE, str(checksum.type)))
 
 
 def checksum_in(attributes: Attributes) -> Checksum | None:
@@ -234,6 +232,8 @@ def check_tags(tags: Sequence[Tag], count_max: int) -> tuple[Tag, ...]:
 
 def tags_of_header(header: str) -> tuple[Tag, ...]:
     """The tags in `x-amz-tagging`, which has the format of a query. Raises InvalidArgument, BadRequest, InvalidTag."""
+    if not header:
+        return ()
     pairs = [pair.partition("=") for pair in header.split("&") if pair]
     tags = [Tag(_decode(key, header), _decode(value, header)) for key, _, value in pairs]
     return check_tags(tags, OBJECT_TAGS_MAX)
