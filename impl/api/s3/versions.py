@@ -54,10 +54,9 @@ def headers_of_delete(bucket: Bucket, written: Written, requested: int | None) -
     return (*(((MARKER, "true"),) if is_marker else ()), *_id(bucket, version), _generation(written.generation))
 
 
-def headers_of_copy(bucket: Bucket, written: Written, source: Head) -> HeaderPairs:
-    """The headers that describe the version that a copy created, and the source version."""
-    of_source = () if source.version == NULL_VERSION else ((SOURCE_ID, version_text(source.version)),)
-    return (*of_source, *headers_of_write(bucket, written))
+def headers_of_source(source: Head) -> HeaderPairs:
+    """The header that names the version that was copied, to an object or to a part."""
+    return () if source.version == NULL_VERSION else ((SOURCE_ID, version_text(source.version)),)
 
 
 def marker_of(written: Written) -> str | None:

@@ -10,7 +10,7 @@ from impl.api.s3 import listing
 from impl.api.s3.call import S3Call, owner_of, xml_response
 from impl.api.s3.listing import SourcePage
 from impl.api.s3.object.multipart import initiator_and_owner
-from impl.api.s3.wire import metadata
+from impl.api.s3.wire import metadata, upload_checksums
 from impl.api.s3.wire.requests import Owner
 from impl.api.s3.wire.responses import (
     CommonPrefix,
@@ -222,5 +222,8 @@ def _version_entry(key: str, version: Version, is_latest: bool, owner: Owner) ->
 
 
 def _upload_entry(call: S3Call, key: str, upload_id: str, upload: Head) -> UploadEntry:
-    storage_class = metadata.storage_class(upload.attributes)
-    return UploadEntry(key, upload_id, *initiator_and_owner(call, upload), storage_class, upload.updated_at_ms)
+    storage_class, kind = metadata.storage_class(upload.attributes), upload_checksums.kind_of(upload)
+    checksum = (kind.algorithm, kind.type) if kind.is_named else (None, None)
+    return UploadEntry(
+        key, upload_id, *initiator_and_owner(call, upload), storage_class, upload.updated_at_ms, *checksum
+    )

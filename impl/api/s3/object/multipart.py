@@ -43,6 +43,7 @@ from impl.s3_errors import (
     NoSuchUpload,
     PreconditionFailed,
 )
+from impl.services.encryption.streams import Content
 from impl.services.objects.uploads import (
     id_start,
     part_number,
@@ -117,10 +118,11 @@ async def copy_part(call: S3Call) -> Response:
     number = _part_number(call)
     upload = await _upload(call)
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
-    body = await _copied(call, kind.algorithm)
+    _, source = await objects.source_of(call)
+    body = _copied(call, source, kind.algorithm)
     stored = await _store(call, number, body)
     copied = CopyPartResult(call.buckets.clock.now_ms(), stored.etag, body.checksum)
-    return xml_response(copied, encryption_headers(call, call.data_key))
+    return xml_response(copied, encryption_headers(call, call.data_key) + versions.headers_of_source(source.head))
 
 
 async def _store(call: S3Call, number: int, body: CheckedBody) -> Stored:
@@ -146,8 +148,7 @@ async def _store(call: S3Call, number: int, body: CheckedBody) -> Stored:
     return stored
 
 
-async def _copied(call: S3Call, algorithm: Algorithm | None) -> CheckedBody:
-    _, source = await objects.source_of(call)
+def _copied(call: S3Call, source: Content, algorithm: Algorithm | None) -> CheckedBody:
     head = source.head
     span: tuple[int, int] = (0, head.size_bytes)
     if (header := call.headers.get("x-amz-copy-source-range")) is not None:

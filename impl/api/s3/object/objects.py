@@ -167,7 +167,7 @@ async def get(call: S3Call) -> Response:
     if parts:
         content_headers["x-amz-mp-parts-count"] = str(parts)
         content_headers.update(_checksum_of_part(call, head))
-    if span is not None:
+    if span is not None and start < end:  # no range can describe an empty part
         content_headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
     return await _content(call, head, key, (*about, *content_headers.items()), span)
 
@@ -185,7 +185,7 @@ async def _content(
     call: S3Call, head: Head, key: DataKey | None, about: HeaderPairs, span: ByteRange | None
 ) -> Response:
     start, end = span or (0, head.size_bytes)
-    status = 200 if span is None else 206
+    status = 200 if span is None or start == end else 206
     if call.request.method == "HEAD" or end == start:
         return Response(status, about, b"", end - start)
     if head.body is not None and key is None:
@@ -261,8 +261,8 @@ async def copy(call: S3Call) -> Response:
     if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
         is_there = copy is not None and copy.etag == written.etag
         checksum = metadata.checksum_in(copy.attributes) if copy is not None and is_there else None
-    about = versions.headers_of_copy(call.found, written, head) + encryption_headers(call, call.data_key)
-    about += state_headers.of_write(call, stored.size_bytes, attributes)
+    about = versions.headers_of_source(head) + versions.headers_of_write(call.found, written)
+    about += encryption_headers(call, call.data_key) + state_headers.of_write(call, stored.size_bytes, attributes)
     return xml_response(
         CopyObjectResult(modified_ms, written.etag or "", checksum.type if checksum else None, checksum), about
     )
@@ -366,7 +366,7 @@ def _part(call: S3Call, head: Head) -> tuple[ByteRange | None, int]:
         return ((0, head.size_bytes) if head.size_bytes else None), 0
     start = sum(sizes[: number - 1])
     end = start + sizes[number - 1]
-    return ((start, end) if end > start else None), len(sizes)
+    return (start, end), len(sizes)
 
 
 def _checksum_of_part(call: S3Call, head: Head) -> HeaderPairs:

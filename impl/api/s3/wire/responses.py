@@ -101,6 +101,8 @@ class UploadEntry(Element, frozen=True):
     owner: Owner
     storage_class: str
     initiated: Time
+    checksum_algorithm: Algorithm | None = None
+    checksum_type: ChecksumType | None = None
 
 
 class ListMultipartUploadsResult(Element, frozen=True):
