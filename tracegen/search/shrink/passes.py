@@ -9,11 +9,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
+from tracegen.core.ddmin import ddmin
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.process import NodeOutage
 from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES, NEMESES, OF_LINKS
 from tracegen.search.shrink.attempts import Attempts
-from tracegen.search.shrink.ddmin import ddmin
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
 from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ArchiveShape, ClusterShape
 

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracegen.search.shrink.ddmin import ddmin
+from tracegen.core.ddmin import ddmin
 
 NUMBERS = st.integers(0, 40)
 CULPRITS = st.lists(st.frozensets(NUMBERS, max_size=4), min_size=1, max_size=3)

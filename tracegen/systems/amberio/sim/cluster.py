@@ -18,6 +18,7 @@ import msgspec
 from impl.cluster.secret import Secret
 from impl.config.cluster import NodeSettings
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
+from impl.config.settings import Settings
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
@@ -122,7 +123,8 @@ class SimWire:
 class SimCluster:
     """One cluster for one run: see `Cluster` and `tracegen/faults`.
 
-    With `trace`, each incarnation writes its trace into `run_paths.traces`.
+    With `trace`, each incarnation writes its trace into `run_paths.traces`. `settings` replace those that follow from
+    the other arguments.
     """
 
     def __init__(
@@ -136,6 +138,7 @@ class SimCluster:
         feature: FeatureSettings = NO_FEATURE,
         trace: bool = True,
         advanced: AdvancedSettings = ADVANCED_DEFAULTS,
+        settings: Settings | None = None,
     ) -> None:
         quiet_logs()
         archive = dataclasses.replace(archive, rules=archive.rules + feature.archive_rules)
@@ -155,7 +158,7 @@ class SimCluster:
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = run_paths.traces if trace else None
-        self._settings = settings = settings_of(
+        self._settings = settings = settings or settings_of(
             shape, traces, run_paths.disks, limits, archive, advanced=advanced, feature=feature
         )
         self._bucket: SimBucket | None = None

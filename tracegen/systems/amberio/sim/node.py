@@ -124,6 +124,7 @@ class SimNode:
         self.failed: list[str] = []
         self.violations: dict[str, None] = {}
         self.is_dark = False
+        self.access_keys = KEYS
         self.delivery_client: DeliveryClient = _NoTargets()
         self.log_tier: OpenLogTier = _not_simulated
         """Opens its log tier, if its settings have one."""
@@ -266,7 +267,7 @@ class SimNode:
         environment = Environment(
             node=self._environment(is_new),
             listeners=now,
-            access_keys=KeyRing(KEYS),
+            access_keys=KeyRing(self.access_keys),
             workers=_InlineWorkers(),
             delivery_client=self.delivery_client,
             relay=_not_simulated,

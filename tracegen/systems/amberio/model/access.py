@@ -1,0 +1,196 @@
+"""Who may do what to a bucket and its objects: policies, ACLs, ownership and public access (docs/operate/access.md)."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import parse_qsl
+
+from tracegen.systems.amberio.model.patterns import ANY, Unordered
+from tracegen.systems.amberio.model.policies import EXISTING_TAG, is_public
+from tracegen.systems.amberio.model.principals import DENIED, canonical_id, principal_of
+from tracegen.systems.amberio.model.request import Request
+from tracegen.systems.amberio.model.state import Bucket, Grants, Version
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Moment
+
+S3_ARN: Final = "arn:aws:s3:::"
+ALL_USERS: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
+AUTHENTICATED: Final = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
+NEW_OBJECT: Final = Version(modified=Moment(0))
+"""Stands for the version that a request is about to write."""
+CANNED: Final = {
+    "private": (),
+    "public-read": ((ALL_USERS, "READ"),),
+    "public-read-write": ((ALL_USERS, "READ"), (ALL_USERS, "WRITE")),
+    "authenticated-read": ((AUTHENTICATED, "READ"),),
+    "bucket-owner-full-control": (),
+}
+GRANT_HEADERS: Final = {
+    "GrantRead": "READ",
+    "GrantReadACP": "READ_ACP",
+    "GrantWriteACP": "WRITE_ACP",
+    "GrantFullControl": "FULL_CONTROL",
+    "GrantWrite": "WRITE",
+}
+
+# "Mapping of ACL permissions and access policy permissions", Amazon S3 User Guide
+_BY_BUCKET_ACL: Final = {
+    "READ": ("s3:ListBucket", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads"),
+    "WRITE": ("s3:PutObject", "s3:DeleteObject", "s3:AbortMultipartUpload"),
+    "READ_ACP": ("s3:GetBucketAcl",),
+    "WRITE_ACP": ("s3:PutBucketAcl",),
+}
+_BY_OBJECT_ACL: Final = {
+    "READ": ("s3:GetObject", "s3:GetObjectVersion"),
+    "READ_ACP": ("s3:GetObjectAcl", "s3:GetObjectVersionAcl"),
+    "WRITE_ACP": ("s3:PutObjectAcl", "s3:PutObjectVersionAcl"),
+}
+_CONDITION_KEYS: Final = {
+    "Prefix": "s3:prefix",
+    "Delimiter": "s3:delimiter",
+    "MaxKeys": "s3:max-keys",
+    "ACL": "s3:x-amz-acl",
+    "ServerSideEncryption": "s3:x-amz-server-side-encryption",
+    "SSEKMSKeyId": "s3:x-amz-server-side-encryption-aws-kms-key-id",
+    "StorageClass": "s3:x-amz-storage-class",
+    "MetadataDirective": "s3:x-amz-metadata-directive",
+    "ObjectLockMode": "s3:object-lock-mode",
+    "ObjectLockLegalHoldStatus": "s3:object-lock-legal-hold",
+}
+
+
+def bucket_of(request: Request, name: str = "") -> Bucket:
+    """The bucket that a request is for."""
+    account = principal_of(request).account
+    bucket = request.state.buckets.get(name or request["Bucket"])
+    request.check(bucket or account != ANONYMOUS, DENIED)
+    bucket = request.require(bucket, "404 NoSuchBucket")
+    request.require(request["ExpectedBucketOwner"] in (None, bucket.owner), DENIED)
+    if is_charged(request, bucket):
+        request.require(request["RequestPayer"] and account != ANONYMOUS, DENIED)
+    return bucket
+
+
+def authorized_bucket(request: Request, action: str, key: str | None = None) -> Bucket:
+    """The bucket that a request is for, if the caller may do this to it, or to one of its keys."""
+    bucket = bucket_of(request)
+    request.require(is_allowed(request, action, bucket, key), DENIED)
+    return bucket
+
+
+def is_allowed(
+    request: Request,
+    action: str,
+    bucket: Bucket,
+    key: str | None = None,
+    version: Version | None = None,
+    keys: Document | None = None,
+) -> bool:
+    """The ACL and the tags of `version` count. `keys` replace the condition keys of the request's parameters."""
+    principal, policy = principal_of(request), bucket.settings.get("policy")
+    if principal.account == bucket.owner and not principal.arns and action.endswith("BucketPolicy"):
+        policy = None  # or it could lock its owner out
+    if policy and principal.account != bucket.owner and blocks(bucket, "RestrictPublicBuckets") and is_public(policy):
+        policy = {"Statement": [each for each in policy["Statement"] if each["Effect"] == "Deny"]}
+    existing = {EXISTING_TAG + name: value for name, value in (version.tags if version else {"": ""}).items()}
+    return principal.may(
+        action,
+        f"{S3_ARN}{bucket.name}" if key is None else f"{S3_ARN}{bucket.name}/{key}",
+        bucket.owner,
+        {**(condition_keys(request) if keys is None else keys), **existing},
+        policy=policy,
+        is_granted=_is_granted(principal.account, action, bucket, version),
+    )
+
+
+def condition_keys(request: Request) -> dict[str, Any]:
+    """The condition keys that follow from a request's parameters (docs/reference/condition-keys.md)."""
+    keys = {_CONDITION_KEYS[name]: value for name, value in request.given(*_CONDITION_KEYS).items()}
+    for document, field, key in (("Retention", "Mode", "mode"), ("LegalHold", "Status", "legal-hold")):
+        if request[document]:
+            keys[f"s3:object-lock-{key}"] = request[document][field]
+    if tags := requested_tags(request):
+        keys |= {f"s3:RequestObjectTag/{name}": value for name, value in tags.items()}
+        keys["s3:RequestObjectTagKeys"] = list(tags)
+    return keys
+
+
+def requested_tags(request: Request) -> dict[str, str]:
+    """The tags in a request's header or body."""
+    if isinstance(tagging := request["Tagging"] or "", str):
+        return dict(parse_qsl(tagging, keep_blank_values=True))
+    return {tag["Key"]: tag["Value"] for tag in tagging["TagSet"]}
+
+
+def tag_set(tags: Mapping[str, str]) -> list[Document]:
+    """Tags as documents have them."""
+    return [{"Key": name, "Value": value} for name, value in tags.items()]
+
+
+def is_charged(request: Request, bucket: Bucket) -> bool:
+    """Must the caller agree to pay for a request?"""
+    if request.step.api != "s3" or bucket.settings.get("requestPayment") != {"Payer": "Requester"}:
+        return False
+    principal = principal_of(request)
+    return principal.account != bucket.owner and not principal.is_root
+
+
+def blocks(bucket: Bucket, setting: str) -> bool:
+    """Is this part of the bucket's public access block switched on?"""
+    return bool(bucket.settings.get("publicAccessBlock", {}).get(setting))
+
+
+def ownership(bucket: Bucket) -> str:
+    """The bucket's setting for the ownership of objects, or ""."""
+    controls = bucket.settings.get("ownershipControls")
+    return controls["Rules"][0]["ObjectOwnership"] if controls else ""
+
+
+def requested_grants(request: Request, bucket: Bucket, owner: str) -> Grants | None:
+    """The ACL that a request asks for, on something that belongs to `owner`."""
+    grants = {(value.split('"')[1], GRANT_HEADERS[name]) for name, value in request.given(*GRANT_HEADERS).items()}
+    for grant in (request["AccessControlPolicy"] or {}).get("Grants", ()):
+        grants.add((grant["Grantee"].get("ID") or grant["Grantee"]["URI"], grant["Permission"]))
+    if request["ACL"] == "bucket-owner-full-control" and owner != bucket.owner:
+        grants |= _private(owner) | _private(bucket.owner)
+    elif canned := CANNED.get(request["ACL"]):
+        grants |= {*_private(owner), *canned}
+    is_for_all = any(grantee in (ALL_USERS, AUTHENTICATED) for grantee, _ in grants)
+    request.check(not (is_for_all and blocks(bucket, "BlockPublicAcls")), DENIED)
+    return frozenset(grants) if grants and grants != _private(owner) else None
+
+
+def acl_document(bucket: Bucket, owner: str, grants: Grants | None) -> Document:
+    """What GetBucketAcl and GetObjectAcl return: the permissions that are in force."""
+    if ownership(bucket) == "BucketOwnerEnforced":
+        owner, grants = bucket.owner, None
+    shown = [{"Grantee": grantee(name, DisplayName=ANY), "Permission": to} for name, to in grants or _private(owner)]
+    return {"Owner": owner_document(owner), "Grants": Unordered(shown)}
+
+
+def grantee(name: str, **more: object) -> Document:
+    """A canonical user id or the URI of a group, as ACL documents have it."""
+    return {"Type": "Group", "URI": name} if "/" in name else {"Type": "CanonicalUser", "ID": name, **more}
+
+
+def owner_document(account: str) -> Document:
+    """An account as lists and ACLs show it."""
+    return {"ID": canonical_id(account), "DisplayName": account}
+
+
+def _private(owner: str) -> Grants:
+    return frozenset({(canonical_id(owner), "FULL_CONTROL")})
+
+
+def _is_granted(account: str, action: str, bucket: Bucket, version: Version | None) -> bool:
+    if ownership(bucket) == "BucketOwnerEnforced":
+        return False
+    if version is NEW_OBJECT and action == "s3:PutObjectAcl":
+        action = "s3:PutObject"  # a grantee that may write an object may choose its ACL
+    groups = (ALL_USERS,) if account == ANONYMOUS else (ALL_USERS, AUTHENTICATED)
+    names = (canonical_id(account), *(() if blocks(bucket, "IgnorePublicAcls") else groups))
+    of_object = {*(version.grants or ()), *_private(version.owner)} if version else ()
+    return any(
+        name in names and granted in (needed, "FULL_CONTROL") and action in actions
+        for grants, table in ((bucket.grants or (), _BY_BUCKET_ACL), (of_object, _BY_OBJECT_ACL))
+        for name, granted in grants
+        for needed, actions in table.items()
+    )

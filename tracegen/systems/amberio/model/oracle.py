@@ -1,0 +1,122 @@
+"""Decides whether responses are possible: it keeps all states of the model that explain those seen so far.
+
+There is more than one after an attempt whose outcome is unknown, and after concurrent steps whose order is unknown.
+Later responses rule states out. When none is left, the server has done what the model does not allow.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from tracegen.systems.amberio.model.patterns import difference
+from tracegen.systems.amberio.model.request import RULES, Refusal, Request
+from tracegen.systems.amberio.model.rules.table import JOBS, READ_BACKS
+from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.steps import Reply, Step
+
+
+class Mismatch(Exception):
+    """No state of the model explains a response. `kind` is the same for failures of the same cause."""
+
+    def __init__(self, step: Step, text: str) -> None:
+        super().__init__(f"{step!r:.1000}: {text}")
+        self.kind = step.operation, text.partition(" is ")[0].rpartition(".")[2][:40]
+
+
+class Prediction(NamedTuple):
+    """A step fails with one of `errors`; or, unless `state` is None, leads to that state and this response."""
+
+    errors: Sequence[str]
+    state: State | None = None
+    document: object = None
+
+
+class Observation(NamedTuple):
+    """The response to a step, which came after `unknown` attempts that may have taken effect."""
+
+    step: Step
+    reply: Reply
+    unknown: int = 0
+
+
+def predict(state: State, step: Step, attempt: str = "") -> Prediction:
+    """Apply the rule of a step. `state` is not changed."""
+    rule = RULES[step.operation]
+    request = Request(state if rule.is_read else state.copy(), step, attempt)
+    with suppress(Refusal):
+        document = rule.apply(request)
+        if not request.errors:
+            return Prediction(request.optional_errors, request.state, document)
+    return Prediction(request.errors + request.optional_errors)
+
+
+class Oracle:
+    """The possible `states` of one cluster."""
+
+    def __init__(self, state: State) -> None:
+        self.states = [state]
+        self._mismatches: list[Mismatch] = []
+
+    def observe(self, concurrent: Sequence[Observation]) -> None:
+        """Keep the states that some order of these steps leads to. Raises Mismatch, and changes nothing, if none."""
+        self._mismatches.clear()
+        pending = dict(enumerate(concurrent))
+        possible = _distinct(after for state in self.states for after in self._orders(state, pending))
+        if not possible:
+            raise self._mismatches[0]
+        self.states = possible
+
+    def run_jobs(self, after: Step) -> list[Step]:
+        """Do all background work that is due. Returns reads that match once the server has done it, too."""
+        reads = [each for state in self.states for each in _run_jobs(state, after)]
+        return list({repr(each): each for each in reads}.values())
+
+    def read_back(self) -> Iterator[Step]:
+        """Reads that show the whole state. Each must be observed before the next is taken."""
+        for reads in READ_BACKS:
+            yield from reads(self.states[0])
+
+    def _orders(self, state: State, pending: Mapping[int, Observation]) -> Iterator[State]:
+        if not pending:
+            yield state
+        for at, (step, reply, unknown) in pending.items():
+            others = {other: each for other, each in pending.items() if other != at}
+            if (after := self._after(state, step, reply)) is not None:
+                yield from self._orders(after, others)
+            rule = RULES[step.operation]
+            if unknown and not rule.is_read and not rule.is_idempotent:
+                lost = predict(state, step, f" of attempt {unknown}").state
+                if lost is not None and lost != state:
+                    yield from self._orders(lost, others | {at: Observation(step, reply, unknown - 1)})
+
+    def _after(self, state: State, step: Step, reply: Reply) -> State | None:
+        """The state after a step with this response; None if it is impossible."""
+        errors, after, document = predict(state, step)
+        if reply.error and any(reply.error in (error, error[:3]) for error in errors):
+            return state
+        if reply.error or after is None:
+            predicted = " or ".join(dict.fromkeys([*errors, *(["success"] if after else [])]))
+            text = f"{reply.error or 'success'} is the result; predicted: {predicted}. {reply.message}"
+        else:
+            learned = dict(after.learned)
+            if not (differs := difference(document, reply.document, learned)):
+                after = state.copy() if after is state and len(learned) > len(state.learned) else after
+                after.learned = learned
+                return after
+            text = f"response{differs}"
+        self._mismatches.append(Mismatch(step, text))
+        return None
+
+
+def _run_jobs(state: State, after: Step) -> Iterator[Step]:
+    """The work of one job may give another more to do."""
+    while reads := [each for job in JOBS for each in job(Request(state, after))]:
+        yield from reads
+
+
+def _distinct(states: Iterable[State]) -> list[State]:
+    kept: list[State] = []
+    for state in states:
+        if state not in kept:
+            kept.append(state)
+    return kept

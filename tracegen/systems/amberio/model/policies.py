@@ -1,0 +1,107 @@
+"""What one policy says about one request ("IAM JSON policy reference", IAM User Guide)."""
+
+import base64
+import operator
+import re
+from collections.abc import Callable, Collection, Iterable
+from datetime import datetime
+from functools import lru_cache
+from ipaddress import ip_address, ip_network
+from typing import Any, Final
+
+from tracegen.systems.amberio.model.steps import Document
+
+EXISTING_TAG: Final = "s3:ExistingObjectTag/"
+"""As a key by itself, it says that the object's tags are not looked at. The worst case is then assumed."""
+_ORDERS: Final = {
+    "Equals": operator.eq,
+    "LessThan": operator.lt,
+    "LessThanEquals": operator.le,
+    "GreaterThan": operator.gt,
+    "GreaterThanEquals": operator.ge,
+}
+_VARIABLE: Final = re.compile(r"\$\{([^}]+)\}")
+
+
+def effects(
+    policies: Iterable[Document], action: str, resource: str, keys: Document, names: Collection[str] = ()
+) -> set[str]:
+    """The effects of the statements that apply. `keys` are the condition keys, and `names` those of the principal."""
+    return {
+        statement["Effect"]
+        for policy in policies
+        for statement in policy["Statement"]
+        if _selects(statement, "Action", lambda pattern: is_like(action.lower(), pattern.lower()))
+        and _selects(statement, "Resource", lambda pattern: is_like(resource, _expanded(pattern, keys)))
+        and _selects(statement, "Principal", names.__contains__)
+        and all(
+            statement["Effect"] == "Deny"
+            if key.startswith(EXISTING_TAG) and EXISTING_TAG in keys
+            else _holds(test, listed(keys.get(key)), [_expanded(each, keys) for each in listed(values)])
+            for test, tested in statement.get("Condition", {}).items()
+            for key, values in tested.items()
+        )
+    }
+
+
+def is_public(policy: Document) -> bool:
+    """Does it grant to everybody, without a condition on who or where they are? ("The meaning of public", S3 guide.)"""
+    fixing = {"StringEquals": {"aws:PrincipalAccount", "aws:PrincipalArn"}, "IpAddress": {"aws:SourceIp"}}
+    return any(
+        statement["Effect"] == "Allow"
+        and "*" in listed(statement.get("Principal", "*"))
+        and not any(fixing.get(test, set()) & set(keys) for test, keys in statement.get("Condition", {}).items())
+        for statement in policy["Statement"]
+    )
+
+
+def listed(value: Any) -> list[str]:
+    """The texts of an element that may have none, one or several."""
+    if isinstance(value, dict):
+        return [each for values in value.values() for each in listed(values)]
+    return [] if value is None else [str(each) for each in value] if isinstance(value, list) else [str(value)]
+
+
+@lru_cache(maxsize=10_000)
+def is_like(text: str, pattern: str) -> bool:
+    """Does a text match a pattern with the wildcards `*` and `?`?"""
+    return bool(re.fullmatch(re.escape(pattern).replace(r"\*", ".*").replace(r"\?", "."), text, re.DOTALL))
+
+
+def _selects(statement: Document, element: str, matches: Callable[[str], bool]) -> bool:
+    if element in statement:
+        return any(map(matches, listed(statement[element])))
+    return not any(map(matches, listed(statement.get(f"Not{element}"))))
+
+
+def _expanded(pattern: str, keys: Document) -> str:
+    """A variable without a value matches nothing."""
+    return _VARIABLE.sub(lambda found: str(keys.get(found[1], "\0")), pattern)
+
+
+def _holds(test: str, found: list[str], wanted: list[str]) -> bool:
+    quantifier, _, name = test.rpartition(":")
+    if name == "Null":
+        return str(not found).lower() in wanted
+    if name.endswith("IfExists") and not found:
+        return True
+    is_negated, name = "Not" in name, name.removesuffix("IfExists").replace("Not", "")
+    results = [any(_compares(name, value, each) for each in wanted) != is_negated for value in found]
+    return all(results) if quantifier == "ForAllValues" or (is_negated and not quantifier) else any(results)
+
+
+def _compares(name: str, found: str, wanted: str) -> bool:
+    if name.startswith("Numeric"):
+        return bool(_ORDERS[name.removeprefix("Numeric")](float(found), float(wanted)))
+    if name.startswith("Date"):
+        return bool(_ORDERS[name.removeprefix("Date")](*map(datetime.fromisoformat, (found, wanted))))
+    match name:
+        case "StringLike" | "ArnLike" | "ArnEquals":
+            return is_like(found, wanted)
+        case "StringEqualsIgnoreCase" | "Bool":
+            return found.lower() == wanted.lower()
+        case "BinaryEquals":
+            return base64.b64decode(found) == base64.b64decode(wanted)
+        case "IpAddress":
+            return ip_address(found) in ip_network(wanted)
+    return found == wanted

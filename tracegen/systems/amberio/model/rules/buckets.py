@@ -1,0 +1,270 @@
+"""Buckets and their settings."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from typing import Final
+
+from tracegen.systems.amberio.model import access
+from tracegen.systems.amberio.model.access import S3_ARN, authorized_bucket, is_allowed, tag_set
+from tracegen.systems.amberio.model.patterns import Unordered
+from tracegen.systems.amberio.model.policies import is_public
+from tracegen.systems.amberio.model.principals import DENIED, account_id, canonical_id, principal_of
+from tracegen.systems.amberio.model.request import Request, read, rule
+from tracegen.systems.amberio.model.state import REGION, Bucket, State
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Step
+
+
+@rule("s3:CreateBucket")
+def create_bucket(request: Request) -> Document:
+    principal, name = principal_of(request), request["Bucket"]
+    bucket = Bucket(name, principal.account, request.now())
+    actions = ["s3:CreateBucket"]
+    if request["ObjectOwnership"]:
+        bucket.settings["ownershipControls"] = {"Rules": [request.given("ObjectOwnership")]}
+        actions += ["s3:PutBucketOwnershipControls"]
+    if request["ObjectLockEnabledForBucket"]:
+        bucket.versioning, bucket.settings["object-lock"] = "Enabled", {"ObjectLockEnabled": "Enabled"}
+        actions += ["s3:PutBucketObjectLockConfiguration", "s3:PutBucketVersioning"]
+    if tags := (request["CreateBucketConfiguration"] or {}).get("Tags"):
+        bucket.settings["tagging"] = {tag["Key"]: tag["Value"] for tag in tags}
+        actions += ["s3:TagResource"]
+    if grants := access.requested_grants(request, bucket, bucket.owner):
+        bucket.grants = grants
+        actions += ["s3:PutBucketAcl"]
+    _check_ownership(request, bucket)
+    request.require(bucket.owner != ANONYMOUS and all(is_allowed(request, each, bucket) for each in actions), DENIED)
+    if (existing := request.state.buckets.setdefault(name, bucket)) is not bucket:
+        request.require(existing.owner == bucket.owner, "409 BucketAlreadyExists")
+        if len(request.step.parameters) > 1 or existing.grants:  # in us-east-1, a plain repetition succeeds
+            request.may_fail("409 BucketAlreadyOwnedByYou")
+            request.may_fail("409 BucketAlreadyExists")
+    return {"Location": f"/{name}"}
+
+
+@rule("s3:DeleteBucket")
+def delete_bucket(request: Request) -> None:
+    bucket = authorized_bucket(request, "s3:DeleteBucket")
+    request.check(not bucket.objects, "409 BucketNotEmpty")
+    del request.state.buckets[bucket.name]
+
+
+@rule("s3:ListBuckets")
+def list_buckets(request: Request) -> Document:
+    principal = principal_of(request)
+    request.require(principal.account != ANONYMOUS, DENIED)
+    sees_all = principal.may("s3:ListAllMyBuckets", "*", principal.account)
+    shown = [
+        {"Name": name, "CreationDate": bucket.created, "BucketRegion": REGION}
+        for name, bucket in sorted(request.state.buckets.items())
+        if name.startswith(request["Prefix"] or "") and request["BucketRegion"] in (None, REGION)
+        if principal.is_root or bucket.owner == principal.account
+        if sees_all or is_allowed(request, "s3:ListBucket", bucket, keys={})
+    ]
+    return {"Buckets": shown, "Owner": access.owner_document(principal.account), **request.given("Prefix")}
+
+
+@rule("s3:PutBucketVersioning")
+def put_versioning(request: Request) -> None:
+    bucket = authorized_bucket(request, "s3:PutBucketVersioning")
+    bucket.versioning = request["VersioningConfiguration"]["Status"]
+    is_needed = {"object-lock", "replication"} & bucket.settings.keys()
+    request.check(bucket.versioning == "Enabled" or not is_needed, "409 InvalidBucketState")
+
+
+@rule("s3:PutBucketAcl")
+def put_acl(request: Request) -> None:
+    bucket = authorized_bucket(request, "s3:PutBucketAcl")
+    request.check(access.ownership(bucket) != "BucketOwnerEnforced", "400 AccessControlListNotSupported")
+    bucket.grants = access.requested_grants(request, bucket, bucket.owner)
+
+
+@rule("s3:GetBucketPolicyStatus")
+def get_policy_status(request: Request) -> Document:
+    bucket = authorized_bucket(request, "s3:GetBucketPolicyStatus")
+    policy = request.require(bucket.settings.get("policy"), "404 NoSuchBucketPolicy")
+    return {"PolicyStatus": {"IsPublic": is_public(policy)}}
+
+
+# -- tags
+
+
+@rule("s3:PutBucketTagging", "s3:DeleteBucketTagging")
+def put_tagging(request: Request) -> None:
+    authorized_bucket(request, "s3:PutBucketTagging").settings["tagging"] = access.requested_tags(request)
+
+
+@rule("s3:GetBucketTagging")
+def get_tagging(request: Request) -> Document:
+    tags = authorized_bucket(request, "s3:GetBucketTagging").settings.get("tagging")
+    return {"TagSet": Unordered(tag_set(request.require(tags, "404 NoSuchTagSet")))}
+
+
+@rule("s3:TagResource", "s3:UntagResource")
+def tag_resource(request: Request) -> None:
+    bucket = _resource(request)
+    kept = {name: value for name, value in _tags(bucket).items() if name not in (request["TagKeys"] or ())}
+    bucket.settings["tagging"] = kept | {tag["Key"]: tag["Value"] for tag in request["Tags"] or ()}
+
+
+@rule("s3:ListTagsForResource")
+def list_tags(request: Request) -> Document:
+    return {"Tags": Unordered(tag_set(_tags(_resource(request))))}
+
+
+def _tags(bucket: Bucket) -> Document:
+    return bucket.settings.get("tagging", {})
+
+
+def _resource(request: Request) -> Bucket:
+    bucket = access.bucket_of(request, request["ResourceArn"].removeprefix(S3_ARN))
+    request.require(is_allowed(request, request.step.operation, bucket), DENIED)
+    request.require(request["AccountId"] == account_id(bucket.owner), DENIED)
+    return bucket
+
+
+# -- settings that are returned as they were put
+
+
+@dataclass(frozen=True)
+class Setting:
+    """The operations Put, Get and Delete + `name`, whose rights are s3:Put and s3:Get + `right`.
+
+    `absent` is the error or the response without the setting. `is_wrapped`: Get returns the document in a field named
+    like the `parameter` of Put. `check` sees the bucket with the new document.
+    """
+
+    subresource: str
+    name: str
+    right: str
+    parameter: str
+    absent: str | Document
+    is_wrapped: bool = False
+    check: Callable[[Request, Bucket], None] = lambda request, bucket: None
+
+    def declare(self, *, delete: str = "") -> None:
+        """Declare its rules, with that of the operation that deletes it."""
+        SETTINGS[self.subresource] = self
+        rule(f"s3:Put{self.name}")(self._put)
+        rule(f"s3:Get{self.name}")(self._get)
+        if delete:
+            rule(f"s3:{delete}")(self._delete)
+
+    def _put(self, request: Request) -> None:
+        bucket = authorized_bucket(request, f"s3:Put{self.right}")
+        bucket.settings[self.subresource] = request[self.parameter]
+        self.check(request, bucket)
+
+    def _get(self, request: Request) -> Document:
+        document = authorized_bucket(request, f"s3:Get{self.right}").settings.get(self.subresource)
+        if document is None:
+            return request.fail(self.absent) if isinstance(self.absent, str) else self.absent
+        return {self.parameter: document} if self.is_wrapped else document
+
+    def _delete(self, request: Request) -> None:
+        verb = "Delete" if self.subresource in ("policy", "website") else "Put"
+        authorized_bucket(request, f"s3:{verb}{self.right}").settings.pop(self.subresource, None)
+
+
+SETTINGS: Final[dict[str, Setting]] = {}
+
+
+def _check_policy(request: Request, bucket: Bucket) -> None:
+    request.check(not (is_public(request["Policy"]) and access.blocks(bucket, "BlockPublicPolicy")), DENIED)
+
+
+def _check_ownership(request: Request, bucket: Bucket) -> None:
+    is_enforced = access.ownership(bucket) == "BucketOwnerEnforced"
+    is_shared = any(grantee != canonical_id(bucket.owner) for grantee, _ in bucket.grants or ())
+    request.check(not (is_enforced and is_shared), "400 InvalidBucketAclWithObjectOwnership")
+
+
+def _check_lock(request: Request, bucket: Bucket) -> None:
+    request.check(bucket.versioning == "Enabled", "409 InvalidBucketState")
+
+
+def _check_acceleration(request: Request, bucket: Bucket) -> None:
+    request.check(bucket.settings["accelerate"]["Status"] == "Suspended", "501 NotImplemented")
+
+
+Setting(
+    "policy", "BucketPolicy", "BucketPolicy", "Policy", "404 NoSuchBucketPolicy", is_wrapped=True, check=_check_policy
+).declare(delete="DeleteBucketPolicy")
+Setting(
+    "publicAccessBlock",
+    "PublicAccessBlock",
+    "BucketPublicAccessBlock",
+    "PublicAccessBlockConfiguration",
+    "404 NoSuchPublicAccessBlockConfiguration",
+    is_wrapped=True,
+).declare(delete="DeletePublicAccessBlock")
+Setting(
+    "ownershipControls",
+    "BucketOwnershipControls",
+    "BucketOwnershipControls",
+    "OwnershipControls",
+    "404 OwnershipControlsNotFoundError",
+    is_wrapped=True,
+    check=_check_ownership,
+).declare(delete="DeleteBucketOwnershipControls")
+Setting(
+    "encryption",
+    "BucketEncryption",
+    "EncryptionConfiguration",
+    "ServerSideEncryptionConfiguration",
+    "404 ServerSideEncryptionConfigurationNotFoundError",
+    is_wrapped=True,
+).declare(delete="DeleteBucketEncryption")
+Setting(
+    "object-lock",
+    "ObjectLockConfiguration",
+    "BucketObjectLockConfiguration",
+    "ObjectLockConfiguration",
+    "404 ObjectLockConfigurationNotFoundError",
+    is_wrapped=True,
+    check=_check_lock,
+).declare()
+Setting(
+    "requestPayment",
+    "BucketRequestPayment",
+    "BucketRequestPayment",
+    "RequestPaymentConfiguration",
+    {"Payer": "BucketOwner"},
+).declare()
+Setting(
+    "accelerate",
+    "BucketAccelerateConfiguration",
+    "AccelerateConfiguration",
+    "AccelerateConfiguration",
+    {},
+    check=_check_acceleration,
+).declare()
+
+
+# -- reads with simple responses
+
+
+def _shows(operation: str, right: str, response: Callable[[Bucket], Document | None]) -> None:
+    @rule(f"s3:{operation}")
+    def show(request: Request) -> Document:
+        return request.require(response(authorized_bucket(request, f"s3:{right}")), "404 NoSuchConfiguration")
+
+
+_shows("HeadBucket", "ListBucket", lambda _: {"BucketRegion": REGION})
+_shows("GetBucketLocation", "GetBucketLocation", lambda _: {"LocationConstraint": None})
+_shows("GetBucketVersioning", "GetBucketVersioning", lambda bucket: {"Status": bucket.versioning})
+_shows("GetBucketAcl", "GetBucketAcl", lambda bucket: access.acl_document(bucket, bucket.owner, bucket.grants))
+_shows("GetBucketAbac", "GetBucketAbac", lambda _: {"AbacStatus": {"Status": "Disabled"}})
+NEVER_SET: Final = [f"{kind}Configuration" for kind in ("Analytics", "IntelligentTiering", "Inventory", "Metrics")]
+for _name in NEVER_SET:
+    _shows(f"ListBucket{_name}s", f"Get{_name}", lambda _: {"IsTruncated": False})
+    _shows(f"GetBucket{_name}", f"Get{_name}", lambda _: None)
+    _shows(f"DeleteBucket{_name}", f"Put{_name}", lambda _: None)
+
+
+def read_back(state: State) -> Iterator[Step]:
+    """All buckets, and the settings that they have."""
+    yield read("s3:ListBuckets")
+    for bucket in state.buckets.values():
+        own = [each.name for name, each in SETTINGS.items() if name in bucket.settings or name == "policy"]
+        for name in ("BucketVersioning", "BucketAcl", "BucketTagging", *own):
+            yield read(f"s3:Get{name}", Bucket=bucket.name)

@@ -1,0 +1,95 @@
+"""Lifecycle rules (docs/operate/lifecycle.md). A period of N days ends at the midnight after it."""
+
+from collections.abc import Iterator
+
+from tracegen.systems.amberio.model.patterns import OneOf
+from tracegen.systems.amberio.model.request import Request
+from tracegen.systems.amberio.model.rules import versions
+from tracegen.systems.amberio.model.rules.buckets import Setting
+from tracegen.systems.amberio.model.rules.listing import read_lists
+from tracegen.systems.amberio.model.state import Bucket, Upload, Version
+from tracegen.systems.amberio.model.steps import Document, Moment, Step
+
+Setting(
+    "lifecycle",
+    "BucketLifecycleConfiguration",
+    "LifecycleConfiguration",
+    "LifecycleConfiguration",
+    "404 NoSuchLifecycleConfiguration",
+).declare(delete="DeleteBucketLifecycle")
+
+
+def run_job(request: Request) -> Iterator[Step]:
+    """Take the next step for each key and upload that has one."""
+    for bucket in (each for each in request.state.buckets.values() if "lifecycle" in each.settings):
+        before = dict(bucket.objects), len(bucket.uploads)
+        for key in list(bucket.objects):
+            _expire(Request(request.state, request.step, f" by lifecycle of {bucket.name}/{key}"), bucket, key)
+        for upload_id, upload in list(bucket.uploads.items()):
+            if any(day <= request.state.day for day, _ in _aborts(bucket, upload)):
+                del bucket.uploads[upload_id]
+        if before != (bucket.objects, len(bucket.uploads)):
+            yield from read_lists(bucket)
+
+
+def expiry(bucket: Bucket, key: str, version: Version) -> object:
+    """The date and rule in the header `x-amz-expiration`, which only the current version has."""
+    due = _expirations(bucket, key, version) if version is bucket.current(key) else []
+    return OneOf([(Moment(day), name) for day, name in due if day == min(due)[0]]) if due else None
+
+
+def abort_fields(bucket: Bucket, upload: Upload) -> Document:
+    """When, and by which rule, an upload will be aborted."""
+    due = _aborts(bucket, upload)
+    return {"AbortDate": Moment(min(due)[0]), "AbortRuleId": min(due)[1]} if due else {}
+
+
+def _expire(request: Request, bucket: Bucket, key: str) -> None:
+    today, (newest, *older) = request.state.day, bucket.objects[key]
+    for newer_noncurrent, (successor, version) in enumerate(zip((newest, *older), older, strict=False)):
+        for _, action in _actions(bucket, key, version, "NoncurrentVersionExpiration"):
+            is_old = successor.modified.day + action["NoncurrentDays"] < today
+            is_spared = newer_noncurrent < action.get("NewerNoncurrentVersions", 0) or versions.is_locked(
+                version, today
+            )
+            if is_old and not is_spared:
+                bucket.remove(key, version.id)
+    is_due = any(day <= today for day, _ in _expirations(bucket, key, newest))
+    if not newest.is_marker and is_due:
+        versions.delete_current(request, bucket, key)
+    elif newest.is_marker and not older:
+        actions = [action for _, action in _actions(bucket, key, newest, "Expiration")]
+        if is_due or any(action.get("ExpiredObjectDeleteMarker") for action in actions):
+            bucket.remove(key, newest.id)
+
+
+def _expirations(bucket: Bucket, key: str, version: Version) -> list[tuple[int, str]]:
+    return [
+        (action["Date"].day if "Date" in action else version.modified.day + action["Days"] + 1, name)
+        for name, action in _actions(bucket, key, version, "Expiration")
+        if "Days" in action or ("Date" in action and not version.is_marker)
+    ]
+
+
+def _aborts(bucket: Bucket, upload: Upload) -> list[tuple[int, str]]:
+    actions = _actions(bucket, upload.key, upload.version, "AbortIncompleteMultipartUpload")
+    return [(upload.version.modified.day + action["DaysAfterInitiation"] + 1, name) for name, action in actions]
+
+
+def _actions(bucket: Bucket, key: str, version: Version, element: str) -> list[tuple[str, Document]]:
+    """The id and this element of each enabled rule that selects a version."""
+    rules = bucket.settings.get("lifecycle", {}).get("Rules", ())
+    return [(each["ID"], each[element]) for each in rules if element in each and selects(each, key, version)]
+
+
+def selects(rule: Document, key: str, version: Version) -> bool:
+    """Is a rule of lifecycle or replication enabled, and does its filter select this version?"""
+    wanted = rule.get("Filter", rule)
+    wanted = wanted.get("And", wanted)
+    tags = wanted.get("Tags", [wanted["Tag"]] if "Tag" in wanted else [])
+    return bool(
+        rule["Status"] == "Enabled"
+        and key.startswith(wanted.get("Prefix", ""))
+        and all(version.tags.get(tag["Key"]) == tag["Value"] for tag in tags)
+        and wanted.get("ObjectSizeGreaterThan", -1) < len(version.body) < wanted.get("ObjectSizeLessThan", 2**63)
+    )

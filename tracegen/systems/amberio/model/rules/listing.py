@@ -1,0 +1,119 @@
+"""Lists of objects, versions and uploads. The client follows all pages of a list, and its response is their sum."""
+
+from collections.abc import Iterable, Iterator
+
+from tracegen.systems.amberio.model.access import authorized_bucket, owner_document
+from tracegen.systems.amberio.model.patterns import Unordered
+from tracegen.systems.amberio.model.request import Request, read, rule
+from tracegen.systems.amberio.model.state import Bucket, State, Upload, Version
+from tracegen.systems.amberio.model.steps import Document, Step
+
+
+@rule("s3:ListObjects", "s3:ListObjectsV2")
+def list_objects(request: Request) -> Document:
+    bucket, is_v2 = authorized_bucket(request, "s3:ListBucket"), request.step.name.endswith("V2")
+    keys, common = _rolled_up(request, filter(bucket.current, bucket.objects))
+    owner = owner_document(bucket.owner) if request["FetchOwner"] or not is_v2 else None
+    return {
+        "Name": bucket.name,
+        "MaxKeys": request["MaxKeys"] or 1000,
+        "KeyCount": len(keys) + len(common["CommonPrefixes"]) if is_v2 else None,
+        "Contents": [{**_entry(key, bucket.objects[key][0]), "Owner": owner} for key in keys],
+        **common,
+    }
+
+
+@rule("s3:ListObjectVersions")
+def list_versions(request: Request) -> Document:
+    bucket = authorized_bucket(request, "s3:ListBucketVersions")
+    keys, common = _rolled_up(request, bucket.objects)
+    entries = [
+        {**_entry(key, version), "VersionId": version.id, "IsLatest": at == 0, "Owner": owner_document(bucket.owner)}
+        for key in keys
+        for at, version in enumerate(bucket.objects[key])
+    ]
+    return {
+        "Name": bucket.name,
+        "MaxKeys": request["MaxKeys"] or 1000,
+        "Versions": [each for each in entries if "ETag" in each],
+        "DeleteMarkers": [each for each in entries if "ETag" not in each],
+        **common,
+    }
+
+
+@rule("s3:ListMultipartUploads")
+def list_uploads(request: Request) -> Document:
+    bucket = authorized_bucket(request, "s3:ListBucketMultipartUploads")
+    keys, common = _rolled_up(request, {upload.key for upload in bucket.uploads.values()})
+    entries = [
+        {**upload_fields(bucket, upload), "UploadId": upload_id, "Initiated": upload.version.modified}
+        for key in keys
+        for upload_id, upload in bucket.uploads.items()
+        if upload.key == key
+    ]
+    uploads = entries if len(entries) == len(keys) else Unordered(entries)  # those of one key are sorted by their ids
+    return {"Bucket": bucket.name, "MaxUploads": request["MaxUploads"] or 1000, "Uploads": uploads, **common}
+
+
+def upload_fields(bucket: Bucket, upload: Upload) -> Document:
+    """What the lists of uploads and of parts say about an upload."""
+    return {
+        "Key": upload.key,
+        "Initiator": owner_document(upload.initiator),
+        "Owner": owner_document(upload.version.owner or bucket.owner),
+        "StorageClass": upload.version.storage_class,
+        **algorithm_fields(upload.version),
+    }
+
+
+def algorithm_fields(version: Version) -> Document:
+    """The kind of checksum that an upload has."""
+    checksum = version.checksum
+    return (
+        {"ChecksumAlgorithm": checksum.algorithm, "ChecksumType": checksum.type}
+        if checksum and not checksum.is_default
+        else {}
+    )
+
+
+def _entry(key: str, version: Version) -> Document:
+    if version.is_marker:
+        return {"Key": key, "LastModified": version.modified}
+    checksum = None if version.is_opaque and not version.parts else version.checksum
+    return {
+        "Key": key,
+        "LastModified": version.modified,
+        "ETag": version.etag,
+        "Size": len(version.body),
+        "StorageClass": version.storage_class,
+        "ChecksumAlgorithm": checksum and [checksum.algorithm],
+        "ChecksumType": checksum and checksum.type,
+    }
+
+
+def _rolled_up(request: Request, keys: Iterable[str]) -> tuple[list[str], Document]:
+    """The keys that are listed by themselves, in order; and the fields that all lists have."""
+    prefix, delimiter = request["Prefix"] or "", request["Delimiter"]
+    after = request["Marker"] or request["StartAfter"] or request["KeyMarker"] or ""
+    single, common = [], {}
+    for key in sorted(key for key in keys if key.startswith(prefix) and key > after):
+        at = key.find(delimiter, len(prefix)) if delimiter else -1
+        if at < 0:
+            single.append(key)
+        elif (shared := key[: at + len(delimiter)]) > after:
+            common[shared] = {"Prefix": shared}
+    echoed = request.given("Prefix", "Delimiter", "Marker", "StartAfter", "KeyMarker", "EncodingType")
+    return single, {**echoed, "CommonPrefixes": list(common.values())}
+
+
+def read_lists(bucket: Bucket) -> Iterator[Step]:
+    """The lists of a bucket's versions and uploads."""
+    yield read("s3:ListObjectVersions", Bucket=bucket.name, EncodingType="url")
+    yield read("s3:ListMultipartUploads", Bucket=bucket.name, EncodingType="url")
+
+
+def read_back(state: State) -> Iterator[Step]:
+    """The lists of all buckets."""
+    for bucket in state.buckets.values():
+        yield from read_lists(bucket)
+        yield read("s3:ListObjectsV2", Bucket=bucket.name, EncodingType="url")

@@ -1,0 +1,8 @@
+"""What users see of an operator's actions: in most cases nothing. `sequences/actions/` executes them."""
+
+from tracegen.systems.amberio.model.request import Request, rule
+
+
+@rule("operator:PassDays")
+def pass_days(request: Request) -> None:
+    request.state.day += request["days"]

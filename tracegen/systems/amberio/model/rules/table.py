@@ -1,0 +1,24 @@
+"""All jobs and all reads of the whole state. Importing this module declares all rules."""
+
+from typing import Final
+
+from tracegen.systems.amberio.model.request import Job, ReadBack
+from tracegen.systems.amberio.model.rules import (
+    buckets,
+    lifecycle,
+    listing,
+    objects,
+    operator,
+    uploads,
+)
+
+MODULES: Final = (
+    buckets,
+    listing,
+    objects,
+    uploads,
+    lifecycle,
+    operator,
+)
+JOBS: Final[list[Job]] = [each.run_job for each in MODULES if hasattr(each, "run_job")]
+READ_BACKS: Final[list[ReadBack]] = [each.read_back for each in MODULES if hasattr(each, "read_back")]

@@ -1,0 +1,248 @@
+"""What all ways of writing, reading and deleting a version share. It has no rules of its own."""
+
+import base64
+import hashlib
+import zlib
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any, Final
+
+from awscrt import checksums
+
+from tracegen.systems.amberio.model import access
+from tracegen.systems.amberio.model.access import is_allowed
+from tracegen.systems.amberio.model.patterns import OneOf
+from tracegen.systems.amberio.model.principals import DENIED, principal_of
+from tracegen.systems.amberio.model.request import Request
+from tracegen.systems.amberio.model.state import MASTER_KEYS, NULL, Bucket, Checksum, Retention, Version
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Chosen, Document, Moment
+
+FAILED: Final = "412 PreconditionFailed"
+STORED_HEADERS: Final = (
+    *("ContentType", "CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage", "Expires"),
+    *("Metadata", "WebsiteRedirectLocation"),
+)
+DIGESTS: Final[dict[str, Callable[[bytes], bytes]]] = {
+    "CRC32": lambda body: zlib.crc32(body).to_bytes(4),
+    "CRC32C": lambda body: checksums.crc32c(body).to_bytes(4),
+    "CRC64NVME": lambda body: checksums.crc64nvme(body).to_bytes(8),
+    "SHA1": lambda body: hashlib.sha1(body).digest(),
+    "SHA256": lambda body: hashlib.sha256(body).digest(),
+    "MD5": lambda body: hashlib.md5(body).digest(),
+}
+
+
+def digest(algorithm: str, body: bytes) -> str:
+    """A checksum in base64."""
+    return base64.b64encode(DIGESTS[algorithm](body)).decode()
+
+
+# -- writing
+
+
+def new_version(request: Request, bucket: Bucket) -> Version:
+    """A version without a body, with the properties that an authorized write asks for."""
+    rights = {
+        "s3:PutObject": True,
+        "s3:PutObjectTagging": request["Tagging"],
+        "s3:PutObjectAcl": request.given("ACL", *access.GRANT_HEADERS),
+        "s3:PutObjectRetention": request["ObjectLockMode"],
+        "s3:PutObjectLegalHold": request["ObjectLockLegalHoldStatus"],
+    }
+    for action in filter(rights.get, rights):
+        request.require(is_allowed(request, action, bucket, request["Key"], access.NEW_OBJECT), DENIED)
+    owner = _owner(request, bucket)
+    grants = access.requested_grants(request, bucket, owner or bucket.owner)
+    request.check(not grants or access.ownership(bucket) != "BucketOwnerEnforced", "400 AccessControlListNotSupported")
+    retention = request["ObjectLockMode"] and Retention(request["ObjectLockMode"], request["ObjectLockRetainUntilDate"])
+    if retention or request["ObjectLockLegalHoldStatus"]:
+        check_lock(request, bucket, retention)
+    return Version(
+        modified=request.now(),
+        headers={"ContentType": "binary/octet-stream", **request.given(*STORED_HEADERS)},
+        storage_class=request["StorageClass"] or "STANDARD",
+        tags=access.requested_tags(request),
+        checksum=Checksum(request["ChecksumAlgorithm"] or "CRC64NVME", is_default=not request["ChecksumAlgorithm"]),
+        encryption=_encryption(request, bucket),
+        owner=owner,
+        grants=grants,
+        retention=retention,
+        legal_hold=request["ObjectLockLegalHoldStatus"] or "",
+    )
+
+
+def body_of(request: Request) -> bytes:
+    """The body of a request, which must have the digests that it declares."""
+    body = bytes(request["Body"] or b"")
+    for algorithm in DIGESTS:
+        if declared := request["ContentMD5" if algorithm == "MD5" else f"Checksum{algorithm}"]:
+            request.check(declared == digest(algorithm, body), "400 BadDigest")
+    return body
+
+
+def etag_of(request: Request, version: Version, body: bytes) -> str | Chosen:
+    """The ETag of a body or part of this version."""
+    return request.chosen("ETag") if version.is_opaque else f'"{hashlib.md5(body).hexdigest()}"'
+
+
+def write(request: Request, bucket: Bucket, key: str, version: Version) -> Version:
+    """Add a version, if the request's conditions hold. Returns it with its id."""
+    current = bucket.current(key)
+    if request["IfMatch"]:
+        request.require(is_allowed(request, "s3:GetObject", bucket, key), DENIED)
+        request.check(current, absence(request, bucket, key))
+        request.check(current is None or request["IfMatch"] in ("*", current.etag), FAILED)
+    request.check(not (request["IfNoneMatch"] and current), FAILED)
+    default = bucket.settings.get("object-lock", {}).get("Rule", {}).get("DefaultRetention")
+    if default and not version.retention:
+        until = Moment(request.state.day + default["Days"], request.chosen("RetainUntil"))
+        version = replace(version, retention=Retention(default["Mode"], until))
+    version = replace(version, id=_new_id(request, bucket))
+    bucket.add(key, version)
+    return version
+
+
+def _new_id(request: Request, bucket: Bucket) -> str | Chosen:
+    return request.chosen("VersionId") if bucket.versioning == "Enabled" else NULL
+
+
+def _owner(request: Request, bucket: Bucket) -> str:
+    writer, ownership = principal_of(request).account, access.ownership(bucket)
+    is_kept = ownership == "ObjectWriter" or (
+        ownership == "BucketOwnerPreferred" and request["ACL"] != "bucket-owner-full-control"
+    )
+    return writer if is_kept and writer not in (bucket.owner, ANONYMOUS) else ""
+
+
+def _encryption(request: Request, bucket: Bucket) -> Document:
+    (default,) = bucket.settings.get("encryption", {}).get("Rules", [{}])
+    if key := request["SSECustomerKey"]:
+        request.check("SSE-C" not in default.get("BlockedEncryptionTypes", {}).get("EncryptionType", ()), DENIED)
+        return {"SSECustomerAlgorithm": "AES256", "SSECustomerKeyMD5": digest("MD5", key.encode())}
+    kind, key_id = request["ServerSideEncryption"], request["SSEKMSKeyId"]
+    if not kind and (by_default := default.get("ApplyServerSideEncryptionByDefault")):
+        kind, key_id = by_default["SSEAlgorithm"], by_default.get("KMSMasterKeyID")
+    if kind != "aws:kms":
+        return {"ServerSideEncryption": kind} if kind else {}
+    request.check((key_id or "default").removeprefix("alias/") in MASTER_KEYS, "400 KMS.NotFoundException")
+    return {"ServerSideEncryption": kind, "SSEKMSKeyId": key_id or "alias/aws/s3"}
+
+
+# -- deleting, and object lock (docs/operate/object-lock.md)
+
+
+def delete_current(request: Request, bucket: Bucket, key: str) -> Version | None:
+    """Delete an object. With versioning, that adds a delete marker, which is returned."""
+    if not bucket.versioning:
+        bucket.remove(key, NULL)
+        return None
+    bucket.add(key, marker := Version(id=_new_id(request, bucket), is_marker=True, modified=request.now()))
+    return marker
+
+
+def check_lock(request: Request, bucket: Bucket, retention: Retention | None = None) -> None:
+    """Only a bucket with object lock has retentions and legal holds."""
+    request.check("object-lock" in bucket.settings, "400 InvalidRequest")
+    request.check(not retention or retention.until.day > request.state.day, "400 InvalidArgument")
+
+
+def is_retained(version: Version, day: int, *, bypasses: bool = False) -> bool:
+    """Does its retention protect a version?"""
+    retention = version.retention
+    return retention is not None and day < retention.until.day and not (bypasses and retention.mode == "GOVERNANCE")
+
+
+def is_locked(version: Version, day: int, *, bypasses: bool = False) -> bool:
+    """Is a version protected from removal?"""
+    return version.legal_hold == "ON" or is_retained(version, day, bypasses=bypasses)
+
+
+def may_bypass(request: Request, bucket: Bucket, key: str) -> bool:
+    """Does a request bypass retentions in governance mode?"""
+    return bool(request["BypassGovernanceRetention"]) and is_allowed(
+        request, "s3:BypassGovernanceRetention", bucket, key
+    )
+
+
+# -- reading
+
+
+def authorized_version(request: Request, action: str, bucket: Bucket, named: Document | None = None) -> Version:
+    """The version with the Key and VersionId in `named`, or else in the request, if the caller may do this to it."""
+    named = named or request.step.parameters
+    key, version_id = named["Key"], named.get("VersionId")
+    version = bucket.find(key, version_id)
+    if version_id and not action.endswith(("Retention", "LegalHold", "RestoreObject")):
+        action = action.replace("Object", "ObjectVersion")
+    may_act = is_allowed(request, action, bucket, key, version)
+    if version is not None and not version.is_marker:
+        request.require(may_act, DENIED)
+        return version
+    request.check(may_act, DENIED)
+    if version_id and version:
+        request.fail("405 MethodNotAllowed" if may_act else DENIED)
+    request.fail(absence(request, bucket, key, "404 NoSuchVersion" if version_id else "404 NoSuchKey"))
+
+
+def absence(request: Request, bucket: Bucket, key: str, error: str = "404 NoSuchKey") -> str:
+    """The error for a missing key. Only a caller who may list it learns that it is missing."""
+    return error if is_allowed(request, "s3:ListBucket", bucket, keys={"s3:prefix": key}) else DENIED
+
+
+def check_customer_key(request: Request, version: Version, prefix: str = "", if_wrong: str = DENIED) -> None:
+    """A request has the key of a version under SSE-C, and no key for any other."""
+    given, needed = request[f"{prefix}SSECustomerKey"], version.encryption.get("SSECustomerKeyMD5")
+    request.check(bool(given) == bool(needed), "400 InvalidRequest")
+    request.check(not (given and needed) or digest("MD5", given.encode()) == needed, if_wrong)
+
+
+def check_conditions(request: Request, version: Version, prefix: str = "") -> None:
+    """The conditions of a read (RFC 9110, section 13.2.2); with the prefix `CopySource`, those of a copy.
+
+    A date is the version's own, or of an earlier day.
+    """
+    unchanged = FAILED if prefix else "304 NotModified"
+    if etag := request[f"{prefix}IfMatch"]:
+        request.require(etag in ("*", version.etag), FAILED)
+    elif since := request[f"{prefix}IfUnmodifiedSince"]:
+        request.require(version.modified.day <= since.day, FAILED)
+    if etag := request[f"{prefix}IfNoneMatch"]:
+        request.require(etag not in ("*", version.etag), unchanged)
+    elif since := request[f"{prefix}IfModifiedSince"]:
+        request.require(version.modified.day > since.day, unchanged)
+
+
+def copy_source(request: Request) -> tuple[Bucket, Version]:
+    """The version that a request copies, and its bucket."""
+    bucket = request.require(request.state.buckets.get(request["CopySource"]["Bucket"]), "404 NoSuchBucket")
+    request.require(request["ExpectedSourceBucketOwner"] in (None, bucket.owner), DENIED)
+    named = bucket.find(request["CopySource"]["Key"], request["CopySource"].get("VersionId", ""))
+    request.check(not (named and named.is_marker), "400 InvalidRequest")
+    version = authorized_version(request, "s3:GetObject", bucket, request["CopySource"])
+    check_customer_key(request, version, "CopySource")
+    check_conditions(request, version, "CopySource")
+    return bucket, version
+
+
+def byte_range(header: str, size_bytes: int) -> range:
+    """The bytes that a header such as `bytes=5-` selects (RFC 9110, section 14.1.2)."""
+    first, last = header.removeprefix("bytes=").split("-")
+    if not first:
+        return range(max(size_bytes - int(last), 0), size_bytes)
+    return range(int(first), min(int(last or size_bytes) + 1, size_bytes))
+
+
+def checksum_fields(version: Version) -> dict[str, Any]:
+    """A version's checksum, as responses have it."""
+    if version.checksum is None:
+        return {}
+    algorithm, kind, _ = version.checksum
+    if kind == "COMPOSITE":
+        of_parts = b"".join(DIGESTS[algorithm](part.body) for part in version.parts)
+        return {f"Checksum{algorithm}": f"{digest(algorithm, of_parts)}-{len(version.parts)}", "ChecksumType": kind}
+    return {f"Checksum{algorithm}": digest(algorithm, version.body), "ChecksumType": kind}
+
+
+def shown_id(version: Version) -> object:
+    """A version's id in the headers of a response. Clients treat NULL like none."""
+    return OneOf((None, NULL)) if version.id == NULL else version.id

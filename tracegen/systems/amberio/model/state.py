@@ -1,0 +1,147 @@
+"""All that a cluster holds, as its users see it. It has no nodes, replicas or parts on disks."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, NamedTuple, Self
+
+from tracegen.systems.amberio.model.patterns import Learned
+from tracegen.systems.amberio.model.steps import Chosen, Document, Moment
+
+NULL: Final = "null"
+"""The id of a version that was written while versioning was not enabled."""
+REGION: Final = "us-east-1"
+PART_BYTES_MIN: Final = 5
+"""The setting `s3.part_bytes_min`."""
+MASTER_KEYS: Final = ("default", "payroll")
+
+Grants = frozenset[tuple[str, str]]
+"""An ACL: pairs of a canonical user id or a group's URI, and a permission."""
+
+
+class Mutable:
+    """A part of the state that rules change in place: its attributes, and the containers that these are."""
+
+    def copy(self) -> Self:
+        """A copy that shares only what is never changed in place."""
+        copied = object.__new__(type(self))
+        vars(copied).update({name: _copy(value) for name, value in vars(self).items()})
+        return copied
+
+
+def _copy(value: Any) -> Any:
+    if type(value) is dict and isinstance(next(iter(value.values()), None), Mutable):
+        return {name: each.copy() for name, each in value.items()}
+    return value.copy() if isinstance(value, (Mutable, dict, list, set)) else value
+
+
+class Checksum(NamedTuple):
+    """`type` is FULL_OBJECT or COMPOSITE. `is_default`: the client has named no algorithm."""
+
+    algorithm: str
+    type: str = "FULL_OBJECT"
+    is_default: bool = False
+
+
+class Retention(NamedTuple):
+    """`mode` is GOVERNANCE or COMPLIANCE."""
+
+    mode: str
+    until: Moment
+
+
+@dataclass(frozen=True)
+class Part:
+    """A part of a multipart upload."""
+
+    number: int
+    body: bytes = field(repr=False)
+    etag: str | Chosen
+    modified: Moment
+
+
+@dataclass(frozen=True, kw_only=True)
+class Version:
+    """A version of an object, or a delete marker. `headers` and `encryption` are as GetObject returns them."""
+
+    id: str | Chosen = NULL
+    is_marker: bool = False
+    body: bytes = field(default=b"", repr=False)
+    etag: str | Chosen = ""
+    modified: Moment
+    parts: tuple[Part, ...] = ()
+    checksum: Checksum | None = None
+    headers: Document = field(default_factory=dict)
+    storage_class: str = "STANDARD"
+    tags: Mapping[str, str] = field(default_factory=dict)
+    encryption: Document = field(default_factory=dict)
+    owner: str = ""
+    """The account that owns it, if that is not the bucket's."""
+    grants: Grants | None = None
+    """None is the private ACL, whoever the owner is."""
+    retention: Retention | None = None
+    legal_hold: str = ""
+
+    @property
+    def is_opaque(self) -> bool:
+        """Under SSE-KMS and SSE-C, its ETag and its entry in lists say nothing about its content."""
+        return bool(self.encryption) and self.encryption.get("ServerSideEncryption") != "AES256"
+
+
+@dataclass
+class Upload(Mutable):
+    """A multipart upload in progress. `version` has the properties that its object will get."""
+
+    key: str
+    initiator: str
+    version: Version
+    condition_keys: Document
+    parts: dict[int, Part] = field(default_factory=dict)
+
+
+@dataclass
+class Bucket(Mutable):
+    """`objects` has the versions of each key, newest first. `settings` has documents by their subresource."""
+
+    name: str
+    owner: str
+    created: Moment
+    versioning: str = ""
+    grants: Grants | None = None
+    settings: dict[str, Document] = field(default_factory=dict)
+    objects: dict[str, tuple[Version, ...]] = field(default_factory=dict)
+    uploads: dict[str | Chosen, Upload] = field(default_factory=dict)
+
+    def find(self, key: str, version_id: str | Chosen | None = None) -> Version | None:
+        """The version with this id, or else the newest. It may be a delete marker."""
+        return next((each for each in self.objects.get(key, ()) if version_id in (None, each.id)), None)
+
+    def current(self, key: str) -> Version | None:
+        """What a plain GetObject returns."""
+        newest = self.find(key)
+        return None if newest is None or newest.is_marker else newest
+
+    def add(self, key: str, version: Version) -> None:
+        """Make this the newest version. It replaces one with the same id, which can only be NULL."""
+        self.remove(key, version.id)
+        self.objects[key] = (version, *self.objects.get(key, ()))
+
+    def update(self, key: str, version: Version) -> None:
+        """Change a version in its place."""
+        self.objects[key] = tuple(version if each.id == version.id else each for each in self.objects[key])
+
+    def remove(self, key: str, version_id: str | Chosen) -> None:
+        """Remove a version permanently, if it exists."""
+        if left := tuple(each for each in self.objects.pop(key, ()) if each.id != version_id):
+            self.objects[key] = left
+
+
+@dataclass
+class State(Mutable):
+    """`features` are those that the run has switched on (`sequences/features.py`)."""
+
+    features: frozenset[str]
+    nodes: tuple[str, ...]
+    """The members of the cluster."""
+    day: int = 0
+    learned: Learned = field(default_factory=dict)
+    buckets: dict[str, Bucket] = field(default_factory=dict)

@@ -1,0 +1,1 @@
+"""Operator actions, executed as the manual describes them. Their rules are in `model/rules`."""

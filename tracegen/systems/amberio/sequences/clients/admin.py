@@ -1,0 +1,33 @@
+"""The client of the admin API. It takes methods and paths from the server's own table of endpoints."""
+
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+import msgspec
+
+from impl.api.admin.api import SECTIONS
+from impl.api.admin.endpoints import PREFIX, endpoints_of
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.steps import Reply
+from tracegen.systems.amberio.sequences.clients.sender import Sender
+
+ENDPOINTS: Final = {each.name: each for section in SECTIONS for each in endpoints_of(section)}
+
+
+async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`."""
+    endpoint = ENDPOINTS[name]
+    target = PREFIX + endpoint.path.format(**{each: quote(parameters.pop(each), "") for each in endpoint.parameters})
+    if endpoint.method in ("PUT", "POST"):
+        return json_reply(await sender.send(endpoint.method, target, {}, msgspec.json.encode(parameters)))
+    return json_reply(await sender.send(endpoint.method, f"{target}?{urlencode(parameters, quote_via=quote)}", {}))
+
+
+def json_reply(response: Response) -> Reply:
+    """A response with the errors of the native API. A body that is not JSON stays as it is."""
+    is_json = response.body and b"json" in response.headers.get(b"content-type", b"")
+    document: Any = msgspec.json.decode(response.body) if is_json else response.body
+    if response.status < 300:
+        return Reply(document)
+    error = document["error"] if is_json else {"code": "", "message": ""}
+    return Reply(error=f"{response.status} {error['code']}".strip(), message=error["message"])

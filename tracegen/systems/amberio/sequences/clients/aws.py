@@ -1,0 +1,60 @@
+"""AWS's protocols, by botocore's models, serializers and parsers. Its client is not used: that needs real sockets."""
+
+import json
+from collections.abc import Mapping
+from datetime import datetime
+from email.utils import parsedate_to_datetime
+from functools import cache
+from typing import Any
+from urllib.parse import quote, urlencode
+
+import botocore.session
+from botocore.awsrequest import HeadersDict
+from botocore.parsers import PROTOCOL_PARSERS
+from botocore.serialize import create_serializer
+
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.steps import Document, Reply
+from tracegen.systems.amberio.sequences.deployment import Deployment
+
+
+@cache
+def service_model(service: str) -> Any:
+    """botocore's description of an API."""
+    return botocore.session.get_session().get_service_model(service)
+
+
+def encode(operation: Any, parameters: Document) -> tuple[str, str, dict[str, str], bytes]:
+    """The method, target, headers and body of a request. A document that is given for a text is sent as JSON."""
+    members = operation.input_shape.members if operation.input_shape else {}
+    texts = {
+        name: json.dumps(each)
+        for name, each in parameters.items()
+        if isinstance(each, dict) and members[name].type_name == "string"
+    }
+    serializer = create_serializer(operation.metadata["protocol"], include_validation=False)
+    request = serializer.serialize_to_request({**parameters, **texts}, operation)
+    target, body = request["url_path"], request["body"]
+    if request["query_string"]:
+        target += ("&" if "?" in target else "?") + urlencode(request["query_string"], doseq=True, quote_via=quote)
+    headers = {name.lower(): str(value) for name, value in request["headers"].items()}
+    return request["method"], target, headers, urlencode(body).encode() if isinstance(body, Mapping) else body
+
+
+def decode(operation: Any, response: Response, deployment: Deployment) -> Reply:
+    """A response as boto3 would return it, but with times as `Moment`s."""
+    parser = PROTOCOL_PARSERS[operation.metadata["protocol"]](lambda text: deployment.moment_of(_time(text)))
+    headers = HeadersDict({name.decode(): value.decode("latin-1") for name, value in response.headers.items()})
+    raw = {"status_code": response.status, "headers": headers, "body": response.body}
+    if operation.has_streaming_output and response.status < 300:
+        raw["body"] = bytearray(response.body)  # the parser takes bytes for text
+    document = parser.parse(raw, operation.output_shape)
+    if response.status >= 300:
+        code = f" {document['Error'].get('Code')}" if response.body else ""
+        return Reply(error=f"{response.status}{code}", message=document["Error"].get("Message", ""))
+    del document["ResponseMetadata"]
+    return Reply(document if response.status in (200, 204) else document | {"HTTPStatus": response.status})
+
+
+def _time(text: str) -> datetime:
+    return datetime.fromisoformat(text) if text[0].isdigit() else parsedate_to_datetime(text)

@@ -1,0 +1,102 @@
+"""The client of S3: what boto3 does around the protocol, such as checksums and pages."""
+
+import base64
+import json
+import re
+from email.utils import parsedate_to_datetime
+from typing import Any, Final
+from urllib.parse import quote, unquote_plus
+from xml.etree import ElementTree
+
+from tracegen.systems.amberio.model.rules.versions import digest
+from tracegen.systems.amberio.model.steps import Document, Reply
+from tracegen.systems.amberio.sequences.clients import aws
+from tracegen.systems.amberio.sequences.clients.sender import Sender
+from tracegen.systems.amberio.sequences.features import DOMAIN
+
+PAGES_MAX: Final = 500
+_PAGED: Final = {
+    "ListBuckets": ("MaxBuckets", {"ContinuationToken": "ContinuationToken"}),
+    "ListObjects": ("MaxKeys", {"Marker": "NextMarker"}),
+    "ListObjectsV2": ("MaxKeys", {"ContinuationToken": "NextContinuationToken"}),
+    "ListObjectVersions": ("MaxKeys", {"KeyMarker": "NextKeyMarker", "VersionIdMarker": "NextVersionIdMarker"}),
+    "ListMultipartUploads": ("MaxUploads", {"KeyMarker": "NextKeyMarker", "UploadIdMarker": "NextUploadIdMarker"}),
+}
+"""The parameter that limits a page, and those for the next page with the fields that have their values."""
+_NOT_MODELLED: Final = ("RequestCharged", "TransitionDefaultMinimumObjectSize")
+_ENCODED: Final = ("Key", "Prefix", "Delimiter", "Marker", "NextMarker", "KeyMarker", "NextKeyMarker", "StartAfter")
+
+
+async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`. The response to a list is the sum of all its pages."""
+    if name not in _PAGED:
+        return await _request(sender, name, parameters)
+    (limit, markers), whole = _PAGED[name], dict[str, Any]()
+    for _ in range(PAGES_MAX):
+        if (reply := await _request(sender, name, parameters)).error:
+            return reply
+        page = _unquoted(reply.document) if "EncodingType" in parameters else reply.document
+        if sum(len(each) for each in page.values() if isinstance(each, list)) > parameters.get(limit, 1000):
+            return Reply(error=f"a page with more than {limit} entries")
+        following = {marker: value for marker, field in markers.items() if (value := page.pop(field, None))}
+        is_truncated = page.pop("IsTruncated", bool(following))
+        summed = {field: each for field, each in page.items() if isinstance(each, list) or field == "KeyCount"}
+        whole = (whole or page) | {
+            field: whole[field] + each if field in whole else each for field, each in summed.items()
+        }
+        if not is_truncated:
+            return Reply(whole)
+        parameters = {field: each for field, each in parameters.items() if field not in markers}
+        parameters |= following or {"Marker": page["Contents"][-1]["Key"]}
+    return Reply(error=f"more than {PAGES_MAX} pages")
+
+
+def operation_model(name: str) -> Any:
+    """botocore's description of an operation of S3, or of S3 Control."""
+    return aws.service_model("s3control" if name.endswith("Resource") else "s3").operation_model(name)
+
+
+async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
+    operation = operation_model(name)
+    method, target, headers, body = aws.encode(operation, _completed(parameters))
+    if operation.http_checksum.get("requestChecksumRequired"):
+        headers["content-md5"] = digest("MD5", body)
+    if sender.via == "virtual-host" and (bucket := parameters.get("Bucket")):
+        headers["host"], target = f"{bucket}.{DOMAIN}", "/" + target.removeprefix(f"/{bucket}").removeprefix("/")
+    response = await sender.send(method, target, headers, body)
+    reply = aws.decode(operation, response, sender.deployment)
+    if reply.error:
+        return reply
+    document = reply.document
+    for field in _NOT_MODELLED:
+        document.pop(field, None)
+    if name == "GetBucketLocation":
+        document["LocationConstraint"] = ElementTree.fromstring(response.body).text
+    if "Policy" in document:
+        document["Policy"] = json.loads(document["Policy"])
+    if expiry := re.fullmatch('expiry-date="(.*)", rule-id="(.*)"', document.get("Expiration", "")):
+        document["Expiration"] = sender.deployment.moment_of(parsedate_to_datetime(expiry[1])), expiry[2]
+    return reply
+
+
+def _completed(parameters: Document) -> Document:
+    sent = dict(parameters)
+    if source := sent.get("CopySource"):
+        version = f"?versionId={source['VersionId']}" if "VersionId" in source else ""
+        sent["CopySource"] = quote(f"{source['Bucket']}/{source['Key']}") + version
+    for prefix in ("SSECustomer", "CopySourceSSECustomer"):
+        if key := sent.get(f"{prefix}Key", "").encode():
+            sent |= {
+                f"{prefix}Algorithm": "AES256",
+                f"{prefix}Key": base64.b64encode(key).decode(),
+                f"{prefix}KeyMD5": digest("MD5", key),
+            }
+    if "Body" in sent and (algorithm := sent.get("ChecksumAlgorithm")):
+        sent.setdefault(f"Checksum{algorithm}", digest(algorithm, sent["Body"]))
+    return sent
+
+
+def _unquoted(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {name: unquote_plus(each) if name in _ENCODED else _unquoted(each) for name, each in value.items()}
+    return list(map(_unquoted, value)) if isinstance(value, list) else value

@@ -1,0 +1,98 @@
+"""Signs and sends the requests of one attempt of a step."""
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from hashlib import sha256
+from typing import Any, Final, NamedTuple
+
+from awscrt import auth, http
+
+from tracegen.core.cluster import Response
+from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio.model.state import REGION
+from tracegen.systems.amberio.model.steps import Reply
+from tracegen.systems.amberio.sequences.deployment import Deployment
+
+TIMEOUT_S: Final = 60.0
+"""Longer than any fault, so that a node is done with an attempt before the next one begins."""
+UNSIGNED: Final = "UNSIGNED-PAYLOAD"
+
+
+class AccessKey(NamedTuple):
+    """`session_token` is None for a permanent key."""
+
+    id: str
+    secret: str
+    session_token: str | None = None
+
+
+class Unavailable(Exception):
+    """The attempt must be repeated. `is_unknown`: it may have taken effect."""
+
+    def __init__(self, text: str, *, is_unknown: bool) -> None:
+        super().__init__(text)
+        self.is_unknown = is_unknown
+
+
+@dataclass
+class Sender:
+    """`invocation_id` is the same in all attempts of a step. Without a `key`, requests are anonymous."""
+
+    deployment: Deployment
+    node: str
+    key: AccessKey | None
+    via: str
+    invocation_id: str
+
+    async def send(
+        self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"", service: str = "s3"
+    ) -> Response:
+        """Sign a request as `via` says, and send it. Names of headers are in lower case. Raises Unavailable."""
+        headers = {"host": "localhost", **headers}
+        if self.key and self.via in ("sigv4", "presigned"):
+            target, headers = self._signed(self.key, method, target, headers, body, service)
+        elif self.key:
+            names = ("x-access-key", "x-secret-key", "x-amz-security-token")
+            headers |= {name: value for name, value in zip(names, self.key, strict=True) if value}
+        return await self.send_unsigned(method, target, headers, body)
+
+    async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
+        """Send a request as it is. Raises Unavailable."""
+        fields = [*headers.items(), ("amz-sdk-invocation-id", self.invocation_id)]
+        content = body if body or method in ("PUT", "POST") else None
+        try:
+            with closing(self.deployment.cluster.connection(self.node)) as connection:
+                response = await connection.request(method, target, fields, content, TIMEOUT_S)
+        except (Lost, NotSent) as error:
+            raise Unavailable(str(error), is_unknown=isinstance(error, Lost)) from None
+        if response.status in (503, 507):
+            is_unknown = response.headers.get(b"x-amberio-outcome") == b"unknown"
+            raise Unavailable(f"{response.status} {response.body[:400]!r}", is_unknown=is_unknown)
+        return response
+
+    def _signed(
+        self, key: AccessKey, method: str, target: str, headers: Mapping[str, str], body: bytes, service: str
+    ) -> tuple[str, dict[str, str]]:
+        """By awscrt, as botocore cannot sign for another time than this machine's."""
+        in_query, types = self.via == "presigned", auth.AwsSignatureType
+        config = auth.AwsSigningConfig(
+            signature_type=types.HTTP_REQUEST_QUERY_PARAMS if in_query else types.HTTP_REQUEST_HEADERS,
+            credentials_provider=auth.AwsCredentialsProvider.new_static(*key),
+            region=REGION,
+            service=service,
+            date=datetime.fromtimestamp(self.deployment.now_s(), UTC),
+            use_double_uri_encode=False,
+            should_normalize_uri_path=False,
+            signed_body_value=UNSIGNED if in_query else sha256(body).hexdigest(),
+            signed_body_header_type=auth.AwsSignedBodyHeaderType(not in_query),
+            expiration_in_seconds=900,
+        )
+        request = http.HttpRequest(method, target, http.HttpHeaders(list(headers.items())))
+        signed = auth.aws_sign_request(request, config).result()
+        return signed.path, {name.lower(): value for name, value in signed.headers}
+
+
+Client = Callable[[Sender, str, dict[str, Any]], Awaitable[Reply]]
+"""Executes the operation of this name. Its parameters have bytes, times and the server's values in place of symbols."""

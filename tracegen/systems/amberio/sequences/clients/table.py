@@ -1,0 +1,15 @@
+"""The client of each API, by the first part of an operation's name."""
+
+from collections.abc import Mapping
+from typing import Final
+
+from tracegen.systems.amberio.sequences.clients import (
+    admin,
+    s3,
+)
+from tracegen.systems.amberio.sequences.clients.sender import Client
+
+CLIENTS: Final[Mapping[str, Client]] = {
+    "s3": s3.call,
+    "admin": admin.call,
+}

@@ -1,0 +1,41 @@
+"""The cluster that a sequence runs on, with what an operator can do to its machines."""
+
+from abc import ABC, abstractmethod
+from datetime import UTC, datetime
+from typing import Final
+
+from tracegen.core.cluster import Cluster
+from tracegen.systems.amberio.model.steps import Moment
+from tracegen.systems.amberio.sequences.features import Sections, Setup
+
+DAY_S: Final = 86_400
+
+
+class Deployment(ABC):
+    """`sections` is the part of each node's configuration that sequences choose, as it is in its file now."""
+
+    def __init__(self, setup: Setup, cluster: Cluster) -> None:
+        self.setup = setup
+        self.cluster = cluster
+        self.sections = dict.fromkeys(cluster.nodes, setup.sections)
+        self._day_zero_s = self.now_s() // DAY_S * DAY_S
+
+    @abstractmethod
+    def now_s(self) -> float:
+        """The time on the nodes' wall clocks, in seconds since 1970."""
+
+    @abstractmethod
+    def pass_days(self, days: int) -> None:
+        """Set all wall clocks ahead."""
+
+    @abstractmethod
+    def configure(self, node: str, sections: Sections) -> None:
+        """Change these settings in a node's file, which it reads when it next starts or reloads."""
+
+    def time_of(self, day: int, second: int) -> datetime:
+        """The time that a `Moment` stands for."""
+        return datetime.fromtimestamp(self._day_zero_s + day * DAY_S + second, UTC)
+
+    def moment_of(self, time: datetime) -> Moment:
+        """The reverse, without fractions of a second."""
+        return Moment(*divmod(int(time.timestamp() - self._day_zero_s), DAY_S))

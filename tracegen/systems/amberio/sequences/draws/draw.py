@@ -1,0 +1,130 @@
+"""How the parameters of an operation are drawn, and the values that many operations share.
+
+A function need not know whether its operation will succeed: the generator asks the model, and drops most steps that
+would fail. Names come from small sets, so that steps meet each other's effects.
+"""
+
+import random
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, Final, NamedTuple, TypeVar
+
+from tracegen.systems.amberio.model.state import Bucket, State, Version
+from tracegen.systems.amberio.model.steps import ACCOUNTS, Content, Document, Moment
+
+BUCKETS: Final = ("photos", "photos-2", "ledger")
+KEYS: Final = ("a", "a/b", "a/c", "b")
+AWKWARD_KEYS: Final = (
+    *("a//b", "a/", "/a", "a/../b", ".", "a b+c", "a%2Fb", "a?b#c&d=e", "<a>&'\"", "a\\b", "a0", "a*"),
+    *("é", "e\u0301", "\uff5e", "\U0001f600", "a/" + "k" * 990, "_a", "null"),
+)
+INLINE_BYTES_MAX: Final = 64 * 1024
+SIZES: Final = (0, 1, 5, 10, 100, 1000, 5000)
+LARGE_SIZES: Final = (
+    INLINE_BYTES_MAX - 1,
+    INLINE_BYTES_MAX,
+    INLINE_BYTES_MAX + 1,
+    70_000,
+    2 * INLINE_BYTES_MAX,
+    140_000,
+)
+TAGS: Final[tuple[Document, ...]] = (
+    {"class": "public"},
+    {"class": "secret"},
+    {"class": "public", "a b": "c/d=é"},
+    {"empty": ""},
+)
+
+Value = TypeVar("Value")
+
+
+class Draw:
+    """The choices for one step. `account` usually sends it; `used` are the features that it exercises."""
+
+    def __init__(self, rng: random.Random, state: State) -> None:
+        self.rng = rng
+        self.state = state
+        self.account = ACCOUNTS[self.maybe(0.25)]
+        self.used: set[str] = set()
+
+    def maybe(self, share: float = 0.5) -> bool:
+        return self.rng.random() < share
+
+    def pick(self, *options: Value) -> Value:
+        return self.rng.choice(options)
+
+    def sometimes(self, *options: Value, share: float = 0.3) -> Value | None:
+        """One of these, or mostly None, which leaves a parameter out."""
+        return self.pick(*options) if self.maybe(share) else None
+
+    def some(self, options: Sequence[Value], most: int = 3) -> list[Value]:
+        """At least one of these, each at most once."""
+        return self.rng.sample(options, self.rng.randint(1, min(most, len(options))))
+
+    def existing(self, there: Iterable[Value], *others: Value, share: float = 0.9) -> Value:
+        """Mostly one that is there."""
+        options = list(there)
+        return self.rng.choice(options if options and self.maybe(share) else others)
+
+    def uses(self, feature: str, share: float = 0.3) -> bool:
+        """Does this step use a feature? Never if the run does not have it."""
+        is_used = feature in self.state.features and self.maybe(share)
+        if is_used:
+            self.used.add(feature)
+        return is_used
+
+    def bucket(self) -> Bucket:
+        """A bucket, whose owner becomes the usual caller. One that does not exist is empty."""
+        name = self.existing(self.state.buckets, *BUCKETS, share=0.97)
+        bucket = self.state.buckets.get(name) or Bucket(name, self.account, Moment(0))
+        self.account = bucket.owner
+        return bucket
+
+    def key(self, bucket: Bucket, share: float = 0.9) -> str:
+        """With this probability, a key that has versions."""
+        if bucket.objects and self.maybe(share):
+            return self.pick(*bucket.objects)
+        return self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)
+
+    def version(self) -> tuple[dict[str, Any], Version]:
+        """The parameters that name an object or a version, and that version. One that does not exist is empty."""
+        key = self.key(bucket := self.bucket())
+        named: dict[str, Any] = {"Bucket": bucket.name, "Key": key}
+        if self.maybe(0.5 if bucket.versioning else 0.05):
+            named["VersionId"] = self.existing((each.id for each in bucket.objects.get(key, ())), "null", "999999")
+        return named, bucket.find(key, named.get("VersionId")) or Version(modified=Moment(-1))
+
+    def content(self) -> Content:
+        """Some bodies are equal, and so share their parts."""
+        size_bytes = self.pick(*(LARGE_SIZES if self.uses("large_bodies", 0.4) else SIZES))
+        return Content(0 if self.maybe(0.3) else self.rng.randrange(1000), size_bytes)
+
+    def day(self) -> Moment:
+        """Mostly a midnight in the near future."""
+        return Moment(self.state.day + self.pick(0, 1, 1, 2, 3, 10))
+
+
+class Drawn(NamedTuple):
+    """How often an operation is drawn relative to others, in runs that have its feature."""
+
+    parameters: Callable[[Draw], Document]
+    weight: float
+    feature: str
+
+
+DRAWS: Final[dict[str, Drawn]] = {}
+Function = TypeVar("Function", bound=Callable[[Draw], Document])
+
+
+def draws(*operations: str, weight: float = 1.0, feature: str = "") -> Callable[[Function], Function]:
+    """Declare the function that draws the arguments of these operations' steps."""
+
+    def declare(function: Function) -> Function:
+        DRAWS.update(dict.fromkeys(operations, Drawn(function, weight, feature)))
+        return function
+
+    return declare
+
+
+def without_none(**fields: Any) -> dict[str, Any]:
+    """A document without the fields that were not drawn."""
+    return {name: value for name, value in fields.items() if value is not None}

@@ -1,0 +1,127 @@
+"""The features that a seed switches on independently, and the cluster and configuration that follow from them.
+
+Leaving most features out of each run finds more bugs than having all in every one (Groce et al., Swarm Testing, 2012).
+"""
+
+import random
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final, NamedTuple
+
+from tracegen.systems.amberio.model.state import MASTER_KEYS, PART_BYTES_MIN
+from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT
+from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS
+from tracegen.systems.amberio.scenario import NO_ARCHIVE, ArchiveShape, ClusterShape
+
+Sections = Mapping[str, Any]
+"""A part of a node's configuration, as its YAML file has it."""
+
+JOBS_EVERY_S: Final = 0.5
+DOMAIN: Final = "s3.test"
+ACCESS_KEYS: Final = [
+    {"access_key_id": name, "secret": f"secret-of-{name}", "token": f"the-bearer-token-of-{name}", "root": name == ROOT}
+    for name in (ROOT, *ACCOUNTS)
+]
+COMMON: Final[Sections] = {
+    "s3": {
+        "anonymous": False,
+        "credentials_file": KEYS_FILE,
+        "simple_keys": True,
+        "customer_keys_without_tls": True,
+        "part_bytes_min": PART_BYTES_MIN,
+        "domains": [DOMAIN],
+    },
+    "native": {"anonymous": False},
+    "monitoring": {"anonymous": ["healthz"]},
+    "encryption": {"keys": [{"name": name, "secret": f"{name:-<43}1"} for name in MASTER_KEYS]},
+}
+
+
+class Feature(NamedTuple):
+    """`share` of the seeds have it. One that `is_configured` applies to all requests, and the others to some.
+
+    It `needs` and `excludes` features before it in the table, where the server permits nothing else.
+    """
+
+    share: float = 0.4
+    sections: Sections = NO_SECTIONS
+    is_configured: bool = False
+    needs: tuple[str, ...] = ()
+    excludes: tuple[str, ...] = ()
+    nodes_min: int = 1
+
+
+FEATURES: Final[Mapping[str, Feature]] = {
+    # -- objects
+    "versioning": Feature(0.6),
+    "uploads": Feature(0.5),
+    "copies": Feature(0.5),
+    "large_bodies": Feature(0.6),
+    "awkward_keys": Feature(),
+    "metadata": Feature(),
+    "tags": Feature(0.5),
+    "checksums": Feature(),
+    "conditions": Feature(),
+    "encryption": Feature(),
+    "object_lock": Feature(),
+    # -- access
+    "policies": Feature(),
+    "acls": Feature(),
+    "signatures": Feature(),
+    # -- rules of buckets
+    "days": Feature(0.7),
+    "bucket_settings": Feature(0.3),
+    "lifecycle": Feature(sections={"s3": {"rules": {"lifecycle_every_s": JOBS_EVERY_S}}}),
+    # -- other APIs
+    # -- administration
+    # -- lakehouse
+    # -- storage
+}
+
+
+@dataclass(frozen=True)
+class Setup:
+    """All that determines a run besides its steps. In a simulation, `seed` also draws timings and the server's ids."""
+
+    seed: int
+    nodes: int = 1
+    features: tuple[str, ...] = ()
+
+    @classmethod
+    def draw(cls, seed: int, nodes: int) -> "Setup":
+        """Each feature has a generator of its own, so that adding one does not change the others."""
+        wanted = (name for name, each in FEATURES.items() if random.Random(f"{seed}/{name}").random() < each.share)
+        return cls(seed, nodes, tuple(wanted)).permitted()
+
+    def permitted(self) -> "Setup":
+        """Without the features that cannot be had with the others."""
+        kept: list[str] = []
+        for name, each in FEATURES.items():
+            fits = self.nodes >= each.nodes_min and set(each.needs) <= set(kept) and set(each.excludes).isdisjoint(kept)
+            if name in self.features and fits:
+                kept.append(name)
+        return Setup(self.seed, self.nodes, tuple(kept))
+
+    @property
+    def shape(self) -> ClusterShape:
+        factor = min(self.nodes, 3)
+        return ClusterShape(
+            self.nodes, factor, factor // 2 + 1, slots=4, engine="memory" if self.nodes == 1 else "sqlite"
+        )
+
+    @property
+    def archive(self) -> ArchiveShape:
+        return NO_ARCHIVE
+
+    @property
+    def sections(self) -> Sections:
+        """What the nodes' configuration has beyond `shape` and `archive`."""
+        return merged(COMMON, *(FEATURES[name].sections for name in self.features))
+
+
+def merged(*trees: Sections) -> dict[str, Any]:
+    """All these settings. Where two have the same key, the later one counts."""
+    result: dict[str, Any] = {}
+    for name, value in (item for tree in trees for item in tree.items()):
+        result[name] = merged(result.get(name, {}), value) if isinstance(value, Mapping) else value
+    return result

@@ -1,0 +1,80 @@
+"""Executes a step as a client would: at any node, and again until there is a definite response."""
+
+import asyncio
+import zlib
+from collections import Counter
+from itertools import count
+from typing import Any, Final
+
+from tracegen.systems.amberio.model.oracle import Mismatch, Observation
+from tracegen.systems.amberio.model.patterns import Learned
+from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Caller, Chosen, Content, Moment, Step
+from tracegen.systems.amberio.sequences.clients.sender import AccessKey, Sender, Unavailable
+from tracegen.systems.amberio.sequences.clients.table import CLIENTS
+from tracegen.systems.amberio.sequences.deployment import Deployment
+
+UNAVAILABLE_S_MAX: Final = 60.0
+RETRY_S: Final = 0.2
+
+
+class NotLearned(Exception):
+    """A step needs a value that no response has shown, as when the step that made it was left out."""
+
+
+class Requests:
+    """`counts` has the number of operations, and of attempts whose outcome was unknown."""
+
+    def __init__(self, deployment: Deployment) -> None:
+        self._deployment = deployment
+        self._invocations = count()
+        self.counts: Counter[str] = Counter()
+        self.observed: list[Observation] = []
+
+    async def execute(self, step: Step, state: State, node: str = "") -> Observation:
+        """At this node, or at any member. Raises NotLearned; and Mismatch if the cluster stays unavailable."""
+        parameters, key = self._resolved(dict(step.parameters), state.learned), self._key(step.caller, state.learned)
+        invocation, clock = next(self._invocations), asyncio.get_running_loop().time
+        unknown, attempts, end_s = 0, count(), clock() + UNAVAILABLE_S_MAX
+        self.counts["operations"] += 1
+        while True:
+            # not from a generator, so that a step keeps its node when others are left out
+            drawn = zlib.crc32(f"{step.number or invocation}/{next(attempts)}".encode())
+            sender = Sender(
+                self._deployment, node or state.nodes[drawn % len(state.nodes)], key, step.via, f"step-{invocation}"
+            )
+            try:
+                reply = await CLIENTS[step.api](sender, step.name, dict(parameters))
+            except Unavailable as error:
+                if clock() > end_s:
+                    raise Mismatch(step, f"the cluster is unavailable for {UNAVAILABLE_S_MAX:g} s: {error}") from None
+                unknown += error.is_unknown
+                self.counts["unknown outcomes"] += error.is_unknown
+                await asyncio.sleep(RETRY_S)
+                continue
+            if unknown or not step.is_repeated:
+                self.observed.append(Observation(step, reply, unknown))
+                return self.observed[-1]
+            unknown = 1
+
+    def _key(self, caller: Caller, learned: Learned) -> AccessKey | None:
+        if isinstance(caller, str):
+            return None if caller == ANONYMOUS else AccessKey(caller, f"secret-of-{caller}")
+        key_id, secret = self._resolved([caller, Chosen(caller.step, "SecretAccessKey")], learned)
+        return AccessKey(key_id, secret, learned.get(Chosen(caller.step, "SessionToken")))
+
+    def _resolved(self, value: Any, learned: Learned) -> Any:
+        match value:
+            case dict():
+                return {name: self._resolved(each, learned) for name, each in value.items()}
+            case list():
+                return [self._resolved(each, learned) for each in value]
+            case Content():
+                return bytes(value)
+            case Moment(day, second):
+                return self._deployment.time_of(day, self._resolved(second, learned))
+            case Chosen() if value not in learned:
+                raise NotLearned
+            case Chosen():
+                return learned[value]
+        return value

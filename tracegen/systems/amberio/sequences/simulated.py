@@ -1,0 +1,60 @@
+"""A `Deployment` in the simulator. Its nodes read the same configuration as real ones, and check all access."""
+
+from impl.access.credentials import Credential, Credentials, Identity
+from impl.config.file import settings_of
+from impl.config.settings import Settings
+from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
+from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment
+from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Sections, Setup, merged
+from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.settings import SECRET
+from tracegen.systems.amberio.sim.simulation import Simulation
+
+
+class SimDeployment(Deployment):
+    """Its cluster is not started yet. A single node writes no trace."""
+
+    cluster: SimCluster
+
+    def __init__(self, setup: Setup, sim: Simulation, run_paths: RunPaths) -> None:
+        self.setup = setup
+        self._run_paths = run_paths
+        self._skew_s = 0
+        settings = self._settings(setup.sections)
+        cluster = SimCluster(
+            setup.shape, run_paths, sim.loop, str(setup.seed), archive=setup.archive, settings=settings
+        )
+        sim.at_exit(cluster.close)
+        super().__init__(setup, cluster)
+        for node in map(cluster.sim_node, cluster.nodes):
+            node.is_guarded = True
+            node.access_keys = Credentials(map(_credential, ACCESS_KEYS))
+
+    def now_s(self) -> float:
+        return self.cluster.now_ms() / 1000 + self._skew_s
+
+    def pass_days(self, days: int) -> None:
+        self._skew_s += days * DAY_S
+        for node in self.cluster.nodes:
+            self.cluster.set_skew_ms(node, self._skew_s * 1000)
+
+    def configure(self, node: str, sections: Sections) -> None:
+        self.sections[node] = merged(self.sections[node], sections)
+        one = self.cluster.sim_node(node)
+        one.settings = self._settings(self.sections[node])
+        one.later_bodies = one.settings.bodies
+
+    def _settings(self, sections: Sections) -> Settings:
+        shape, archive, paths = self.setup.shape, self.setup.archive, self._run_paths
+        sites = [
+            NodeSite(node, node, 1, disks_below(str(paths.disks / node), shape.disks_per_node), str(paths.traces))
+            for node in shape.node_ids
+        ]
+        of_archive = archive.sections({"s3": {"bucket": "simulated"}}) if archive.is_there else NO_SECTIONS
+        config = node_config(sites[0], sites, shape, SECRET, routes={}, archive=of_archive)
+        return settings_of(merged(config, {"trace": {"enabled": shape.nodes > 1}}, sections), {}, "the sequence")
+
+
+def _credential(key: Sections) -> Credential:
+    return Credential(Identity(key["access_key_id"], key["access_key_id"], key["root"]), key["secret"], key["token"])
