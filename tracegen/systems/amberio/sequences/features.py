@@ -12,11 +12,14 @@ from tracegen.systems.amberio.model.state import MASTER_KEYS, PART_BYTES_MIN
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT
 from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS
 from tracegen.systems.amberio.scenario import NO_ARCHIVE, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.sim.small_limits import draw_small
 
 Sections = Mapping[str, Any]
 """A part of a node's configuration, as its YAML file has it."""
 
 JOBS_EVERY_S: Final = 0.5
+DURABLE: Final = {"engine": "sqlite"}
+"""The `shape` of a feature that restarts nodes: a single one otherwise keeps everything in memory."""
 DOMAIN: Final = "s3.test"
 ACCESS_KEYS: Final = [
     {"access_key_id": name, "secret": f"secret-of-{name}", "token": f"the-bearer-token-of-{name}", "root": name == ROOT}
@@ -49,6 +52,8 @@ class Feature(NamedTuple):
     needs: tuple[str, ...] = ()
     excludes: tuple[str, ...] = ()
     nodes_min: int = 1
+    shape: Mapping[str, Any] = NO_SECTIONS
+    """Fields of `ClusterShape`."""
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
@@ -76,6 +81,13 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- administration
     # -- lakehouse
     # -- storage
+    # -- nodes
+    "restarts": Feature(0.3, shape=DURABLE),
+    "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),
+    "files_engine": Feature(0.15, is_configured=True, shape={"engine": "files"}),
+    "small_limits": Feature(0.3, is_configured=True),
+    "collection": Feature(0.3, is_configured=True, shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0}),
+    "erasure": Feature(0.5, is_configured=True, needs=("large_bodies",), nodes_min=3, shape={"code": "rs 2+1"}),
 }
 
 
@@ -105,9 +117,9 @@ class Setup:
     @property
     def shape(self) -> ClusterShape:
         factor = min(self.nodes, 3)
-        return ClusterShape(
-            self.nodes, factor, factor // 2 + 1, slots=4, engine="memory" if self.nodes == 1 else "sqlite"
-        )
+        usual = {"slots": 4, "engine": "memory" if self.nodes == 1 else "sqlite"}
+        fields = merged(usual, *(each.shape for name, each in FEATURES.items() if name in self.features))
+        return ClusterShape(self.nodes, factor, factor // 2 + 1, **fields)
 
     @property
     def archive(self) -> ArchiveShape:
@@ -116,7 +128,8 @@ class Setup:
     @property
     def sections(self) -> Sections:
         """What the nodes' configuration has beyond `shape` and `archive`."""
-        return merged(COMMON, *(FEATURES[name].sections for name in self.features))
+        limits = {"advanced": draw_small(self.seed)} if "small_limits" in self.features else NO_SECTIONS
+        return merged(COMMON, limits, *(FEATURES[name].sections for name in self.features))
 
 
 def merged(*trees: Sections) -> dict[str, Any]:

@@ -1,15 +1,27 @@
 """A `Deployment` in the simulator. Its nodes read the same configuration as real ones, and check all access."""
 
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
 from impl.access.credentials import Credential, Credentials, Identity
+from impl.api.admin.relay import RELAY
 from impl.config.file import settings_of
+from impl.config.schema import Address
 from impl.config.settings import Settings
+from impl.errors import PeerError
+from tracegen.core.cluster import Response
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
+from tracegen.systems.amberio.scripting import send_once
+from tracegen.systems.amberio.sequences.clients.internal import send_proved
 from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Sections, Setup, merged
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.settings import SECRET
 from tracegen.systems.amberio.sim.simulation import Simulation
+
+RELAY_S: Final = 5.0
 
 
 class SimDeployment(Deployment):
@@ -28,6 +40,7 @@ class SimDeployment(Deployment):
         sim.at_exit(cluster.close)
         super().__init__(setup, cluster)
         for node in map(cluster.sim_node, cluster.nodes):
+            node.relay = partial(self._relay, node.name)
             node.is_guarded = True
             node.access_keys = Credentials(map(_credential, ACCESS_KEYS))
 
@@ -44,6 +57,17 @@ class SimDeployment(Deployment):
         one = self.cluster.sim_node(node)
         one.settings = self._settings(self.sections[node])
         one.later_bodies = one.settings.bodies
+
+    async def _relay(self, source: str, address: Address, call: bytes) -> bytes:
+        async def send(method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
+            is_open = (await self.cluster.probe_link(source, address.host, RELAY_S)).result == "answered"
+            response = is_open and await send_once(self.cluster, address.host, method, target, body, headers, RELAY_S)
+            return response or Response(503, {}, b"")
+
+        response = await send_proved(send, SECRET, "POST", RELAY, call)
+        if response.status != 200:
+            raise PeerError(f"{address} does not answer")
+        return response.body
 
     def _settings(self, sections: Sections) -> Settings:
         shape, archive, paths = self.setup.shape, self.setup.archive, self._run_paths

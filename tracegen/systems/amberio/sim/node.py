@@ -5,7 +5,7 @@ import contextvars
 import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Any, Final, NoReturn, TypeVar
 
 import msgspec
@@ -21,6 +21,7 @@ from impl.archive.retries import ArchiveLimits
 from impl.background import BackgroundTask, Job
 from impl.cluster.registry.agreement import AgreedCluster
 from impl.cluster.registry.embedded import Cluster as ClusterTable
+from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, PeerError
@@ -99,6 +100,19 @@ class _Incarnation:
         return len(self.serving)
 
 
+class _StopSignals(StopSignals):
+    """Calls `on_restart` when the admin API asks for a restart."""
+
+    def __init__(self, on_restart: Callable[[], object]) -> None:
+        super().__init__()
+        self._on_restart = on_restart
+
+    def restart(self) -> None:
+        if not self.restarts:
+            self._on_restart()
+        super().restart()
+
+
 class SimNode:
     """A node of a simulated cluster. `disk` and `clock` outlive its incarnations.
 
@@ -135,7 +149,9 @@ class SimNode:
         self.later_bodies = settings.bodies
         """The section `bodies` from its second start on."""
         self.on_removed: Callable[[str], None] = lambda file: None
+        self.relay: Callable[[Address, bytes], Awaitable[bytes]] = _not_simulated
         self.settings = settings
+        """Its configuration file, which it reads when it starts or reloads."""
         self._table = table
         self._lock = SimLock(loop)
         self._loop = loop
@@ -270,14 +286,21 @@ class SimNode:
             access_keys=KeyRing(self.access_keys),
             workers=_InlineWorkers(),
             delivery_client=self.delivery_client,
-            relay=_not_simulated,
+            relay=self.relay,
             audit_directory=None,
             spool_directory=None,
-            reloads=Reloads(settings, None, structlog.get_logger("amberio")),
-            stop=StopSignals(),
+            reloads=Reloads(settings, lambda: self.settings, structlog.get_logger("amberio")),
+            stop=_StopSignals(lambda: self._loop.create_task(self._restart(now), context=contextvars.Context())),
             host=Job(),
         )
         return await start_server(config, environment)
+
+    async def _restart(self, now: _Incarnation) -> None:
+        if self._now is now:
+            await self.terminate()
+        if self._now is None:
+            with suppress(HitByAnotherFault):
+                await self.start()
 
     def _environment(self, is_new: bool) -> NodeEnvironment:
         return NodeEnvironment(

@@ -76,16 +76,15 @@ SMALL: Final[Mapping[str, tuple[int, ...]]] = {
 """The values that each advanced setting may get."""
 
 
-def draw_advanced(seed: int, *, is_small: bool, has_few_keys: bool) -> AdvancedSettings:
-    """The advanced settings of a run. With few keys, half of the seeds have short scans.
+def draw_small(seed: int) -> dict[str, int]:
+    """Some small settings. Each has a generator of its own, so that adding one does not change the others."""
+    generators = {name: random.Random(f"{seed}/{name}") for name in SMALL}
+    return {name: rng.choice(SMALL[name]) for name, rng in generators.items() if rng.random() < SMALL_SHARE}
 
-    Each setting has a generator of its own, so that adding one does not change the others.
-    """
-    drawn = {}
-    for name, values in SMALL.items() if is_small else ():
-        rng = random.Random(f"{seed}/{name}")
-        if rng.random() < SMALL_SHARE:
-            drawn[name] = rng.choice(values)
+
+def draw_advanced(seed: int, *, is_small: bool, has_few_keys: bool) -> AdvancedSettings:
+    """The advanced settings of a run. With few keys, half of the seeds have short scans."""
+    drawn = draw_small(seed) if is_small else {}
     if has_few_keys and random.Random(f"{seed}/scans").choice((False, True)):
         drawn["scan_bytes_max"] = SHORT_SCAN_BYTES
     return AdvancedSettings(**drawn)

@@ -8,6 +8,7 @@ from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "PassDays": nodes.pass_days,
+    "RestartAll": nodes.restart_all,
 }
 """Each gets an `Operator` and the parameters of its step, and raises BrokenPromise."""
 
