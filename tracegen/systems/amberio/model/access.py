@@ -187,7 +187,7 @@ def _is_granted(account: str, action: str, bucket: Bucket, version: Version | No
         action = "s3:PutObject"  # a grantee that may write an object may choose its ACL
     groups = (ALL_USERS,) if account == ANONYMOUS else (ALL_USERS, AUTHENTICATED)
     names = (canonical_id(account), *(() if blocks(bucket, "IgnorePublicAcls") else groups))
-    of_object = {*(version.grants or ()), *_private(version.owner)} if version else ()
+    of_object = {*(version.grants or ()), *_private(version.owner or bucket.owner)} if version else ()
     return any(
         name in names and granted in (needed, "FULL_CONTROL") and action in actions
         for grants, table in ((bucket.grants or (), _BY_BUCKET_ACL), (of_object, _BY_OBJECT_ACL))
