@@ -5,7 +5,7 @@ They restrict each other. Each change is therefore checked against the very buck
 
 from msgspec.structs import replace
 
-from impl.access.acl import PublicAccessBlockConfiguration
+from impl.access.acl import PRIVATE, PublicAccessBlockConfiguration
 from impl.access.iam.bindings import bind
 from impl.access.policy import parse
 from impl.api.http.exchange import Response
@@ -24,7 +24,7 @@ from impl.services.rules.bucket import Bucket
 
 async def get_acl(call: S3Call) -> Response:
     """GetBucketAcl."""
-    return xml_response(acls.policy_of(owner_of(call.found.owner), call.found.acl))
+    return xml_response(acls.policy_of(owner_of(call.found.owner), call.found.acl if call.found.has_acls else PRIVATE))
 
 
 async def put_acl(call: S3Call) -> Response:

@@ -5,6 +5,7 @@ directory buckets only, exclude other objects: if there is none, they hold. All 
 """
 
 import asyncio
+from collections import defaultdict
 from typing import Final
 
 import structlog
@@ -51,6 +52,7 @@ async def many(call: S3Call) -> Response:
     batch = await call.read(Delete)
     await call.recheck_bucket()
     slots = asyncio.Semaphore(CONCURRENCY)
+    of_key = defaultdict[str, asyncio.Lock](asyncio.Lock)  # or a batch could overflow a path's queue by itself
     batch_id = call.write_id(batch.objects)
     refusals = [await _refusal(call, target) for target in batch.objects]
 
@@ -59,7 +61,7 @@ async def many(call: S3Call) -> Response:
             return refusal
         # by position, as several targets may name the same key
         write_id = None if batch_id is None else f"{batch_id} {place}"
-        async with slots:
+        async with of_key[target.key], slots:
             try:
                 return await _delete_member(call, target, write_id)
             except Exception as error:  # the others have their own outcomes, and may be deleted already

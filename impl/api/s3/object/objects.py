@@ -260,7 +260,9 @@ async def copy(call: S3Call) -> Response:
     modified_ms = copy.updated_at_ms if copy is not None else head.updated_at_ms
     if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
         is_there = copy is not None and copy.etag == written.etag
-        checksum = metadata.checksum_in(copy.attributes) if copy is not None and is_there else None
+        checksum = None
+        if copy is not None and is_there:
+            checksum = metadata.checksum_in(revealed(copy, await object_keys.of(call, copy)).attributes)
     about = versions.headers_of_source(head) + versions.headers_of_write(call.found, written)
     about += encryption_headers(call, call.data_key) + state_headers.of_write(call, stored.size_bytes, attributes)
     return xml_response(
