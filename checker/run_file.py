@@ -24,6 +24,8 @@ class RunFile(msgspec.Struct, frozen=True):
     id: str = ""
     manifest: str = ""
     traces_only: bool = False
+    history_checked_by: str = ""
+    """What has checked the responses during the run, in place of the manifest's model. It reports in `problems`."""
     adequate: bool = True
     inadequate: list[str] = []
     problems: list[str] = []

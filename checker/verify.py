@@ -168,6 +168,9 @@ class _Verification:
     def _check_history(self, manifest: Manifest, traces: Traces) -> None:
         if manifest.history is None:
             self._notes.append("the manifest names no check of clients' histories, so none was made")
+        elif by := self._run_file.history_checked_by:
+            self._notes.append(f"the history was not checked here: run.json says that {by} did so during the run")
+            self.checks.append(run_check(unstopped(self._run_file, traces)))
         elif self._run_file.traces_only and not (self._run_dir / HISTORY_FILE).exists():
             self._notes.append("run.json says that the run has only traces, so no history of clients was checked")
             self.checks.append(run_check(unstopped(self._run_file, traces)))

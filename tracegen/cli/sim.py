@@ -1,7 +1,7 @@
 """`tracegen sim`: runs many seeds of a target, checks every run, and has TLC check a sample."""
 
 import shutil
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -18,12 +18,13 @@ from tracegen.cli.shrink import summary_of
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
+from tracegen.mutants.process import call_with
 from tracegen.search.coverage import features, ranked
 from tracegen.search.guidance import guided_results
 from tracegen.search.seeds import SeedSearch
 from tracegen.search.shrink.shrinking import shrunk_to_file
 from tracegen.search.tally import SearchTally, failure_lines
-from tracegen.systems.amberio.targets.case import RunResult
+from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import TARGETS, cases_of, find_target
 
 KEPT_MAX: Final = 50
@@ -49,7 +50,7 @@ def sim_command(
     tlc_every: Annotated[int, typer.Option(min=0, help="TLC checks every n-th run, and failures; 0: none.")] = 50,
     guided: Annotated[bool, typer.Option("--guided", help="Vary the clusters that reach something new.")] = False,
     rank: Annotated[Path | None, typer.Option(help="Write the seeds that cover most of the spec here.")] = None,
-    shrink: Annotated[bool, typer.Option(help="Reduce the first failing clusters to small scenarios.")] = True,
+    shrink: Annotated[bool, typer.Option(help="Reduce the first failing runs to small scenarios or tests.")] = True,
     junit: Annotated[Path | None, typer.Option(help="Write the verdict to this file, as JUnit XML.")] = None,
     as_json: AsJson = False,
 ) -> None:
@@ -92,6 +93,8 @@ def sim_command(
         _check_with_tlc(sample, tally, progress, keep_all=keep_all)
     if shrink and find_target(target).generator:
         _shrink_first(tally, console)
+    elif shrink and tally.failing:
+        _print_test(next(case for case in cases if case.name == tally.failing[0].case), search.mutants, console)
     if as_json:
         echo_json(tally.as_dict())
     else:
@@ -166,3 +169,10 @@ def _shrink_first(tally: SearchTally, console: Console) -> None:
                 console.print(f"{result.case} cannot be shrunk: {error}")
                 continue
         console.print("\n".join(summary_of(shrunk, run_paths.shrunk)))
+
+
+def _print_test(case: Case, mutants: Sequence[str], console: Console) -> None:
+    with Progress(f"shrinking {case.name}"):
+        test = call_with(mutants, find_target(case.target).shrunk_test, case)
+    if test:
+        console.print(f"{case.name} as a test:\n\n{test}", soft_wrap=True)

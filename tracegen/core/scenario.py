@@ -8,7 +8,7 @@ from dataclasses import KW_ONLY, asdict, dataclass, field
 from pathlib import Path
 from typing import Final, Self
 
-from tracegen.core.nemesis import FaultSpec
+from tracegen.core.nemesis import Capability, FaultSpec
 from tracegen.core.reading import TableReader
 
 DURATION_S_MAX: Final = 3600.0
@@ -75,6 +75,10 @@ class Scenario:
     @property
     def archive_lifetime_s(self) -> float | None:
         """How long a request to the system's S3 archive stays valid; None if there is no such archive."""
+        return None
+
+    def workload_needs(self) -> Mapping[str, Capability] | None:
+        """If its workload injects the faults, and ends the load: what that needs of a backend, and for what."""
         return None
 
     def tables(self) -> dict[str, object]:

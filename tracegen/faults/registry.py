@@ -59,7 +59,7 @@ def needs_of(scenario: Scenario, own: Collection[str] = ()) -> dict[str, Capabil
         needs["a corrupt log"] = Capability.SIMULATION
     if any(fault.when == "mid_step" for fault in scenario.faults):
         needs["mid_step"] = Capability.SIMULATION
-    return needs
+    return {**needs, **(scenario.workload_needs() or {})}
 
 
 def read_fault(reader: TableReader, scenario: Scenario, own: Collection[str] = ()) -> FaultSpec:

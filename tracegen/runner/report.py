@@ -48,6 +48,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     versions: dict[str, str]
     unchecked: tuple[str, ...] = ()
     manifest: str = ""
+    history_checked_by: str = ""
     load_from_us: int = 0
     stopped: tuple[str, ...] = ()
     clients: dict[str, int] = {}

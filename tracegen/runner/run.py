@@ -30,7 +30,7 @@ from tracegen.runner.backends import check_backend, cluster_on, default_backend
 from tracegen.runner.checking import check, plugin_checkers
 from tracegen.runner.report import RunReport
 from tracegen.runner.scenario_file import to_toml
-from tracegen.runner.schedules import PlannedSchedule, RotatingSchedule, Schedule
+from tracegen.runner.schedules import Schedule, schedule_of
 
 PROGRESS_EVERY_S: Final = 0.5
 LOAD_GRACE_S: Final = 60.0
@@ -171,7 +171,7 @@ class _Execution:
     async def _load(self) -> None:
         """Returns when the load is over and every fault is healed."""
         self._load_from_us = self._recorder.clock.now_us()
-        kind = RotatingSchedule if self._scenario.rotation else PlannedSchedule
+        kind = schedule_of(self._scenario)
         schedule = self._schedule = kind(self._system, self._scenario, self._context, self._workloads)
         progress = asyncio.create_task(self._report_progress())
         try:

@@ -20,7 +20,7 @@ from checker.history import Fault
 from tracegen.core.cluster import PluginCluster
 from tracegen.core.errors import HarnessError, redacted
 from tracegen.core.nemesis import FaultSpec
-from tracegen.core.scenario import Scenario
+from tracegen.core.scenario import DURATION_S_MAX, Scenario
 from tracegen.core.system import System
 from tracegen.core.workload import RunContext, Workload
 from tracegen.faults.inject import PluginFault, inject
@@ -220,3 +220,27 @@ class RotatingSchedule(Schedule):
 
     def _is_over(self) -> bool:
         return self.timetable.overdue_s(self._scenario.duration_s) >= 0 and self._has_enough_load()
+
+
+class WorkloadSchedule(Schedule):
+    """The workload injects its own faults, and the load lasts until it is done."""
+
+    def injections(self) -> list[Coroutine[Any, Any, None]]:
+        return []
+
+    async def end_load(self) -> float:
+        return DURATION_S_MAX
+
+    def inadequacies(self) -> list[str]:
+        return [] if self._context.recorder.writes_acknowledged else ["no write was acknowledged"]
+
+    @property
+    def duration_s(self) -> float:
+        return round(self.timetable.overdue_s(0.0), 1)
+
+
+def schedule_of(scenario: Scenario) -> type[Schedule]:
+    """The kind of schedule that a scenario has."""
+    if scenario.workload_needs() is not None:
+        return WorkloadSchedule
+    return RotatingSchedule if scenario.rotation else PlannedSchedule

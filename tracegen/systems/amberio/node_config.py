@@ -103,8 +103,6 @@ def node_config(
 
 def write_config(file: Path, config: dict[str, object]) -> None:
     """Write a node's configuration, readable only by its owner: it contains the cluster's secret."""
-    if isinstance(s3 := config.get("s3"), dict) and s3.get("credentials_file") == KEYS_FILE:
-        write_config(file.with_name(KEYS_FILE), {"keys": [KEY, OPERATOR]})
     descriptor = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
         yaml.safe_dump(config, opened, sort_keys=False)

@@ -38,7 +38,10 @@ from tracegen.runner.run import record
 from tracegen.systems.amberio import MANIFEST_NAME
 from tracegen.systems.amberio.archive.s3 import ProxiedArchive, container_server, process_server
 from tracegen.systems.amberio.node_config import (
+    KEY,
+    KEYS_FILE,
     NO_SECTIONS,
+    OPERATOR,
     REQUEST_S,
     NodeSite,
     disks_below,
@@ -52,7 +55,6 @@ from tracegen.systems.amberio.workload.exchange import refused
 from tracegen.systems.amberio.workload.native import BLOBS
 
 TIMEOUT_S: Final = REQUEST_S + 1.0
-SIZES: Final = ("3", "5", "7")
 IMAGE_USER: Final = "10001"
 IMAGE_FAKETIME: Final = "/opt/rig/libfaketime.so"
 
@@ -63,6 +65,8 @@ class Amberio(System):
     workloads = ("cas-register", "register")
     faults = ("kill", "kill_all", "restart", "pause", "partition", "partition_bridge", "one_way", "delay")
     options: Mapping[str, str] = {"nodes": "3", "mutant": ""}
+    sizes: Sequence[str] = ("3", "5", "7")
+    access_keys: Sequence[Mapping[str, object]] = (KEY, OPERATOR)
     manifest = spec_file(MANIFEST_NAME)
     probe_path = HEALTH
     exits_cleanly = True
@@ -72,8 +76,8 @@ class Amberio(System):
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
         super().__init__(name, folder, options)
-        if self.options["nodes"] not in SIZES:
-            raise HarnessError(f"nodes is {self.options['nodes']!r}; use one of {', '.join(SIZES)}")
+        if self.options["nodes"] not in self.sizes:
+            raise HarnessError(f"nodes is {self.options['nodes']!r}; use one of {', '.join(self.sizes)}")
         count = int(self.options["nodes"])
         self._shape = ClusterShape(nodes=count, factor=count, min_write_replicas=count // 2 + 1)
         self._archive = NO_ARCHIVE
@@ -127,14 +131,18 @@ class Amberio(System):
         finally:
             await self._s3.stop()
 
-    def prepare(self, node: Node) -> None:
+    def config_of(self, node: Node) -> dict[str, object]:
+        """The content of a node's configuration file."""
         sites = {name: self._site(each) for name, each in self.cluster.items()}
         routes = {name: str(address) for name, address in node.routes.items()}
         place = self._s3.place(node.name) if self._s3 else {"directory": {"path": str(self._paths.archive)}}
         archive = self._archive.sections(place) if self._archive.is_there else NO_SECTIONS
         own, every = sites[node.name], list(sites.values())
-        config = node_config(own, every, self._shape, self._secret, routes=routes, archive=archive)
-        write_config(node.home / "config.yaml", config)
+        return node_config(own, every, self._shape, self._secret, routes=routes, archive=archive)
+
+    def prepare(self, node: Node) -> None:
+        write_config(node.home / "config.yaml", self.config_of(node))
+        write_config(node.home / KEYS_FILE, {"keys": list(self.access_keys)})
         owner = node.home.stat()
         for path in (*node.home.glob("*.yaml"), *self.container.writable):
             os.chown(path, owner.st_uid, owner.st_gid)

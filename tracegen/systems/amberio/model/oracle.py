@@ -6,13 +6,14 @@ Later responses rule states out. When none is left, the server has done what the
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from dataclasses import is_dataclass
+from typing import Any, NamedTuple
 
-from tracegen.systems.amberio.model.patterns import difference
+from tracegen.systems.amberio.model.patterns import Learned, difference
 from tracegen.systems.amberio.model.request import RULES, Refusal, Request
 from tracegen.systems.amberio.model.rules.table import JOBS, READ_BACKS
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.model.steps import Reply, Step
+from tracegen.systems.amberio.model.steps import Chosen, Reply, Step
 
 
 class Mismatch(Exception):
@@ -62,9 +63,12 @@ class Oracle:
         self._mismatches.clear()
         pending = dict(enumerate(concurrent))
         possible = _distinct(after for state in self.states for after in self._orders(state, pending))
-        if not possible:
+        if not possible and concurrent:
+            if len(concurrent) > 1:
+                results = "".join(f"\n  {each.step!r:.300}: {each.reply.error or 'success'}" for each in concurrent)
+                self._mismatches[0].args = (f"{self._mismatches[0]}\nNo other order fits either:{results}",)
             raise self._mismatches[0]
-        self.states = possible
+        self.states = possible or self.states
 
     def run_jobs(self, after: Step) -> list[Step]:
         """Do all background work that is due. Returns reads that match once the server has done it, too."""
@@ -76,18 +80,30 @@ class Oracle:
         for reads in READ_BACKS:
             yield from reads(self.states[0])
 
+    def distinguishing_reads(self) -> Iterator[Step]:
+        """Like `read_back`, but only the reads for which the states predict different responses."""
+        for step in self.read_back():
+            first, *others = (predict(state, step)._replace(state=None) for state in self.states)
+            if not others:
+                return
+            if any(each != first for each in others):
+                yield step
+
     def _orders(self, state: State, pending: Mapping[int, Observation]) -> Iterator[State]:
-        if not pending:
-            yield state
         for at, (step, reply, unknown) in pending.items():
             others = {other: each for other, each in pending.items() if other != at}
             if (after := self._after(state, step, reply)) is not None:
-                yield from self._orders(after, others)
-            rule = RULES[step.operation]
-            if unknown and not rule.is_read and not rule.is_idempotent:
+                yield from self._continued(after, step, others)
+            if unknown and _is_applied_anew(step, reply):
                 lost = predict(state, step, f" of attempt {unknown}").state
                 if lost is not None and lost != state:
-                    yield from self._orders(lost, others | {at: Observation(step, reply, unknown - 1)})
+                    yield from self._continued(lost, step, others | {at: Observation(step, reply, unknown - 1)})
+
+    def _continued(self, state: State, after: Step, pending: Mapping[int, Observation]) -> Iterator[State]:
+        """Background jobs may come between two steps."""
+        yield from self._orders(state, pending) if pending else [state]
+        if pending and list(_run_jobs(later := state.copy(), after)):
+            yield from self._orders(later, pending)
 
     def _after(self, state: State, step: Step, reply: Reply) -> State | None:
         """The state after a step with this response; None if it is impossible."""
@@ -108,6 +124,16 @@ class Oracle:
         return None
 
 
+def _is_applied_anew(step: Step, reply: Reply) -> bool:
+    """May a retry with this response have met the effect of an earlier attempt, as another request would?
+
+    Even an idempotent one is authorized again, and reads its source again.
+    """
+    rule = RULES[step.operation]
+    fails_early = reply.error.startswith("403") or (bool(reply.error) and "CopySource" in step.parameters)
+    return not rule.is_read and (not rule.is_idempotent or fails_early)
+
+
 def _run_jobs(state: State, after: Step) -> Iterator[Step]:
     """The work of one job may give another more to do."""
     while reads := [each for job in JOBS for each in job(Request(state, after))]:
@@ -117,6 +143,24 @@ def _run_jobs(state: State, after: Step) -> Iterator[Step]:
 def _distinct(states: Iterable[State]) -> list[State]:
     kept: list[State] = []
     for state in states:
-        if state not in kept:
+        if not any(_is_same(state, each, state.learned, each.learned) for each in kept):
             kept.append(state)
     return kept
+
+
+def _is_same(one: Any, other: Any, of_one: Learned, of_other: Learned) -> bool:
+    """Are these parts of two states equal, given what each has learned? Which attempt chose a value does not count."""
+    if one == other or one is of_one:
+        return True
+    if type(one) is not type(other):
+        return False
+    if isinstance(one, Chosen):
+        return bool(of_one.get(one) == of_other.get(other))
+    if is_dataclass(one):
+        one, other = vars(one), vars(other)
+    if isinstance(one, dict):
+        is_aligned = one.keys() == other.keys()
+        one, other = list(one.items()), [(name, other[name]) for name in (one if is_aligned else other)]
+    if not isinstance(one, list | tuple) or len(one) != len(other):
+        return False
+    return all(_is_same(*pair, of_one, of_other) for pair in zip(one, other, strict=True))

@@ -96,10 +96,15 @@ def rule(*operations: str, is_idempotent: bool = False) -> Callable[[RuleFunctio
     def declare(function: RuleFunction) -> RuleFunction:
         for operation in operations:
             assert operation not in RULES, f"{operation} has two rules"
-            RULES[operation] = Rule(function, operation.partition(":")[2].startswith(_READS), is_idempotent)
+            RULES[operation] = Rule(function, is_read(operation.partition(":")[2]), is_idempotent)
         return function
 
     return declare
+
+
+def is_read(name: str) -> bool:
+    """Does the name of an operation say that it changes nothing?"""
+    return name.startswith(_READS)
 
 
 def read(operation: str, **parameters: Any) -> Step:

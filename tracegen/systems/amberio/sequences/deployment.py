@@ -1,10 +1,12 @@
 """The cluster that a sequence runs on, with what an operator can do to its machines."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Collection
 from datetime import UTC, datetime
 from typing import Final
 
 from tracegen.core.cluster import Cluster
+from tracegen.core.nemesis import Capability
 from tracegen.systems.amberio.model.steps import Moment
 from tracegen.systems.amberio.sequences.features import Sections, Setup
 
@@ -13,6 +15,9 @@ DAY_S: Final = 86_400
 
 class Deployment(ABC):
     """`sections` is the part of each node's configuration that sequences choose, as it is in its file now."""
+
+    capabilities: Collection[Capability] = tuple(Capability)
+    """Faults that need any other are left out."""
 
     def __init__(self, setup: Setup, cluster: Cluster) -> None:
         self.setup = setup

@@ -1,31 +1,49 @@
-"""Executes the steps of a sequence, and has the oracle check each response."""
+"""Executes the steps of a sequence, and has the oracle check each response.
+
+Faults, and operator actions that keep the cluster in service, continue in the background while later steps are taken.
+"""
 
 import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import Final
+from typing import Final, NoReturn
 
+from tracegen.core.calling import together
+from tracegen.core.nemesis import Capability, FaultSpec
+from tracegen.core.workload import RunContext
+from tracegen.faults.inject import inject
+from tracegen.faults.registry import NEMESES
+from tracegen.faults.schedule import PlannedFault
 from tracegen.systems.amberio.model.oracle import Mismatch, Observation, Oracle, predict
 from tracegen.systems.amberio.model.request import RULES
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
+from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS
+from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS, ONLINE
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sequences.requests import NotLearned, Requests
 
 POLLS_S: Final = (0.1, 0.2, 0.3, 0.5, 0.5, 1, 1, 2, 4, 8, 16, 32)
 """The pauses between reads that wait for a background job."""
+THINK_S: Final = 0.1
+"""The pause between steps during an operator action, so that they meet all its phases."""
+HEALED_S: Final = 3.0
+"""By then, replicas have found a write that only one of them had accepted."""
+LINKS, MACHINES, ACTION = "links", "machines", "action"
+"""The kinds of work in the background. There is at most one of each, and never both of the last two."""
 
 
 class Driver:
     """`taken` has the steps so far. All methods raise Mismatch or BrokenPromise."""
 
-    def __init__(self, deployment: Deployment) -> None:
+    def __init__(self, deployment: Deployment, context: RunContext) -> None:
         self.deployment = deployment
-        self.requests = Requests(deployment)
+        self.requests = Requests(deployment, context.recorder)
         self.taken: list[Step] = []
+        self._context = context
         self._oracle = Oracle(State(frozenset(deployment.setup.features), deployment.setup.shape.founders))
+        self._background: dict[str, asyncio.Task[None]] = {}
 
     @property
     def state(self) -> State:
@@ -33,42 +51,103 @@ class Driver:
         return self._oracle.states[0]
 
     async def take(self, concurrent: Sequence[Step]) -> None:
-        """Execute one step, or several at once, and wait for the background work that they cause."""
+        """Execute one step, or several at once, and wait for the jobs that they cause."""
         self.taken += concurrent
-        if concurrent[0].api == "operator":
+        if action := self._background.get(ACTION):
+            await (self._join(ACTION) if action.done() else asyncio.sleep(THINK_S))
+        if concurrent[0].api == "fault":
+            await self._inject(concurrent[0])
+        elif concurrent[0].api == "operator":
             await self._act(concurrent[0])
-            return
-        with suppress(NotLearned):
-            self._oracle.observe([await self.requests.execute(concurrent[0], self.state)])
-            if not all(RULES[step.operation].is_read for step in concurrent):
-                await self._await_jobs(concurrent[0])
+        else:
+            await self._request(concurrent)
 
-    async def read_back(self) -> None:
-        """Read all that the model holds."""
-        for step in self._oracle.read_back():
-            await self._read(step)
+    async def finish(self) -> None:
+        """Wait for all that is in the background, and check the whole cluster."""
+        await self._join(MACHINES, ACTION)
+        await self._check_all()
 
-    async def _act(self, step: Step) -> None:
-        if predict(self.state, step).state is None:
-            return  # the manual does not allow it now
-        await ACTIONS[step.name](Operator(self.deployment, self.requests, self.state), **step.parameters)
-        self.requests.observed.append(done := Observation(step, Reply()))
-        self._oracle.observe([done])
-        await self._await_jobs(step)
-        for check in CLAIMS:  # first, as reads repair what they find
-            await check(Operator(self.deployment, self.requests, self.state))
-        await self.read_back()
+    async def abandon(self) -> None:
+        """End all that is still in the background."""
+        for task in self._background.values():
+            task.cancel()
+        await asyncio.gather(*self._background.values(), return_exceptions=True)
 
-    async def _read(self, step: Step) -> None:
-        with suppress(NotLearned):
-            self._oracle.observe([await self.requests.execute(step, self.state)])
+    async def _request(self, concurrent: Sequence[Step]) -> None:
+        observed = await self._observe(concurrent)
+        if not all(RULES[each.step.operation].is_read for each in observed):
+            await self._await_jobs(concurrent[0])
+        if len(self._oracle.states) > 1:
+            self.requests.counts["ambiguous states"] += 1
+            if any(each.unknown > each.step.is_repeated for each in observed):
+                await self._join(LINKS, MACHINES)
+                await asyncio.sleep(HEALED_S)
+            for step in self._oracle.distinguishing_reads():
+                await self._observe([step])
+
+    async def _observe(self, concurrent: Sequence[Step]) -> list[Observation]:
+        async def execute(step: Step) -> None:
+            with suppress(NotLearned):
+                observed.append(await self.requests.execute(step, self.state))
+
+        observed: list[Observation] = []
+        await (together(map(execute, concurrent)) if concurrent[1:] else execute(concurrent[0]))
+        self._oracle.observe(observed)
+        return observed
 
     async def _await_jobs(self, after: Step) -> None:
         for step in self._oracle.run_jobs(after):
             for pause_s in POLLS_S:
                 with suppress(Mismatch):
-                    await self._read(step)
+                    await self._observe([step])
                     break
                 await asyncio.sleep(pause_s)
             else:
-                await self._read(step)
+                await self._observe([step])
+
+    async def _act(self, step: Step) -> None:
+        is_online = step.name in ONLINE and len(self.state.nodes) >= 3
+        await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
+        if predict(self.state, step).state is None:
+            return  # the manual does not allow it now
+        action = ACTIONS[step.name](Operator(self.deployment, self.requests, self.state), **step.parameters)
+        self._background[ACTION] = asyncio.ensure_future(action)
+        if not is_online:
+            await self._background[ACTION]
+        self.requests.observed.append(done := Observation(step, Reply()))
+        self._oracle.observe([done])
+        await self._await_jobs(step)
+
+    async def _inject(self, step: Step) -> None:
+        nemesis, spec = NEMESES[step.name], FaultSpec(step.name, **step.parameters)
+        kind = LINKS if nemesis.breaks_links or nemesis.needs is Capability.ARCHIVE else MACHINES
+        await self._join(*((LINKS,) if kind == LINKS else (MACHINES, ACTION)))
+        nodes = self.state.nodes if spec.target == "all" else tuple(spec.target.split("+"))
+        if nemesis.needs in self.deployment.capabilities and set(nodes) <= set(self.state.nodes):
+            name = f"{step.name}-{step.number}"
+            self._background[kind] = asyncio.create_task(
+                self._hold(PlannedFault(name, spec, nodes, (), spec.at_s, spec.ends_s, name))
+            )
+
+    async def _hold(self, fault: PlannedFault) -> None:
+        injected, problem = await inject(fault, self._context.cluster, self._context.recorder, _no_coordinator)
+        self._context.faults.append(injected)
+        if problem:
+            raise BrokenPromise(problem)
+
+    async def _join(self, *kinds: str) -> None:
+        for kind in filter(self._background.__contains__, kinds):
+            await self._background.pop(kind)
+            if kind == ACTION:
+                await self._check_all()
+
+    async def _check_all(self) -> None:
+        await self._join(LINKS)
+        for check in CLAIMS:  # first, as reads repair what they find
+            await check(Operator(self.deployment, self.requests, self.state))
+        for step in self._oracle.read_back():
+            await self._observe([step])
+
+
+async def _no_coordinator() -> NoReturn:
+    raise AssertionError("the fault of a step names its nodes")

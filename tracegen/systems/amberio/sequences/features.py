@@ -57,6 +57,10 @@ class Feature(NamedTuple):
 
 
 FEATURES: Final[Mapping[str, Feature]] = {
+    # -- clients and faults
+    "retries": Feature(),
+    "concurrency": Feature(0.6),
+    "faults": Feature(0.8, nodes_min=3),
     # -- objects
     "versioning": Feature(0.6),
     "uploads": Feature(0.5),

@@ -3,10 +3,12 @@
 import importlib
 import pkgutil
 import random
+import re
 from itertools import accumulate
 from typing import Any, Final
 
 from tracegen.systems.amberio.model.oracle import predict
+from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Step
 from tracegen.systems.amberio.sequences import draws
@@ -18,6 +20,12 @@ from tracegen.systems.amberio.sequences.features import Setup
 for _module in pkgutil.iter_modules(draws.__path__):
     importlib.import_module(f"{draws.__name__}.{_module.name}")
 
+ATOMIC: Final = (
+    re.compile("s3:(Put|Get|Head|Delete)Object(Tagging|Acl|Retention|LegalHold)?"),
+    re.compile("s3:((Put|Get|Delete)(Bucket(Versioning|Tagging|Cors|Encryption)|ObjectLockConfiguration)|.*Resource)"),
+)
+"""Sets of operations that are linearizable among each other: each takes effect in one register."""
+CONCURRENT_SHARE: Final = 0.3
 KEPT_SHARE: Final = 0.5
 """Of the steps that the model refuses."""
 KEPT_IF_ABSENT_SHARE: Final = 0.1
@@ -35,27 +43,50 @@ class Generator:
 
     def steps(self, state: State, rng: random.Random) -> list[Step]:
         """The next step, or several concurrent ones."""
+        steps = [self._next(state, rng)]
+        if "concurrency" in state.features and _may_race(steps[0]) and rng.random() < CONCURRENT_SHARE:
+            steps += [self._next(state, rng, steps[0]) for _ in range(rng.choice((1, 1, 2)))]
+        return steps
+
+    def _next(self, state: State, rng: random.Random, rival: Step | None = None) -> Step:
         while True:
             (operation,) = rng.choices(self.operations, cum_weights=self._weights)
-            draw = Draw(rng, state)
-            step = self._step(draw, operation if state.buckets or draw.maybe() else "s3:CreateBucket")
-            errors, after, _ = predict(state, step)
-            is_absent = any(error.startswith("404") for error in errors)
-            if after or (step.api != "operator" and draw.maybe(KEPT_IF_ABSENT_SHARE if is_absent else KEPT_SHARE)):
+            if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
+                continue
+            draw = Draw(rng, state, rival)
+            step = self._step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
+            if rival and draw.uses("concurrency", 1.0):
+                step = step.but(is_concurrent=True)
+            if (not rival or _may_race(step)) and _is_kept(draw, step):
                 self.used[step.number] = draw.used
-                return [step]
+                return step
 
     def _step(self, draw: Draw, operation: str) -> Step:
-        drawn = DRAWS[operation]
+        drawn, (api, name) = DRAWS[operation], operation.split(":")
         draw.uses(drawn.feature, 1.0)
-        arguments = drawn.parameters(draw)
-        if operation.startswith("admin:"):
+        arguments = dict(drawn.parameters(draw))
+        if api in ("operator", "fault"):
+            return Step(len(self.used) + 1, ROOT, operation, **arguments)
+        if api == "admin":
             draw.account = ROOT
-        if operation.startswith("s3:") and "via" not in arguments:
-            arguments = {**arguments, **_of_any_s3_request(draw, operation.removeprefix("s3:"))}
-        return Step(
-            len(self.used) + 1, ROOT if operation.startswith("operator:") else caller(draw), operation, **arguments
-        )
+        if api == "s3" and "via" not in arguments:
+            arguments |= _of_any_s3_request(draw, name)
+        if not is_read(name) and draw.uses("retries", 0.25):
+            arguments["is_repeated"] = True
+        return Step(len(self.used) + 1, caller(draw), operation, **arguments)
+
+
+def _is_kept(draw: Draw, step: Step) -> bool:
+    if step.api == "fault" or (prediction := predict(draw.state, step)).state:
+        return True
+    is_absent = any(error.startswith("404") for error in prediction.errors)
+    return step.api != "operator" and draw.maybe(KEPT_IF_ABSENT_SHARE if is_absent else KEPT_SHARE)
+
+
+def _may_race(step: Step) -> bool:
+    """May a step race with others? Not with a date, which the model compares only with that of one version."""
+    has_date = any(name.endswith("Since") for name in step.parameters)
+    return not has_date and any(each.fullmatch(step.operation) for each in ATOMIC)
 
 
 def _of_any_s3_request(draw: Draw, name: str) -> dict[str, Any]:

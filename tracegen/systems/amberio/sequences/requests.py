@@ -6,8 +6,11 @@ from collections import Counter
 from itertools import count
 from typing import Any, Final
 
+from checker.operations import Operation, Outcome
+from tracegen.core.history import Recorder
 from tracegen.systems.amberio.model.oracle import Mismatch, Observation
 from tracegen.systems.amberio.model.patterns import Learned
+from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ANONYMOUS, Caller, Chosen, Content, Moment, Step
 from tracegen.systems.amberio.sequences.clients.sender import AccessKey, Sender, Unavailable
@@ -25,7 +28,8 @@ class NotLearned(Exception):
 class Requests:
     """`counts` has the number of operations, and of attempts whose outcome was unknown."""
 
-    def __init__(self, deployment: Deployment) -> None:
+    def __init__(self, deployment: Deployment, recorder: Recorder) -> None:
+        self._recorder = recorder
         self._deployment = deployment
         self._invocations = count()
         self.counts: Counter[str] = Counter()
@@ -43,19 +47,37 @@ class Requests:
             sender = Sender(
                 self._deployment, node or state.nodes[drawn % len(state.nodes)], key, step.via, f"step-{invocation}"
             )
+            invoke_us = self._recorder.clock.now_us()
             try:
                 reply = await CLIENTS[step.api](sender, step.name, dict(parameters))
             except Unavailable as error:
+                self._record(step, sender.node, invoke_us, "unknown" if error.is_unknown else "failed", str(error))
                 if clock() > end_s:
                     raise Mismatch(step, f"the cluster is unavailable for {UNAVAILABLE_S_MAX:g} s: {error}") from None
                 unknown += error.is_unknown
                 self.counts["unknown outcomes"] += error.is_unknown
                 await asyncio.sleep(RETRY_S)
                 continue
+            self._record(step, sender.node, invoke_us, "failed" if reply.error else "ok", reply.error)
             if unknown or not step.is_repeated:
                 self.observed.append(Observation(step, reply, unknown))
                 return self.observed[-1]
             unknown = 1
+
+    def _record(self, step: Step, node: str, invoke_us: int, outcome: Outcome, error: str) -> None:
+        """For the report's timeline."""
+        operation = Operation(
+            id=self._recorder.operations,
+            client=str(step.caller),
+            function=step.operation,
+            argument=f"step {step.number}",
+            outcome=outcome,
+            invoke_us=invoke_us,
+            return_us=self._recorder.clock.now_us(),
+            node=node,
+            error=error,
+        )
+        self._recorder.record(operation, is_write=not is_read(step.name))
 
     def _key(self, caller: Caller, learned: Learned) -> AccessKey | None:
         if isinstance(caller, str):

@@ -1,64 +1,54 @@
-"""Runs a sequence in the simulator, and reduces one that fails to a test."""
+"""Runs a sequence in the simulator, and reduces one that fails to a short test."""
 
-import random
 import tempfile
-import traceback
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from tracegen.core.ddmin import ddmin
-from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
-from tracegen.systems.amberio.model.oracle import Mismatch, Observation
+from tracegen.systems.amberio.model.oracle import Observation
+from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.steps import Step
-from tracegen.systems.amberio.sequences.driver import Driver
 from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.generator import Generator
-from tracegen.systems.amberio.sequences.simulated import SimDeployment
-from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.sequences.system import SequenceSystem
+from tracegen.systems.amberio.sequences.workload import STEPS, as_test, kind_of
 
-STEPS: Final = 250
-SIMULATED_S_MAX: Final = 3600.0
 SHRINK_RUNS_MAX: Final = 300
 
 
-@dataclass
+@dataclass(frozen=True)
 class SequenceResult:
-    """`failure` is "" if all was as the model says; `kind` is the same for failures of the same cause."""
+    """`failure` is "" if all was as the model says. `used` has the features of each generated step, by its number."""
 
     setup: Setup
-    steps: Sequence[Step] = ()
-    failure: str = ""
-    kind: object = None
-    observed: list[Observation] = field(default_factory=list)
-    counts: Counter[str] = field(default_factory=Counter)
+    steps: Sequence[Step]
+    failure: str
+    kind: object
+    observed: Sequence[Observation]
+    counts: Counter[str]
+    used: Mapping[int, set[str]]
 
     def as_test(self) -> str:
         """The source of a test that fails in the same way."""
-        lines = "".join(f"        {each!r},\n" for each in (self.setup, *self.steps))
-        return f"def test_sequence() -> None:\n    replay(\n{lines}    )\n"
+        return as_test(self.setup, self.steps)
 
 
-def run_sequence(setup: Setup, steps: Sequence[Step] | None = None) -> SequenceResult:
-    """Run these steps, or generate some."""
-    result = SequenceResult(setup)
-    with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch, simulation(setup.seed, SIMULATED_S_MAX) as sim:
-        driver = Driver(SimDeployment(setup, sim, RunPaths(Path(scratch))))
-        result.steps, result.counts, result.observed = driver.taken, driver.requests.counts, driver.requests.observed
-        try:
-            sim.run(_follow(driver, _generated(driver) if steps is None else ([step] for step in steps)))
-        except Mismatch as error:
-            result.failure, result.kind = str(error), error.kind
-        except HarnessError as error:
-            result.failure, result.kind = str(error), str(error)[:30]
-        except Exception as error:
-            result.failure, result.kind = traceback.format_exc(-4), repr(error)[:30]
-        if sim.loop.errors:
-            result.failure, result.kind = "\n".join([result.failure, *sim.loop.errors[:3]]), sim.loop.errors[0][:40]
-    return result
+def run_sequence(
+    setup: Setup, steps: Sequence[Step] | int = STEPS, run_paths: RunPaths | None = None
+) -> SequenceResult:
+    """Take these steps, or generate this many. Without `run_paths`, the run's directory is not kept."""
+    if run_paths is None:
+        with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
+            return run_sequence(setup, steps, RunPaths(Path(scratch)))
+    workload, problems = SequenceSystem.of(setup).simulate(setup.seed, steps, run_paths)
+    driver, failure = workload.driver, "\n".join(problems[:3])
+    kind = workload.kind or kind_of(failure.strip().rpartition("\n")[2])
+    return SequenceResult(
+        setup, driver.taken, failure, kind, driver.requests.observed, driver.requests.counts, workload.generator.used
+    )
 
 
 def replay(setup: Setup, *steps: Step) -> None:
@@ -78,24 +68,13 @@ def shrink(failing: SequenceResult) -> SequenceResult:
         best = result
         return True
 
-    for operation, _ in Counter(step.operation for step in best.steps[:-1]).most_common():
-        fails([step for step in best.steps if step.operation != operation or step is best.steps[-1]])
-    ddmin(best.steps, fails)
+    refused = {each.step.number for each in failing.observed if each.reply.error}
+    *before, last = failing.steps
+    fails([*(step for step in before if step.number not in refused and not is_read(step.name)), last])
+    *before, last = best.steps
+    ddmin(before, lambda kept: fails([*kept, last]))
+    fails(best.steps[:-1])
+    ddmin(best.setup.features, lambda kept: fails(best.steps, replace(best.setup, features=tuple(kept)).permitted()))
     for number, name in [(step.number, name) for step in best.steps for name in step.arguments]:
         fails([step.but(**{name: None}) if step.number == number else step for step in best.steps])
-    ddmin(best.setup.features, lambda kept: fails(best.steps, replace(best.setup, features=tuple(kept)).permitted()))
     return best
-
-
-def _generated(driver: Driver) -> Iterator[Sequence[Step]]:
-    setup = driver.deployment.setup
-    generator, rng = Generator(setup), random.Random(f"{setup.seed}/steps")
-    while len(driver.taken) < STEPS:
-        yield generator.steps(driver.state, rng)
-
-
-async def _follow(driver: Driver, groups: Iterator[Sequence[Step]]) -> None:
-    await driver.deployment.cluster.start()
-    for concurrent in groups:
-        await driver.take(concurrent)
-    await driver.read_back()

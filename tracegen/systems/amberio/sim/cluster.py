@@ -124,7 +124,7 @@ class SimCluster:
     """One cluster for one run: see `Cluster` and `tracegen/faults`.
 
     With `trace`, each incarnation writes its trace into `run_paths.traces`. `settings` replace those that follow from
-    the other arguments.
+    the other arguments; the final audits of the disks, which rely on those, are then left out.
     """
 
     def __init__(
@@ -149,6 +149,7 @@ class SimCluster:
         rng, secret = random.Random(f"{seed}/network"), Secret(SECRET)
         self.network = SimNetwork(loop, shape.node_ids, rng, LATENCY_S, BYTES_PER_S, secret)
         self._run_paths = run_paths
+        self._is_audited = settings is None
         self._names = shape.node_ids
         self._audits_detector = shape.feature == "failure_detector"
         self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
@@ -255,7 +256,9 @@ class SimCluster:
         if self._settings.log.decides(target.removeprefix("/")):
             return  # the log has it, and its workload checks that
         if is_encrypted:
-            if any(disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()):
+            if self._is_audited and any(
+                disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()
+            ):
                 self._problems.append(f"the write of {target} is said to be encrypted, but a disk has its plaintext")
         elif len(body) > INLINE_BODY_BYTES_MAX and self._settings.storage.engine != "memory":
             had_part = self._bucket.had_part if self._bucket is not None else lambda _: False
@@ -323,6 +326,8 @@ class SimCluster:
         return await self._quiescence.repaired()
 
     async def stop(self) -> list[str]:
+        if not self._is_audited:
+            return await self._terminate_all()
         self._problems += await self._quiescence.reached()
         for name in self._draw.sample(self._names, min(AUDITED_MAX, len(self._names))):
             self._problems += await audit_queries(self._nodes[name], self._draw)
@@ -333,25 +338,29 @@ class SimCluster:
         views = {name: inside.running.liveness for name, inside in insides.items()}
         if self._audits_detector and len(views) == len(self._nodes):
             self._problems += await DetectorAudit(self, views).run()
-        for node in self._nodes.values():
-            if node.owner is not None and node.owner.is_paused:
-                self.resume(node.name)
-            if node.is_serving:
-                await node.terminate()
+        problems = await self._terminate_all()
         archived: dict[str, bytes] = {}
         if self._bucket is not None:
             held = self._bucket.objects().items()
             archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
             self._run_paths.archive_changes.write_bytes(b"".join(lines))
-        problems = [f"an uncaught exception: {error}" for error in self.loop.errors]
-        problems += [*self._problems, *(line for node in self._nodes.values() for line in node.violations)]
         table, evicts = self._table, self._settings.archive.evict_above_bytes > 0
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += corrupt_rows(self._databases)
         if self.operators.shape.tombstone_grace_s:
             problems += rows_left(self._databases, self._run_paths.traces)
         return problems
+
+    async def _terminate_all(self) -> list[str]:
+        """Returns the problems so far."""
+        for node in self._nodes.values():
+            if node.owner is not None and node.owner.is_paused:
+                self.resume(node.name)
+            if node.is_serving:
+                await node.terminate()
+        problems = [f"an uncaught exception: {error}" for error in self.loop.errors]
+        return [*problems, *self._problems, *(line for node in self._nodes.values() for line in node.violations)]
 
     def close(self) -> None:
         """Release everything. The loop must have stopped."""

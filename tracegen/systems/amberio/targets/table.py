@@ -38,6 +38,10 @@ class SimTarget:
         """Its fixed scenarios, if it has any."""
         return {} if self.generator else getattr(self._imported(), "SCENARIOS", {})
 
+    def shrunk_test(self, case: Case) -> str:
+        """The source of a short test that fails like this case, if the target can make one."""
+        return str(getattr(self._imported(), "shrunk_test", lambda _: "")(case))
+
     def _imported(self) -> ModuleType:
         return importlib.import_module(f"{__package__}.{self.module}")
 
@@ -51,6 +55,8 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
     "brief-membership": SimTarget("the same in short runs of at most four nodes", generator=extensions.brief),
     "erasure": SimTarget("faults with erasure codes, and their conversion", generator=extensions.erasure),
     "glitches": SimTarget("faults, and late or failed calls at rare places", generator=extensions.glitches),
+    "model": SimTarget("all APIs and operator actions on one node, against the reference model", "model", 100),
+    "model-cluster": SimTarget("the same on a cluster, with faults and traces", "model", 30),
     "incidents": SimTarget("data lost for good, and the manual's way to recover", "incidents.run"),
     "volumes": SimTarget("a block volume on a cluster under faults", "volumes", 100),
     "log-tier": SimTarget("the log-authoritative tier under faults and crashes", "log_tier.run", 50),

@@ -54,7 +54,8 @@ def check_run(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:
     except (CannotCheck, msgspec.DecodeError) as error:  # the server wrote these traces, so that counts against it
         anomalies, events, reached = TraceResult([Anomaly("malformed-trace", str(error))])
     trace = Check(TRACE, anomalies, observations=events)
-    history = Check(HISTORY, find_anomalies(run_paths.root, ResponseEvents.of(_manifest(run.manifest))))
+    responses = ResponseEvents.of(_manifest(run.manifest))
+    history = Check(HISTORY, [] if run.history_checked_by else find_anomalies(run_paths.root, responses))
     return Verdict(run=run.id, checks=[trace, history, run_check(run.problems)]), reached
 
 

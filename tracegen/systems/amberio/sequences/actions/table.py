@@ -12,5 +12,8 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
 }
 """Each gets an `Operator` and the parameters of its step, and raises BrokenPromise."""
 
+ONLINE: Final[tuple[str, ...]] = ()
+"""The actions during which a cluster keeps serving."""
+
 CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = ()
 """Each compares something that the cluster reports about itself with the truth, and raises BrokenPromise."""

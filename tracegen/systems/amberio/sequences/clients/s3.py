@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 from tracegen.systems.amberio.model.rules.versions import digest
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws
-from tracegen.systems.amberio.sequences.clients.sender import Sender
+from tracegen.systems.amberio.sequences.clients.sender import Sender, Unavailable
 from tracegen.systems.amberio.sequences.features import DOMAIN
 
 PAGES_MAX: Final = 500
@@ -65,9 +65,13 @@ async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
         headers["host"], target = f"{bucket}.{DOMAIN}", "/" + target.removeprefix(f"/{bucket}").removeprefix("/")
     response = await sender.send(method, target, headers, body)
     reply = aws.decode(operation, response, sender.deployment)
+    if reply.error in ("409 OperationAborted", "409 ConditionalRequestConflict"):
+        raise Unavailable(reply.error, is_unknown=False)
     if reply.error:
         return reply
     document = reply.document
+    if any(each["Code"] in ("ServiceUnavailable", "SlowDown") for each in document.get("Errors", ())):
+        raise Unavailable("some keys may not be deleted", is_unknown=True)
     for field in _NOT_MODELLED:
         document.pop(field, None)
     if name == "GetBucketLocation":

@@ -15,7 +15,7 @@ from tracegen.systems.amberio.model.state import REGION
 from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.deployment import Deployment
 
-TIMEOUT_S: Final = 60.0
+TIMEOUT_S: Final = 20.0
 """Longer than any fault, so that a node is done with an attempt before the next one begins."""
 UNSIGNED: Final = "UNSIGNED-PAYLOAD"
 
@@ -60,6 +60,8 @@ class Sender:
 
     async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
         """Send a request as it is. Raises Unavailable."""
+        if self.deployment.cluster.state(self.node) == "gone":
+            raise Unavailable(f"{self.node} is down", is_unknown=False)
         fields = [*headers.items(), ("amz-sdk-invocation-id", self.invocation_id)]
         content = body if body or method in ("PUT", "POST") else None
         try:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from tracegen.systems.amberio.model.state import Bucket, State, Version
-from tracegen.systems.amberio.model.steps import ACCOUNTS, Content, Document, Moment
+from tracegen.systems.amberio.model.steps import ACCOUNTS, Content, Document, Moment, Step
 
 BUCKETS: Final = ("photos", "photos-2", "ledger")
 KEYS: Final = ("a", "a/b", "a/c", "b")
@@ -38,9 +38,13 @@ Value = TypeVar("Value")
 
 
 class Draw:
-    """The choices for one step. `account` usually sends it; `used` are the features that it exercises."""
+    """The choices for one step. `account` usually sends it; `used` are the features that it exercises.
 
-    def __init__(self, rng: random.Random, state: State) -> None:
+    It gets the bucket and the key of its `rival`, a concurrent step.
+    """
+
+    def __init__(self, rng: random.Random, state: State, rival: Step | None = None) -> None:
+        self._rival = rival.parameters if rival else {}
         self.rng = rng
         self.state = state
         self.account = ACCOUNTS[self.maybe(0.25)]
@@ -74,13 +78,15 @@ class Draw:
 
     def bucket(self) -> Bucket:
         """A bucket, whose owner becomes the usual caller. One that does not exist is empty."""
-        name = self.existing(self.state.buckets, *BUCKETS, share=0.97)
+        name = self._rival.get("Bucket") or self.existing(self.state.buckets, *BUCKETS, share=0.97)
         bucket = self.state.buckets.get(name) or Bucket(name, self.account, Moment(0))
         self.account = bucket.owner
         return bucket
 
     def key(self, bucket: Bucket, share: float = 0.9) -> str:
         """With this probability, a key that has versions."""
+        if "Key" in self._rival:
+            return str(self._rival["Key"])
         if bucket.objects and self.maybe(share):
             return self.pick(*bucket.objects)
         return self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)

@@ -50,3 +50,22 @@ def test_the_copy_of_a_part_names_the_version_of_its_source() -> None:
             4, "alice", "s3:UploadPartCopy", Bucket="photos", Key="a", UploadId=UPLOAD, PartNumber=1, CopySource=source
         ),
     )
+
+
+def test_the_retry_of_an_encrypted_copy_reports_its_checksum() -> None:
+    source = {"Bucket": "photos", "Key": "b"}
+    replay(
+        Setup(1),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "s3:PutObject", Bucket="photos", Key="b", Body=b"12345"),
+        Step(
+            3,
+            "alice",
+            "s3:CopyObject",
+            Bucket="photos",
+            Key="a",
+            CopySource=source,
+            SSECustomerKey="a" * 32,
+            is_repeated=True,
+        ),
+    )

@@ -1,0 +1,46 @@
+"""Faults. Each begins within the next few requests, and lasts for some dozens. None loses data for good."""
+
+from typing import Final
+
+from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
+from tracegen.systems.amberio.model.steps import Document
+from tracegen.systems.amberio.sequences.draws.draw import Draw, draws
+
+_OF_ANY_CLUSTER: Final = (
+    "kill",
+    "power_cut",
+    "pause",
+    "restart",
+    "partition",
+    "one_way",
+    "flap",
+    "delay",
+    "drop",
+    "mangle",
+    "slow_disk",
+)
+_OF_ARCHIVES: Final = tuple(name for name in ARCHIVE_NEMESES if name != "archive_refuse")
+
+
+def _declare(name: str, weight: float, feature: str) -> None:
+    @draws(f"fault:{name}", weight=weight, feature=feature)
+    def fault(draw: Draw) -> Document:
+        nemesis, nodes = NEMESES[name], draw.state.nodes
+        options = {
+            "how": draw.pick("reset", "stall"),
+            "direction": draw.pick("in", "out"),
+            "period_s": 0.1,
+            "late_s": 0.5,
+        }
+        return {
+            "target": "all" if nemesis.may_hit_all and draw.maybe() else "+".join(draw.some(nodes, draw.pick(1, 2))),
+            "at_s": round(draw.rng.uniform(0, 0.05), 4),
+            "for_s": draw.pick(0.2, 0.5, 1.0, 2.0),
+            **{option: value for option, value in options.items() if option in nemesis.parameters},
+        }
+
+
+for _name in _OF_ANY_CLUSTER:
+    _declare(_name, 1.2 if _name in ("kill", "power_cut") else 0.4, "faults")
+for _name in _OF_ARCHIVES:
+    _declare(_name, 0.3, "archive_faults")

@@ -1,0 +1,131 @@
+"""Amberio with a generated sequence as its load: `tracegen run --system amberio_model`."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Self
+
+from checker.progress import Notify
+from tracegen.backends.cluster import RealCluster
+from tracegen.core.errors import HarnessError
+from tracegen.core.history import RunClock
+from tracegen.core.nemesis import Capability
+from tracegen.core.reading import TableReader
+from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import DURATION_S_MAX, Scenario
+from tracegen.core.system import Node
+from tracegen.core.workload import RunContext, Suite
+from tracegen.mutants.process import call_with, mutants_here
+from tracegen.runner.checking import verify
+from tracegen.runner.report import RunReport, read_report
+from tracegen.runner.run import execute
+from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, FEATURES, Setup, merged
+from tracegen.systems.amberio.sequences.real import RealDeployment
+from tracegen.systems.amberio.sequences.simulated import SimDeployment
+from tracegen.systems.amberio.sequences.workload import STEPS, SequenceWorkload
+from tracegen.systems.amberio.sim.environment import EPOCH_MS
+from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.system import Amberio
+
+NAME: Final = "amberio_model"
+DRAWN: Final = "drawn"
+
+
+@dataclass(frozen=True)
+class SequenceScenario(Scenario):
+    """Its faults are steps of the sequence."""
+
+    def workload_needs(self) -> Mapping[str, Capability] | None:
+        return {"days that pass": Capability.CLOCK, "delays": Capability.PROXIES}
+
+    def tables(self) -> dict[str, object]:
+        return {}
+
+
+class SequenceSystem(Amberio):
+    """`features` are those of `sequences/features.py`, with commas; by default the seed draws them."""
+
+    options: Mapping[str, str] = {"nodes": "3", "steps": str(STEPS), "features": DRAWN, "mutant": ""}
+    sizes = ("1", "3", "4", "5")
+    simulator = f"{__name__}:simulate_system"
+    access_keys = ACCESS_KEYS
+
+    def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
+        super().__init__(name, folder, options)
+        if not self.options["steps"].isdecimal() or not int(self.options["steps"]):
+            raise HarnessError(f"steps is {self.options['steps']!r}; use a number above 0")
+        if unknown := set(self.options["features"].split(",")) - {*FEATURES, DRAWN, ""}:
+            raise HarnessError(f"there is no feature {min(unknown)!r}; use some of {', '.join(FEATURES)}")
+
+    @classmethod
+    def of(cls, setup: Setup) -> Self:
+        """The plug-in for a setup, with the mutants of this process."""
+        options = {"nodes": str(setup.nodes), "features": ",".join(setup.features), "mutant": "\n".join(mutants_here())}
+        return cls(NAME, Path(), options)
+
+    def setup(self, seed: int) -> Setup:
+        """The setup of the run with this seed."""
+        nodes, features = int(self.options["nodes"]), self.options["features"]
+        return (
+            Setup.draw(seed, nodes) if features == DRAWN else Setup(seed, nodes, tuple(features.split(","))).permitted()
+        )
+
+    def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
+        return self.bound(scenario)
+
+    def bound(self, scenario: Scenario) -> Scenario:
+        description = "Generated requests, operator actions and faults, checked against the reference model."
+        return super().bound(SequenceScenario(NAME, description, seed=scenario.seed))
+
+    def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
+        self._setup = self.setup(scenario.seed)
+        self._shape, self._archive, self.nodes = self._setup.shape, self._setup.archive, self._setup.shape.node_ids
+        super().configure(scenario, backend, run_paths, notify)
+
+    def own_suite(self, scenario: Scenario) -> Suite:
+        def workloads(context: RunContext) -> list[SequenceWorkload]:
+            assert isinstance(context.cluster, RealCluster)
+            self._deployment = RealDeployment(self._setup, context.cluster, self._paths)
+            return [SequenceWorkload(self._deployment, context, int(self.options["steps"]))]
+
+        return Suite(workloads, [verify])
+
+    def config_of(self, node: Node) -> dict[str, object]:
+        return merged(super().config_of(node), self._deployment.sections_of(node))
+
+    def simulate(
+        self, seed: int, steps: Sequence[Step] | int, run_paths: RunPaths
+    ) -> tuple[SequenceWorkload, list[str]]:
+        """Run in the simulator, in this process. Returns the finished workload, and all problems."""
+        made: list[SequenceWorkload] = []
+        problems: list[str] = []
+
+        def workloads(context: RunContext) -> list[SequenceWorkload]:
+            made.append(SequenceWorkload(deployment, context, steps))
+            return made
+
+        async def main() -> None:
+            scenario, clock = self.bound(Scenario(NAME, "", seed=seed)), RunClock(sim.loop.time, EPOCH_MS)
+            report = await execute(self, scenario, deployment.cluster, workloads, run_paths, backend="sim", clock=clock)
+            problems.extend(report.problems)
+
+        with simulation(seed, DURATION_S_MAX) as sim:
+            deployment = SimDeployment(self.setup(seed), sim, run_paths)
+            errors = sim.errors_of(main())
+        return made[0], problems or errors
+
+
+def simulate_system(
+    system: SequenceSystem, scenario: Scenario, run_paths: RunPaths, notify: Notify | None
+) -> RunReport:
+    """The plug-in's `System.simulator`."""
+    if system.options["nodes"] == "1":
+        raise HarnessError("a single simulated node writes no trace; use `tracegen sim --target model`")
+    if system.mutants != mutants_here():
+        call_with(system.mutants, simulate_system, system, scenario, run_paths, None)
+    else:
+        _, problems = system.simulate(scenario.seed, int(system.options["steps"]), run_paths)
+        if not run_paths.run.exists():
+            raise HarnessError("\n".join(problems))
+    return read_report(run_paths)

@@ -1,0 +1,87 @@
+"""A sequence as the workload of a run, on any backend."""
+
+import random
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from tracegen.core.errors import HarnessError
+from tracegen.core.workload import LoadPhase, RunContext, Workload
+from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
+from tracegen.systems.amberio.model.oracle import Mismatch
+from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.sequences.deployment import Deployment
+from tracegen.systems.amberio.sequences.driver import Driver
+from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.generator import Generator
+
+STEPS: Final = 250
+TEST_FILE: Final = "test_sequence.py"
+_IMPORTS: Final = """\
+from tracegen.systems.amberio.model.steps import Chosen, Content, Moment, Step
+from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.run import replay
+"""
+
+
+class SequenceWorkload(Workload):
+    """Takes these steps, or generates this many. It ends at the first `failure`, whose `kind` names the cause."""
+
+    def __init__(self, deployment: Deployment, context: RunContext, steps: Sequence[Step] | int) -> None:
+        self.setup = deployment.setup
+        self.driver = Driver(deployment, context)
+        self.generator = Generator(self.setup)
+        self.failure = ""
+        self.kind: object = None
+        self._steps = steps
+        self._paths = context.paths
+
+    async def run(self, phase: LoadPhase) -> None:
+        try:
+            for concurrent in self._generated(self._steps) if isinstance(self._steps, int) else _grouped(self._steps):
+                await self.driver.take(concurrent)
+            await self.driver.finish()
+        except Mismatch as error:
+            self.failure, self.kind = str(error), error.kind
+        except HarnessError as error:
+            self.failure, self.kind = str(error), kind_of(str(error))
+        finally:
+            await self.driver.abandon()
+
+    async def stop(self) -> list[str]:
+        (self._paths.root / TEST_FILE).write_text(as_test(self.setup, self.driver.taken), encoding="utf-8")
+        return [self.failure] if self.failure else []
+
+    def report_fields(self) -> Mapping[str, object]:
+        has_epochs = any(b'"event":"Enter"' in file.read_bytes() for file in self._paths.traces.glob("*.ndjson"))
+        return {
+            "manifest": MEMBERSHIP_MANIFEST_NAME if has_epochs else MANIFEST_NAME,
+            "history_checked_by": "the reference model",
+        }
+
+    def _generated(self, count: int) -> Iterator[Sequence[Step]]:
+        rng = random.Random(f"{self.setup.seed}/steps")
+        while len(self.driver.taken) < count:
+            yield self.generator.steps(self.driver.state, rng)
+
+
+def as_test(setup: Setup, steps: Sequence[Step]) -> str:
+    """The source of a test module that takes these steps in the simulator."""
+    lines = "".join(f"        {each!r},\n" for each in (setup, *steps))
+    return f"{_IMPORTS}\n\ndef test_sequence() -> None:\n    replay(\n{lines}    )\n"
+
+
+def kind_of(failure: str) -> str:
+    """What failures of the same cause have in common."""
+    return re.sub(r"\d", "", failure)[:50]
+
+
+def _grouped(steps: Sequence[Step]) -> Iterator[Sequence[Step]]:
+    """A step whose predecessor was left out is concurrent with nothing before it."""
+    first = 0
+    for at, step in enumerate(steps[1:], start=1):
+        if not step.is_concurrent or step.number != steps[at - 1].number + 1:
+            yield steps[first:at]
+            first = at
+    if steps:
+        yield steps[first:]

@@ -1,0 +1,37 @@
+"""Generated sequences against the reference model: on one node, or on a cluster, whose traces are checked too."""
+
+from collections import Counter
+
+from tracegen.core.run_paths import RunPaths
+from tracegen.runner.report import read_faults
+from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.run import run_sequence, shrink
+from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.watch.check import check_run
+
+
+def setup_of(case: Case) -> Setup:
+    """Every fourth cluster has more nodes than replicas."""
+    return Setup.draw(case.seed, 1 if case.target == "model" else 3 if case.seed % 4 else 4)
+
+
+def simulate(case: Case, run_paths: RunPaths) -> RunResult:
+    """Execute the run, write its directory, and check it."""
+    result = run_sequence(setup_of(case), run_paths=run_paths)
+    if result.setup.nodes == 1 or not run_paths.run.exists():
+        run_paths.run.unlink(missing_ok=True)  # there is nothing for TLC
+        return RunResult.of([result.failure] if result.failure else [], +result.counts)
+    (verdict, reached), faults = check_run(run_paths), read_faults(run_paths)
+    return RunResult(
+        verdict=verdict,
+        counts={**+result.counts, "events": verdict.events},
+        injected=Counter(fault.kind for fault in faults),
+        effective=Counter(fault.kind for fault in faults if fault.took_effect),
+        reached=reached,
+    )
+
+
+def shrunk_test(case: Case) -> str:
+    """A short test that fails like this case; "" if only its traces are refused."""
+    result = run_sequence(setup_of(case))
+    return shrink(result).as_test() if result.failure else ""

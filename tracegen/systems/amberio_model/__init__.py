@@ -1,0 +1,1 @@
+"""Makes `tracegen/systems/amberio/sequences` a plug-in of its own."""
