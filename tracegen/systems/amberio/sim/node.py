@@ -43,6 +43,7 @@ from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock,
 from tracegen.systems.amberio.sim.http import SimRequest
 from tracegen.systems.amberio.sim.inside import Inside, digests_in, part_in
 from tracegen.systems.amberio.sim.settings import KEYS
+from tracegen.systems.amberio.sim.workers import SimWorkers
 
 MOMENT_S: Final = 1e-6
 HALF_DONE_WRITES_MAX: Final = 8
@@ -284,7 +285,7 @@ class SimNode:
             node=self._environment(is_new),
             listeners=now,
             access_keys=KeyRing(self.access_keys),
-            workers=_InlineWorkers(),
+            workers=SimWorkers(),
             delivery_client=self.delivery_client,
             relay=self.relay,
             audit_directory=None,
@@ -486,14 +487,6 @@ class SimNode:
         )
         routes = server.routes if self.is_guarded else (*server.services.native.routes(), *server.routes)
         return Router(routes, frontend, render_error=server.services.s3.render_http_error)
-
-
-class _InlineWorkers:
-    """Runs jobs on the node's own loop. That is enough for commits, whose jobs call their host only by awaiting it."""
-
-    async def run(self, job: Callable[[Any], Awaitable[Any]], host: object, *, is_long: bool = False) -> Any:
-        await asyncio.to_thread(lambda: None)  # a job takes time
-        return await job(host)
 
 
 async def _not_simulated(*arguments: object, **named: object) -> NoReturn:
