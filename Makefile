@@ -12,7 +12,7 @@ SHARD ?= 1/1
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim sim-long sim-mutants weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -61,6 +61,10 @@ sim: .venv/.ready  ## simulate 2,000 clusters with a mix of faults each, 200 who
 	$(BIN)/tracegen sim --target erasure --seeds 2000000..2000199 --jobs $(JOBS)
 	$(BIN)/tracegen sim --target store --seeds 1..500
 	$(BIN)/tracegen sim --target incidents --seeds 1..20
+
+reach: .venv/.ready  ## the operations, pairs of features and statements that generated runs reach (20 minutes of CPU)
+	ci/debian-packages libfaketime
+	$(BIN)/python -m ci.reach --jobs $(JOBS)
 
 sim-long: .venv/.ready  ## simulate 10,000 clusters, all of which must pass
 	$(BIN)/tracegen sim --seeds 1..10000 --jobs $(JOBS) --tlc-every 200

@@ -126,12 +126,14 @@ class Driver:
         if nemesis.needs in self.deployment.capabilities and set(nodes) <= set(self.state.nodes):
             name = f"{step.name}-{step.number}"
             self._background[kind] = asyncio.create_task(
-                self._hold(PlannedFault(name, spec, nodes, (), spec.at_s, spec.ends_s, name))
+                self._hold(step, PlannedFault(name, spec, nodes, (), spec.at_s, spec.ends_s, name))
             )
 
-    async def _hold(self, fault: PlannedFault) -> None:
+    async def _hold(self, step: Step, fault: PlannedFault) -> None:
         injected, problem = await inject(fault, self._context.cluster, self._context.recorder, _no_coordinator)
         self._context.faults.append(injected)
+        if injected.took_effect:
+            self.requests.observed.append(Observation(step, Reply()))
         if problem:
             raise BrokenPromise(problem)
 

@@ -5,7 +5,7 @@ Leaving most features out of each run finds more bugs than having all in every o
 
 import random
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from tracegen.systems.amberio.model.state import MASTER_KEYS, PART_BYTES_MIN
@@ -102,6 +102,8 @@ class Setup:
     seed: int
     nodes: int = 1
     features: tuple[str, ...] = ()
+    favoured: tuple[str, ...] = field(default=(), repr=False)
+    """Operations that the generator draws more often."""
 
     @classmethod
     def draw(cls, seed: int, nodes: int) -> "Setup":
@@ -116,7 +118,7 @@ class Setup:
             fits = self.nodes >= each.nodes_min and set(each.needs) <= set(kept) and set(each.excludes).isdisjoint(kept)
             if name in self.features and fits:
                 kept.append(name)
-        return Setup(self.seed, self.nodes, tuple(kept))
+        return replace(self, features=tuple(kept))
 
     @property
     def shape(self) -> ClusterShape:

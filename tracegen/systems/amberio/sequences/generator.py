@@ -25,6 +25,7 @@ ATOMIC: Final = (
     re.compile("s3:((Put|Get|Delete)(Bucket(Versioning|Tagging|Cors|Encryption)|ObjectLockConfiguration)|.*Resource)"),
 )
 """Sets of operations that are linearizable among each other: each takes effect in one register."""
+FAVOURED_WEIGHT: Final = 3.0
 CONCURRENT_SHARE: Final = 0.3
 KEPT_SHARE: Final = 0.5
 """Of the steps that the model refuses."""
@@ -39,6 +40,7 @@ class Generator:
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
         self.used: dict[int, set[str]] = {}
         factors = {name: random.Random(f"{setup.seed}/{name}").choice((0.4, 1, 1, 2.5)) for name in self.operations}
+        factors |= {name: max(FAVOURED_WEIGHT / DRAWS[name].weight, 2) for name in setup.favoured}
         self._weights = list(accumulate(DRAWS[name].weight * factor for name, factor in factors.items()))
 
     def steps(self, state: State, rng: random.Random) -> list[Step]:

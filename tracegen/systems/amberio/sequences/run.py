@@ -43,7 +43,7 @@ def run_sequence(
     if run_paths is None:
         with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
             return run_sequence(setup, steps, RunPaths(Path(scratch)))
-    workload, problems = SequenceSystem.of(setup).simulate(setup.seed, steps, run_paths)
+    workload, problems = SequenceSystem.of(setup).simulate(setup, steps, run_paths)
     driver, failure = workload.driver, "\n".join(problems[:3])
     kind = workload.kind or kind_of(failure.strip().rpartition("\n")[2])
     return SequenceResult(

@@ -95,7 +95,7 @@ class SequenceSystem(Amberio):
         return merged(super().config_of(node), self._deployment.sections_of(node))
 
     def simulate(
-        self, seed: int, steps: Sequence[Step] | int, run_paths: RunPaths
+        self, setup: Setup, steps: Sequence[Step] | int, run_paths: RunPaths
     ) -> tuple[SequenceWorkload, list[str]]:
         """Run in the simulator, in this process. Returns the finished workload, and all problems."""
         made: list[SequenceWorkload] = []
@@ -106,12 +106,12 @@ class SequenceSystem(Amberio):
             return made
 
         async def main() -> None:
-            scenario, clock = self.bound(Scenario(NAME, "", seed=seed)), RunClock(sim.loop.time, EPOCH_MS)
+            scenario, clock = self.bound(Scenario(NAME, "", seed=setup.seed)), RunClock(sim.loop.time, EPOCH_MS)
             report = await execute(self, scenario, deployment.cluster, workloads, run_paths, backend="sim", clock=clock)
             problems.extend(report.problems)
 
-        with simulation(seed, DURATION_S_MAX) as sim:
-            deployment = SimDeployment(self.setup(seed), sim, run_paths)
+        with simulation(setup.seed, DURATION_S_MAX) as sim:
+            deployment = SimDeployment(setup, sim, run_paths)
             errors = sim.errors_of(main())
         return made[0], problems or errors
 
@@ -125,7 +125,7 @@ def simulate_system(
     if system.mutants != mutants_here():
         call_with(system.mutants, simulate_system, system, scenario, run_paths, None)
     else:
-        _, problems = system.simulate(scenario.seed, int(system.options["steps"]), run_paths)
+        _, problems = system.simulate(system.setup(scenario.seed), int(system.options["steps"]), run_paths)
         if not run_paths.run.exists():
             raise HarnessError("\n".join(problems))
     return read_report(run_paths)

@@ -1,11 +1,15 @@
 """Generated sequences against the reference model: on one node, or on a cluster, whose traces are checked too."""
 
+import asyncio
 from collections import Counter
 
 from tracegen.core.run_paths import RunPaths
+from tracegen.core.scenario import Scenario
 from tracegen.runner.report import read_faults
+from tracegen.runner.run import run
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import run_sequence, shrink
+from tracegen.systems.amberio.sequences.system import SequenceSystem
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.watch.check import check_run
 
@@ -17,6 +21,10 @@ def setup_of(case: Case) -> Setup:
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     """Execute the run, write its directory, and check it."""
+    if case.backend != "sim":
+        system = SequenceSystem.of(setup_of(case))
+        scenario = system.bound(Scenario("", "", seed=case.seed))
+        return RunResult(verdict=asyncio.run(run(system, scenario, run_paths, backend=case.backend)))
     result = run_sequence(setup_of(case), run_paths=run_paths)
     if result.setup.nodes == 1 or not run_paths.run.exists():
         run_paths.run.unlink(missing_ok=True)  # there is nothing for TLC

@@ -1,0 +1,50 @@
+"""Which statements in the server's functions have run, by coverage.py. Those of modules and classes run on import."""
+
+import ast
+import os
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+import coverage
+
+SOURCES: Final = Path(__file__).resolve().parents[2] / "impl"
+LEFT_OUT: Final = ("cli", "api/console", "api/block")
+
+
+@contextmanager
+def measuring(directory: Path) -> Iterator[None]:
+    """Measure all Python processes that are started in this context, such as real nodes."""
+    settings = directory / "coveragerc"
+    settings.write_text(
+        f"[run]\nparallel = true\ninclude = {SOURCES}/*\ndata_file = {directory}/lines\npatch = _exit, execv\n"
+        "disable_warnings = no-data-collected\n"
+    )
+    os.environ["COVERAGE_PROCESS_START"] = str(settings)
+    try:
+        yield
+    finally:
+        del os.environ["COVERAGE_PROCESS_START"]
+
+
+def by_package(directory: Path) -> dict[str, tuple[int, int]]:
+    """How many statements have run, and how many there are, in each package down to the second level."""
+    measured = coverage.Coverage(data_file=str(directory / "lines"), config_file=False)
+    measured.combine([str(directory)], keep=True)
+    ran, there = Counter[str](), Counter[str]()
+    for file in sorted(SOURCES.rglob("*.py")):
+        package = "/".join(file.relative_to(SOURCES).parent.parts[:2])
+        if package not in LEFT_OUT and "tests" not in file.relative_to(SOURCES).parts:
+            _, statements, _, missing, _ = measured.analysis2(str(file))
+            counted = set(statements).intersection(_lines_in_functions(file))
+            there[package] += len(counted)
+            ran[package] += len(counted.difference(missing))
+    return {f"impl/{package}": (ran[package], count) for package, count in sorted(there.items()) if count}
+
+
+def _lines_in_functions(file: Path) -> Iterator[int]:
+    for node in ast.walk(ast.parse(file.read_bytes())):
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            yield from range(max(node.body[0].lineno, node.lineno + 1), (node.end_lineno or 0) + 1)

@@ -1,0 +1,59 @@
+"""One simulated node under a Hypothesis state machine. A failure is shrunk, and printed as a test."""
+
+import random
+import tempfile
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+from hypothesis import HealthCheck, note, settings
+from hypothesis import strategies as st
+from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
+
+from tracegen.core.history import Recorder, RunClock
+from tracegen.core.run_paths import IN_MEMORY, RunPaths
+from tracegen.core.workload import RunContext
+from tracegen.systems.amberio.sequences.driver import Driver
+from tracegen.systems.amberio.sequences.features import FEATURES, Setup
+from tracegen.systems.amberio.sequences.generator import Generator
+from tracegen.systems.amberio.sequences.simulated import SimDeployment
+from tracegen.systems.amberio.sequences.workload import as_test
+from tracegen.systems.amberio.sim.simulation import simulation
+
+
+class OneNode(RuleBasedStateMachine):
+    def __init__(self) -> None:
+        super().__init__()
+        self.cleanup = ExitStack()
+        self.is_consistent = False
+
+    @initialize(switches=st.fixed_dictionaries(dict.fromkeys(FEATURES, st.booleans())))
+    def start(self, switches: dict[str, bool]) -> None:
+        setup = Setup(1, 1, tuple(filter(switches.get, switches))).permitted()
+        paths = RunPaths(Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(dir=IN_MEMORY))))
+        paths.make()
+        self.sim = self.cleanup.enter_context(simulation(setup.seed))
+        recorder = self.cleanup.enter_context(closing(Recorder(paths.history, RunClock(self.sim.loop.time))))
+        deployment = SimDeployment(setup, self.sim, paths)
+        self.driver = Driver(deployment, RunContext(deployment.cluster, recorder, paths))
+        self.generator = Generator(setup)
+        self.cleanup.callback(lambda: note(as_test(setup, self.driver.taken)))
+        self.sim.run(deployment.cluster.start())
+
+    @rule(choices=st.binary(min_size=4, max_size=4))
+    def step(self, choices: bytes) -> None:
+        self.is_consistent = False
+        self.sim.run(self.driver.take(self.generator.steps(self.driver.state, random.Random(choices))))
+        assert not self.sim.loop.errors
+        self.is_consistent = True
+
+    def teardown(self) -> None:
+        with self.cleanup:
+            if self.is_consistent:
+                self.sim.run(self.driver.finish())
+
+
+@pytest.mark.parametrize("examples", [5, pytest.param(500, marks=pytest.mark.deep)])
+def test_a_node_does_what_the_model_says(examples: int) -> None:
+    options = settings(max_examples=examples, stateful_step_count=100, suppress_health_check=list(HealthCheck))
+    run_state_machine_as_test(OneNode, settings=options)

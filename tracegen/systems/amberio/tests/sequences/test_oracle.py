@@ -1,0 +1,84 @@
+"""The oracle allows all that may happen, and nothing else. No server is involved."""
+
+import hashlib
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from tracegen.systems.amberio.model.oracle import Mismatch, Observation, Oracle
+from tracegen.systems.amberio.model.patterns import Learned, Unordered, difference
+from tracegen.systems.amberio.model.rules.versions import digest
+from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.steps import Chosen, Moment, Reply, Step
+
+documents = st.recursive(
+    st.integers(0, 2),
+    lambda inner: st.lists(inner, min_size=1) | st.dictionaries(st.sampled_from("ab"), inner, min_size=1),
+    max_leaves=4,
+)
+
+
+@pytest.fixture
+def oracle() -> Oracle:
+    oracle = Oracle(State(frozenset(), ("n1",)))
+    oracle.observe([Observation(Step(1, "alice", "s3:CreateBucket", Bucket="photos"), Reply({"Location": "/photos"}))])
+    return oracle
+
+
+def put(number: int, *, error: str = "", unknown: int = 0, condition: str | None = None) -> Observation:
+    """Writes as many bytes as its number says."""
+    body = bytes(number)
+    step = Step(number, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=body, IfNoneMatch=condition)
+    checksum = {"ChecksumCRC64NVME": digest("CRC64NVME", body), "ChecksumType": "FULL_OBJECT"}
+    return Observation(step, Reply({"ETag": f'"{hashlib.md5(body).hexdigest()}"', **checksum}, error), unknown)
+
+
+def size_is(size_bytes: int) -> Observation:
+    step = Step(9, "alice", "s3:GetObjectAttributes", Bucket="photos", Key="a", ObjectAttributes=["ObjectSize"])
+    return Observation(step, Reply({"LastModified": Moment(0, 1), "ObjectSize": size_bytes}))
+
+
+@given(documents, documents)
+def test_a_prediction_without_patterns_matches_only_itself(predicted: object, found: object) -> None:
+    assert (not difference(predicted, found, {})) == (predicted == found)
+
+
+@given(st.permutations([1, 2, 3]))
+def test_an_unknown_item_does_not_take_the_place_of_a_known_one(found: list[int]) -> None:
+    learned: Learned = {}
+    assert not difference(Unordered([Chosen(1, "id"), 1, 2]), found, learned)
+    assert difference(Chosen(1, "id"), 2, learned)
+
+
+@pytest.mark.parametrize(("first", "then"), [(2, 3), (3, 2)])
+def test_either_of_two_concurrent_writes_may_win_but_only_one(oracle: Oracle, first: int, then: int) -> None:
+    oracle.observe([put(2), put(3)])
+    oracle.observe([size_is(first)])
+    with pytest.raises(Mismatch, match="ObjectSize"):
+        oracle.observe([size_is(then)])
+
+
+def test_two_concurrent_creations_cannot_both_succeed(oracle: Oracle) -> None:
+    with pytest.raises(Mismatch, match="No other order"):
+        oracle.observe([put(2, condition="*"), put(3, condition="*")])
+
+
+def test_a_retry_may_meet_its_own_effect_only_after_an_unknown_outcome(oracle: Oracle) -> None:
+    delete = Observation(Step(2, "alice", "s3:DeleteBucket", Bucket="photos"), Reply(error="404 NoSuchBucket"))
+    with pytest.raises(Mismatch):
+        oracle.observe([delete])
+    oracle.observe([delete._replace(unknown=1)])
+    assert [state.buckets for state in oracle.states] == [{}]
+
+
+def test_the_retry_of_an_idempotent_write_must_not_fail_by_its_own_effect(oracle: Oracle) -> None:
+    with pytest.raises(Mismatch):
+        oracle.observe([put(2, condition="*", error="412 PreconditionFailed", unknown=1)])
+
+
+def test_a_caller_who_may_not_list_must_not_learn_that_a_key_is_missing(oracle: Oracle) -> None:
+    with pytest.raises(Mismatch, match="AccessDenied"):
+        oracle.observe(
+            [Observation(Step(2, "bob", "s3:GetObject", Bucket="photos", Key="a"), Reply(error="404 NoSuchKey"))]
+        )
