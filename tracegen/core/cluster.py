@@ -127,6 +127,7 @@ class ArchiveEntry(msgspec.Struct, frozen=True):
     size_bytes: int
     sha256: str
     generation: int | None
+    metadata: dict[str, str] = {}
 
 
 class ExistingObject(msgspec.Struct, frozen=True):

@@ -199,4 +199,9 @@ class ProxiedArchive:
 def _held(response: Response) -> ArchiveEntry:
     text = response.headers.get(f"x-amz-meta-{GENERATION}".encode(), b"")
     number = int(text) if text.isdigit() else None
-    return ArchiveEntry(len(response.body), hashlib.sha256(response.body).hexdigest(), number)
+    metadata = {
+        name.decode().removeprefix("x-amz-meta-"): value.decode("latin-1")
+        for name, value in response.headers.items()
+        if name.startswith(b"x-amz-meta-")
+    }
+    return ArchiveEntry(len(response.body), hashlib.sha256(response.body).hexdigest(), number, metadata)

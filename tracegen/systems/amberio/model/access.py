@@ -173,7 +173,7 @@ def grantee(name: str, **more: object) -> Document:
 
 def owner_document(account: str) -> Document:
     """An account as lists and ACLs show it."""
-    return {"ID": canonical_id(account), "DisplayName": account}
+    return {"ID": canonical_id(account), "DisplayName": account or ANONYMOUS}
 
 
 def _private(owner: str) -> Grants:
@@ -187,6 +187,7 @@ def _is_granted(account: str, action: str, bucket: Bucket, version: Version | No
         action = "s3:PutObject"  # a grantee that may write an object may choose its ACL
     groups = (ALL_USERS,) if account == ANONYMOUS else (ALL_USERS, AUTHENTICATED)
     names = (canonical_id(account), *(() if blocks(bucket, "IgnorePublicAcls") else groups))
+    names = names[account == ANONYMOUS :]  # it has the id of a bucket without an owner, but not its rights
     of_object = {*(version.grants or ()), *_private(version.owner or bucket.owner)} if version else ()
     return any(
         name in names and granted in (needed, "FULL_CONTROL") and action in actions

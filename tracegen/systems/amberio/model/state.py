@@ -1,6 +1,6 @@
 """All that a cluster holds, as its users see it. It has no nodes, replicas or parts on disks."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Self
 
@@ -13,6 +13,10 @@ REGION: Final = "us-east-1"
 PART_BYTES_MIN: Final = 5
 """The setting `s3.part_bytes_min`."""
 MASTER_KEYS: Final = ("default", "payroll")
+HISTORY_DAYS: Final = 3
+"""The setting `log.retention_s`."""
+LOGGED: Final = ("photos", "ledger")
+"""The setting `log.buckets` at the start."""
 
 Grants = frozenset[tuple[str, str]]
 """An ACL: pairs of a canonical user id or a group's URI, and a permission."""
@@ -80,6 +84,9 @@ class Version:
     """None is the private ACL, whoever the owner is."""
     retention: Retention | None = None
     legal_hold: str = ""
+    restored_until: int | None = None
+    """The day on which the last RestoreObject ends, or 0. None unless a lifecycle rule has transitioned it."""
+    is_imported: bool = False
 
     @property
     def is_opaque(self) -> bool:
@@ -110,6 +117,13 @@ class Bucket(Mutable):
     settings: dict[str, Document] = field(default_factory=dict)
     objects: dict[str, tuple[Version, ...]] = field(default_factory=dict)
     uploads: dict[str | Chosen, Upload] = field(default_factory=dict)
+    creation: Moment | None = None
+    """When it was really created, if a backup has given it the date of another."""
+
+    @property
+    def identity(self) -> Moment:
+        """Distinguishes it from earlier and later buckets of its name."""
+        return self.creation or self.created
 
     def find(self, key: str, version_id: str | Chosen | None = None) -> Version | None:
         """The version with this id, or else the newest. It may be a delete marker."""
@@ -135,6 +149,12 @@ class Bucket(Mutable):
             self.objects[key] = left
 
 
+class Snapshot(NamedTuple):
+    """An earlier state, which is never changed."""
+
+    state: "State"
+
+
 @dataclass
 class State(Mutable):
     """`features` are those that the run has switched on (`sequences/features.py`)."""
@@ -142,6 +162,28 @@ class State(Mutable):
     features: frozenset[str]
     nodes: tuple[str, ...]
     """The members of the cluster."""
+    logged: tuple[str, ...] = LOGGED
+    hidden: dict[str, Bucket] = field(default_factory=dict)
+    """Buckets that are in the log while `logged` lacks their name, or the reverse."""
+    history: dict[Chosen, Snapshot] = field(default_factory=dict)
+    """By sequence numbers of the log."""
+    backups: dict[Chosen, Snapshot] = field(default_factory=dict)
     day: int = 0
     learned: Learned = field(default_factory=dict)
     buckets: dict[str, Bucket] = field(default_factory=dict)
+
+    @property
+    def archive_mode(self) -> str:
+        return archive_mode(self.features)
+
+    def is_logged(self, bucket: str) -> bool:
+        return "log_tier" in self.features and bucket in self.logged
+
+    def is_shipped(self, bucket: str) -> bool:
+        """Does each of its objects go to the archive, under its own key?"""
+        return self.archive_mode != "none" and not self.is_logged(bucket)
+
+
+def archive_mode(features: Collection[str]) -> str:
+    """The setting `archive.mode`."""
+    return next((mode for mode in ("write_through", "write_back") if mode in features), "none")

@@ -5,7 +5,7 @@ from collections.abc import Collection
 from datetime import UTC, datetime
 from typing import Final
 
-from tracegen.core.cluster import Cluster
+from tracegen.core.cluster import ArchiveEntry, Cluster
 from tracegen.core.nemesis import Capability
 from tracegen.systems.amberio.model.steps import Moment
 from tracegen.systems.amberio.sequences.features import Sections, Setup
@@ -36,6 +36,18 @@ class Deployment(ABC):
     @abstractmethod
     def configure(self, node: str, sections: Sections) -> None:
         """Change these settings in a node's file, which it reads when it next starts or reloads."""
+
+    @abstractmethod
+    async def reseed_log(self) -> None:
+        """Empty the log, and do what `amberio log reseed` does. All nodes are stopped."""
+
+    async def lose_all_disks(self, node: str) -> None:
+        """Empty every disk of a stopped node."""
+        await self.cluster.lose_disk(node)
+
+    async def archived(self) -> dict[str, ArchiveEntry]:
+        """What the archive holds, by key."""
+        return await self.cluster.archive.contents() if self.cluster.archive else {}
 
     def time_of(self, day: int, second: int) -> datetime:
         """The time that a `Moment` stands for."""

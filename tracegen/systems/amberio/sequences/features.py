@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from tracegen.systems.amberio.model.state import MASTER_KEYS, PART_BYTES_MIN
+from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, archive_mode
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT
 from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS
 from tracegen.systems.amberio.scenario import NO_ARCHIVE, ArchiveShape, ClusterShape
@@ -37,6 +37,15 @@ COMMON: Final[Sections] = {
     "native": {"anonymous": False},
     "monitoring": {"anonymous": ["healthz"]},
     "encryption": {"keys": [{"name": name, "secret": f"{name:-<43}1"} for name in MASTER_KEYS]},
+}
+ARCHIVE_REQUEST_S: Final = 2.0
+LOG: Final[Sections] = {
+    "log": {
+        **{"backend": "server", "address": "127.0.0.1:7400", "directory": "log", "buckets": list(LOGGED)},
+        **{"retention_s": HISTORY_DAYS * 86_400, "lease_s": 2, "ship_every_s": 0.5, "trim_after_s": 0.5},
+        **{"fanout": 3, "hot_bytes": 20_000, "pool_bytes": 100_000, "drill_every_s": 10},
+    },
+    "storage": {"wal": {"segment_bytes": 100_000}},
 }
 
 
@@ -85,6 +94,15 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- administration
     # -- lakehouse
     # -- storage
+    "archive": Feature(0.5, is_configured=True),
+    "directory_archive": Feature(0.25, is_configured=True, needs=("archive",)),
+    "write_through": Feature(0.35, is_configured=True, needs=("archive",)),
+    "write_back": Feature(0.7, is_configured=True, needs=("archive",), excludes=("write_through",)),
+    "eviction": Feature(0.6, is_configured=True, needs=("archive",)),
+    "log_tier": Feature(0.4, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
+    "archive_faults": Feature(needs=("archive",), excludes=("directory_archive",)),
+    "backups": Feature(),
+    "rebuilds": Feature(0.8, needs=("archive", "backups"), shape=DURABLE),
     # -- nodes
     "restarts": Feature(0.3, shape=DURABLE),
     "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),
@@ -129,7 +147,14 @@ class Setup:
 
     @property
     def archive(self) -> ArchiveShape:
-        return NO_ARCHIVE
+        if "archive" not in self.features:
+            return NO_ARCHIVE
+        return ArchiveShape(
+            kind="directory" if "directory_archive" in self.features else "s3",
+            mode=archive_mode(self.features),
+            evict_above_bytes=int("eviction" in self.features),
+            request_lifetime_s=ARCHIVE_REQUEST_S,
+        )
 
     @property
     def sections(self) -> Sections:

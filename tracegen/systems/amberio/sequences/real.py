@@ -1,5 +1,9 @@
 """A `Deployment` of processes or containers."""
 
+import asyncio
+import shutil
+import subprocess
+import sys
 import time
 
 from tracegen.backends.cluster import RealCluster
@@ -33,6 +37,13 @@ class RealDeployment(Deployment):
         self.sections[node] = merged(self.sections[node], sections)
         self.cluster.system.prepare(self.cluster.system.cluster[node])
 
+    async def reseed_log(self) -> None:
+        home = self.cluster.system.cluster[self.cluster.nodes[0]].home
+        shutil.rmtree(home / self.setup.sections["log"]["directory"])
+        command = ("-m", "impl.server", "log", "reseed", "--json", "--config", str(home / "config.yaml"))
+        await asyncio.to_thread(subprocess.run, [sys.executable, *command], check=True, capture_output=True)
+
     def sections_of(self, node: Node) -> Sections:
         """A node's `sections`, with real addresses and paths."""
-        return self.sections[node.name]
+        has_own_log = "log_tier" in self.setup.features and self.setup.nodes == 1
+        return merged(self.sections[node.name], {"log": {"backend": "file"}} if has_own_log else {})

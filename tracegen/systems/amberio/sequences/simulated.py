@@ -10,13 +10,14 @@ from impl.config.file import settings_of
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.errors import PeerError
-from tracegen.core.cluster import Response
+from tracegen.core.cluster import ArchiveEntry, Response
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
 from tracegen.systems.amberio.scripting import send_once
 from tracegen.systems.amberio.sequences.clients.internal import send_proved
 from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Sections, Setup, merged
+from tracegen.systems.amberio.sequences.simulated_tiers import SimTiers
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.settings import SECRET
 from tracegen.systems.amberio.sim.simulation import Simulation
@@ -38,6 +39,9 @@ class SimDeployment(Deployment):
             setup.shape, run_paths, sim.loop, str(setup.seed), archive=setup.archive, settings=settings
         )
         sim.at_exit(cluster.close)
+        directory = run_paths.disks.with_name("archive") if setup.archive.kind == "directory" else None
+        self.tiers = SimTiers(cluster, setup.seed, directory)
+        sim.at_exit(self.tiers.close)
         super().__init__(setup, cluster)
         for node in map(cluster.sim_node, cluster.nodes):
             node.relay = partial(self._relay, node.name)
@@ -51,6 +55,17 @@ class SimDeployment(Deployment):
         self._skew_s += days * DAY_S
         for node in self.cluster.nodes:
             self.cluster.set_skew_ms(node, self._skew_s * 1000)
+
+    async def reseed_log(self) -> None:
+        await self.tiers.reseed_log()
+
+    async def lose_all_disks(self, node: str) -> None:
+        await super().lose_all_disks(node)  # which may spare some
+        for disk in self.cluster.numbered_disks(node).values():
+            disk.empty()
+
+    async def archived(self) -> dict[str, ArchiveEntry]:
+        return self.tiers.archived()
 
     def configure(self, node: str, sections: Sections) -> None:
         self.sections[node] = merged(self.sections[node], sections)
@@ -75,7 +90,8 @@ class SimDeployment(Deployment):
             NodeSite(node, node, 1, disks_below(str(paths.disks / node), shape.disks_per_node), str(paths.traces))
             for node in shape.node_ids
         ]
-        of_archive = archive.sections({"s3": {"bucket": "simulated"}}) if archive.is_there else NO_SECTIONS
+        place = {archive.kind: {"bucket" if archive.kind == "s3" else "path": "simulated"}}
+        of_archive = archive.sections(place) if archive.is_there else NO_SECTIONS
         config = node_config(sites[0], sites, shape, SECRET, routes={}, archive=of_archive)
         return settings_of(merged(config, {"trace": {"enabled": shape.nodes > 1}}, sections), {}, "the sequence")
 

@@ -149,10 +149,7 @@ class SimBucket:
         return ProbeResult(result, (self._loop.time() - began_s) * 1000)
 
     async def contents(self) -> dict[str, ArchiveEntry]:
-        return {
-            key: ArchiveEntry(len(content), sha256_of(content), generation_of(about.metadata))
-            for key, (about, content) in self._fake_bucket.objects.items()
-        }
+        return entries_of(self._fake_bucket.objects)
 
     def had_part(self, digest: str) -> bool:
         """Did any object ever have a part with this SHA-256, if split as nodes split bodies?"""
@@ -309,6 +306,14 @@ class SimBucket:
         self._loop.call_later(takes_s, step, context=contextvars.Context())
 
 
+def entries_of(objects: Mapping[str, tuple[ArchivedObject, bytes]]) -> dict[str, ArchiveEntry]:
+    """Stored objects, as the harness describes those of any archive."""
+    return {
+        key: ArchiveEntry(len(content), sha256_of(content), generation_of(about.metadata), about.metadata)
+        for key, (about, content) in objects.items()
+    }
+
+
 @dataclass(frozen=True)
 class _Fate:
     """What happens to a request that has arrived. `error` is returned instead of the response, unless `is_silent`.
@@ -380,6 +385,8 @@ class DirectoryArchive:
 
     def objects(self) -> dict[str, tuple[ArchivedObject, bytes]]:
         """All objects by key."""
+        if HARNESS not in self._trees:
+            self.access(HARNESS, was_there=False)
         tree = self._trees[HARNESS]
         pages = [tree.page("", None, DIRECTORY_PAGE)]
         while pages[-1].next_token is not None:

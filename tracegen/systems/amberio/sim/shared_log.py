@@ -27,13 +27,14 @@ class SharedLog:
     `on_append` gets each entry with its sequence number, and `on_trim` the watermarks after each trim.
     """
 
-    def __init__(self, loop: SimLoop, rng: random.Random) -> None:
+    def __init__(self, loop: SimLoop, rng: random.Random, latency_s: float = 0.05) -> None:
         self.cut_off: set[str] = set()
         self.loss = 0.0
         self.on_append: Callable[[int, bytes], None] = lambda seq, payload: None
         self.on_trim: Callable[[LogWatermarks], None] = lambda marks: None
         self._loop = loop
         self._rng = rng
+        self._latency_s = latency_s
         self._files = MemoryFiles()
         self.log = FileLog(self._files, SimClock(loop), SEGMENT_BYTES)
 
@@ -62,7 +63,7 @@ class SharedLog:
         rng = self._rng
 
         async def travel() -> T:
-            await asyncio.sleep(rng.uniform(0, LATE_S_MAX) if is_lost else 0.05 * rng.random() ** 4)
+            await asyncio.sleep(rng.uniform(0, LATE_S_MAX) if is_lost else self._latency_s * rng.random() ** 4)
             return await call(self.log)
 
         if node in self.cut_off:
@@ -74,7 +75,7 @@ class SharedLog:
             await asyncio.sleep(rng.random())
             raise OutcomeUnknown("the log did not answer")
         response = await asyncio.shield(arrived)
-        await asyncio.sleep(0.05 * rng.random() ** 4)
+        await asyncio.sleep(self._latency_s * rng.random() ** 4)
         return response
 
 

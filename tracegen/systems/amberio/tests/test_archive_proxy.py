@@ -140,7 +140,9 @@ def test_what_a_node_stores_any_client_may_read_and_the_harness_sees_it(world: W
         head = await world.ask("n2", "head_object", Key=KEY)
         assert (head["ContentLength"], head["Metadata"]) == (100_000, {"amberio-generation": "7"})
         held = await world.archive.contents()
-        assert held[KEY] == ArchiveEntry(100_000, hashlib.sha256(b"x" * 100_000).hexdigest(), 7)
+        assert held[KEY] == ArchiveEntry(
+            100_000, hashlib.sha256(b"x" * 100_000).hexdigest(), 7, {"amberio-generation": "7"}
+        )
         await world.ask("n1", "delete_object", Key=KEY)
         assert KEY not in await world.archive.contents()
         changes = [(change.key, change.generation, change.is_there) for change in world.archive.changes()[-2:]]

@@ -1,14 +1,28 @@
 """Lifecycle rules (docs/operate/lifecycle.md). A period of N days ends at the midnight after it."""
 
 from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
 
 from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.request import Request
 from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.rules.buckets import Setting
 from tracegen.systems.amberio.model.rules.listing import read_lists
-from tracegen.systems.amberio.model.state import Bucket, Upload, Version
+from tracegen.systems.amberio.model.state import NULL, Bucket, Upload, Version
 from tracegen.systems.amberio.model.steps import Document, Moment, Step
+
+COLD_CLASSES: Final = ("STANDARD_IA", "GLACIER", "DEEP_ARCHIVE")
+"""In the order in which an object may pass through them."""
+TRANSITION_BYTES_MIN: Final = 128 * 1024
+
+
+def _check_transitions(request: Request, bucket: Bucket) -> None:
+    if any("Transitions" in each for each in bucket.settings["lifecycle"]["Rules"]):
+        evicts = "eviction" in request.state.features and not request.state.is_logged(bucket.name)
+        request.check(evicts, "400 InvalidStorageClass")
+        request.check(bucket.versioning != "Enabled", "501 NotImplemented")
+
 
 Setting(
     "lifecycle",
@@ -16,6 +30,7 @@ Setting(
     "LifecycleConfiguration",
     "LifecycleConfiguration",
     "404 NoSuchLifecycleConfiguration",
+    check=_check_transitions,
 ).declare(delete="DeleteBucketLifecycle")
 
 
@@ -61,11 +76,30 @@ def _expire(request: Request, bucket: Bucket, key: str) -> None:
         actions = [action for _, action in _actions(bucket, key, newest, "Expiration")]
         if is_due or any(action.get("ExpiredObjectDeleteMarker") for action in actions):
             bucket.remove(key, newest.id)
+    elif not newest.is_marker and newest.id == NULL:
+        _transition(request, bucket, key, newest)
+
+
+def _transition(request: Request, bucket: Bucket, key: str, version: Version) -> None:
+    due = {
+        action["StorageClass"]
+        for each in bucket.settings["lifecycle"]["Rules"]
+        for action in each.get("Transitions", ())
+        if selects(each, key, version) and _due_day(action, version) <= request.state.day
+        if len(version.body) >= TRANSITION_BYTES_MIN or "ObjectSize" in str(each["Filter"])
+    }
+    coldest = next((each for each in reversed(COLD_CLASSES) if each in {*due, version.storage_class}), None)
+    if coldest and coldest != version.storage_class:
+        bucket.update(key, replace(version, storage_class=coldest, restored_until=version.restored_until or 0))
+
+
+def _due_day(action: Document, version: Version) -> int:
+    return int(action["Date"].day if "Date" in action else version.modified.day + action["Days"] + 1)
 
 
 def _expirations(bucket: Bucket, key: str, version: Version) -> list[tuple[int, str]]:
     return [
-        (action["Date"].day if "Date" in action else version.modified.day + action["Days"] + 1, name)
+        (_due_day(action, version), name)
         for name, action in _actions(bucket, key, version, "Expiration")
         if "Days" in action or ("Date" in action and not version.is_marker)
     ]

@@ -14,7 +14,7 @@ from tracegen.systems.amberio.model.request import Refusal, Request, read, rule
 from tracegen.systems.amberio.model.rules import lifecycle, versions
 from tracegen.systems.amberio.model.rules.versions import FAILED, authorized_version, checksum_fields, digest, shown_id
 from tracegen.systems.amberio.model.state import Bucket, Checksum, Retention, State, Version
-from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Step
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Moment, Step
 
 CUSTOMER_KEYS: Final = ("a" * 32, "b" * 32)
 """The keys that clients have for SSE-C."""
@@ -82,6 +82,8 @@ def get_object(request: Request) -> Document:
     }
     if request["VersionId"]:
         del response["Expiration"]
+    if version.restored_until and version.restored_until > request.state.day:
+        response["Restore"] = Moment(version.restored_until)
     tagging = "s3:GetObjectVersionTagging" if request["VersionId"] else "s3:GetObjectTagging"
     if version.tags and is_allowed(request, tagging, bucket, key, version):
         response["TagCount"] = len(version.tags)

@@ -9,6 +9,8 @@ from tracegen.systems.amberio.model.rules import (
     listing,
     objects,
     operator,
+    recovery,
+    tiers,
     uploads,
 )
 
@@ -18,6 +20,8 @@ MODULES: Final = (
     objects,
     uploads,
     lifecycle,
+    tiers,
+    recovery,
     operator,
 )
 JOBS: Final[list[Job]] = [each.run_job for each in MODULES if hasattr(each, "run_job")]

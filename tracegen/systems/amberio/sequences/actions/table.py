@@ -3,10 +3,15 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.systems.amberio.sequences.actions import nodes
+from tracegen.systems.amberio.sequences.actions import nodes, recovery
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
+    "AwaitArchive": recovery.await_archive,
+    "PutDuringOutage": recovery.put_during_outage,
+    "Rebuild": recovery.rebuild,
+    "SetLoggedBuckets": recovery.set_logged_buckets,
+    "ReplaceLog": recovery.replace_log,
     "PassDays": nodes.pass_days,
     "RestartAll": nodes.restart_all,
 }
@@ -15,5 +20,8 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
 ONLINE: Final[tuple[str, ...]] = ()
 """The actions during which a cluster keeps serving."""
 
-CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = ()
+CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = (
+    recovery.check_archive,
+    recovery.check_log,
+)
 """Each compares something that the cluster reports about itself with the truth, and raises BrokenPromise."""

@@ -78,6 +78,8 @@ async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
         document["LocationConstraint"] = ElementTree.fromstring(response.body).text
     if "Policy" in document:
         document["Policy"] = json.loads(document["Policy"])
+    if restore := re.fullmatch('ongoing-request="false", expiry-date="(.*)"', document.get("Restore", "")):
+        document["Restore"] = sender.deployment.moment_of(parsedate_to_datetime(restore[1]))
     if expiry := re.fullmatch('expiry-date="(.*)", rule-id="(.*)"', document.get("Expiration", "")):
         document["Expiration"] = sender.deployment.moment_of(parsedate_to_datetime(expiry[1])), expiry[2]
     return reply

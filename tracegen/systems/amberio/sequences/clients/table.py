@@ -6,10 +6,13 @@ from typing import Final
 from tracegen.systems.amberio.sequences.clients import (
     admin,
     s3,
+    tiers,
 )
 from tracegen.systems.amberio.sequences.clients.sender import Client
 
 CLIENTS: Final[Mapping[str, Client]] = {
     "s3": s3.call,
+    "past": tiers.call_past,
+    "archive": tiers.call_archive,
     "admin": admin.call,
 }

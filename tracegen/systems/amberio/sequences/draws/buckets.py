@@ -5,8 +5,9 @@ from typing import Any
 from tracegen.systems.amberio.model.access import S3_ARN, tag_set
 from tracegen.systems.amberio.model.principals import account_id
 from tracegen.systems.amberio.model.rules.buckets import NEVER_SET
+from tracegen.systems.amberio.model.rules.lifecycle import COLD_CLASSES
 from tracegen.systems.amberio.model.state import REGION
-from tracegen.systems.amberio.model.steps import Document
+from tracegen.systems.amberio.model.steps import Document, Moment
 from tracegen.systems.amberio.sequences.draws.access import OWNERSHIPS, acl
 from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, TAGS, Draw, draws, without_none
 from tracegen.systems.amberio.sequences.draws.objects import MODES
@@ -133,5 +134,9 @@ def _lifecycle_rule(draw: Draw) -> Document:
             {"Expiration": {"ExpiredObjectDeleteMarker": True}},
             {"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": days}},
         ]
+    if draw.uses("eviction", 0.4) or draw.maybe(0.02):
+        when: Document = draw.pick({"Days": days - 1}, {"Date": Moment(draw.state.day)})
+        actions = [{"Transitions": [{**when, "StorageClass": draw.pick(*COLD_CLASSES)}]}]
+        filters += 2 * [{"ObjectSizeGreaterThan": 1}]
     status = "Enabled" if draw.maybe(0.85) else "Disabled"
     return {"Status": status, "Filter": draw.pick(*filters), **draw.pick(*actions), **draw.pick(*actions)}

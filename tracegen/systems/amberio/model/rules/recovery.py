@@ -1,0 +1,112 @@
+"""Backups of the configuration, and the rebuild of a lost cluster from its archive (docs/operate/backup.md)."""
+
+from dataclasses import replace
+from typing import Final
+
+from tracegen.systems.amberio.model.access import CANNED
+from tracegen.systems.amberio.model.patterns import Including, OneOf, Unordered
+from tracegen.systems.amberio.model.principals import DENIED, canonical_id, principal_of
+from tracegen.systems.amberio.model.request import Request, rule
+from tracegen.systems.amberio.model.state import Bucket, Grants, Snapshot, State, Version
+from tracegen.systems.amberio.model.steps import ROOT, Document, Moment
+
+_BLOCKS: Final = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
+_CLOSED: Final = Bucket("", "", Moment(0), settings={"publicAccessBlock": dict.fromkeys(_BLOCKS, True)})
+"""What an import creates."""
+_OUTSIDE_THE_DISKS: Final = ("features", "nodes", "day", "learned", "logged", "history", "backups")
+"""The fields of `State` that a rebuild leaves as they are."""
+
+
+@rule("admin:ExportConfiguration", is_idempotent=True)
+def export_configuration(request: Request) -> Document:
+    request.require(principal_of(request).is_root, DENIED)
+    request.state.backups[registers := request.chosen("Registers")] = Snapshot(request.state.copy())
+    return {
+        "format": 1,
+        "registers": registers if request.state.buckets else OneOf((registers, None)),
+        "left_out": Unordered([f"the bucket {name} is hidden by log.buckets" for name in request.state.hidden]),
+        "taken_ms": request.chosen("Taken"),
+    }
+
+
+@rule("admin:ImportConfiguration")
+def import_configuration(request: Request) -> object:
+    request.require(principal_of(request).is_root, DENIED)
+    request.require(not isinstance(registers := request["backup"]["registers"], dict), "400 InvalidArgument")
+    saved = request.require(request.state.backups.get(registers), "400 InvalidArgument").state
+    state = request.state.copy() if request["dry_run"] else request.state
+    return Including({f"/b/{name}": _restore(request, state, each, saved.day) for name, each in saved.buckets.items()})
+
+
+def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> str:
+    found, wanted = state.buckets.get(saved.name), saved.copy()
+    if found is None:
+        state.buckets[saved.name] = replace(wanted, objects={}, uploads={}, creation=request.now())
+        return "created"
+    if _configuration(found) == _configuration(saved):
+        return "same"
+    if _is_closed(found):
+        is_older = any(own[0].modified.day < saved_day for own in found.objects.values())
+        if not (is_older or saved.owner in ("", ROOT) or saved.name in request["same_owner"]):
+            return "unconfirmed"
+    else:
+        is_own = found.owner in ("", saved.owner) or found.identity == saved.identity
+        keeps_versions = saved.versioning == "Enabled" or found.versioning in ("", saved.versioning)
+        keeps_lock = found.settings.get("object-lock") in (None, saved.settings.get("object-lock"))
+        if not (request["replace"] and is_own and keeps_versions and keeps_lock):
+            return "different"
+        wanted.created = found.created
+    objects = {
+        key: tuple(replace(each, grants=_public(saved.owner)) if is_public(found, each) else each for each in own)
+        for key, own in found.objects.items()
+    }
+    state.buckets[saved.name] = replace(wanted, objects=objects, uploads=found.uploads, creation=found.identity)
+    return "replaced"
+
+
+def _configuration(bucket: Bucket) -> object:
+    settings = {name: each for name, each in bucket.settings.items() if each and each != {"Payer": "BucketOwner"}}
+    return bucket.owner, bucket.versioning, bucket.grants, settings
+
+
+def _is_closed(bucket: Bucket) -> bool:
+    return _configuration(bucket) == _configuration(_CLOSED) and bucket.identity == bucket.created
+
+
+@rule("operator:Rebuild")
+def rebuild(request: Request) -> None:
+    """All disks are lost when nothing is said to wait for the archive. The log is not on them."""
+    lost = request.state
+    request.require(lost.archive_mode != "none" and lost.backups and not lost.hidden, "not prepared")
+    request.state = State(**{name: getattr(lost, name) for name in _OUTSIDE_THE_DISKS})
+    for name, bucket in lost.buckets.items():
+        if lost.is_logged(name):
+            request.state.buckets[name] = bucket
+        elif objects := {key: (_imported(request, bucket, key),) for key in bucket.objects if bucket.current(key)}:
+            created = request.now(f"Creation of {name}")
+            request.state.buckets[name] = replace(_CLOSED.copy(), name=name, created=created, objects={**objects})
+
+
+def _imported(request: Request, bucket: Bucket, key: str) -> Version:
+    """What the archive keeps of an object. Its time is by the archive's clock, which PassDays does not change."""
+    version, path = bucket.objects[key][0], f"{bucket.name}/{key}"
+    return Version(
+        body=version.body,
+        etag=version.etag if version.encryption else request.chosen(f"ETag of {path}"),
+        modified=Moment(0, request.chosen(f"Time of {path}")),
+        checksum=version.checksum if version.is_opaque and not version.parts else None,  # encrypted with the body
+        headers=version.headers,
+        tags=version.tags,
+        encryption=version.encryption,
+        grants=_public("") if is_public(bucket, version) else None,
+        is_imported=True,
+    )
+
+
+def is_public(bucket: Bucket, version: Version) -> bool:
+    """Does it belong to the bucket's owner, and have the ACL `public-read`?"""
+    return not version.owner and version.grants == _public(bucket.owner)
+
+
+def _public(owner: str) -> Grants:
+    return frozenset({(canonical_id(owner), "FULL_CONTROL"), *CANNED["public-read"]})

@@ -1,0 +1,196 @@
+"""The archive and the log, as far as users see them (docs/operate/archive.md, log-tier.md)."""
+
+from dataclasses import replace
+from typing import Final
+
+from tracegen.systems.amberio.model.access import bucket_of, is_allowed
+from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf, Satisfying
+from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, principal_of
+from tracegen.systems.amberio.model.request import RULES, Request, rule
+from tracegen.systems.amberio.model.rules import versions
+from tracegen.systems.amberio.model.state import HISTORY_DAYS, Bucket, Snapshot, State
+from tracegen.systems.amberio.model.steps import Document, Step
+
+INVALID: Final = "400 InvalidArgument"
+NOT_FOUND: Final = "404 NotFound"
+PAST_READS: Final = {
+    **dict.fromkeys(("GetObject", "HeadObject"), "s3:GetObjectVersion"),
+    **dict.fromkeys(("ListObjects", "ListObjectsV2", "ListObjectVersions"), "s3:ListBucketVersions"),
+}
+"""The operations of S3 that can read at a sequence number, and the right that this needs."""
+
+
+@rule("s3:RestoreObject")
+def restore_object(request: Request) -> Document:
+    request.check((days := request["RestoreRequest"]["Days"]) > 0, INVALID)
+    bucket, today = bucket_of(request), request.state.day
+    request.require(is_allowed(request, "s3:RestoreObject", bucket, request["Key"]), DENIED)
+    version = versions.authorized_version(request, "s3:RestoreObject", bucket)
+    if version.restored_until is None:
+        request.fail("403 InvalidObjectState")
+    bucket.update(request["Key"], replace(version, restored_until=today + days + 1))
+    return {} if version.restored_until > today else {"HTTPStatus": 202}
+
+
+# -- the archive's routes of the native API
+
+
+@rule("archive:GetStatus")
+def get_archive_status(request: Request) -> object:
+    request.require(principal_of(request).is_root, DENIED)
+    return Including({"mode": request.state.archive_mode, "left_out": 0, "not_imported": []})
+
+
+@rule("archive:ListIndex")
+def list_index(request: Request) -> object:
+    """The paths that are not deleted. One of several nodes may lack some, or be behind."""
+    state, name, prefix = request.state, request["Bucket"], request["Key"]
+    bucket = _authorized(request, "s3:ListBucketVersions", None, {"s3:prefix": prefix, "s3:max-keys": request["limit"]})
+    if state.is_logged(name) and not principal_of(request).is_root:  # which also sees a hidden bucket
+        return []
+    if state.nodes[1:] or state.is_logged(name) or not bucket:
+        return Satisfying("in the prefix", lambda items: all(at["path"].startswith(f"{name}/{prefix}") for at in items))
+    live = [(key, bucket.current(key)) for key in sorted(bucket.objects) if key.startswith(prefix)]
+    return [Including({"path": f"{name}/{key}", "size_bytes": len(each.body)}) for key, each in live if each]
+
+
+@rule("archive:Ship", "archive:Retry", "archive:Drop", "archive:Restore")
+def change_archive(request: Request) -> Document:
+    name, key, path = request.step.name, request["Key"], f"{request['Bucket']}/{request['Key']}"
+    bucket = _authorized(request, {"Ship": "s3:PutObject", "Restore": "s3:RestoreObject"}.get(name), key, {})
+    current = bucket.current(key) if bucket else None
+    absent = versions.absence(request, bucket, key, NOT_FOUND) if bucket else NOT_FOUND
+    request.require(name != "Drop", NOT_FOUND)  # nothing is quarantined between steps
+    if name == "Restore":
+        size_bytes = len(request.require(current, absent).body)
+        return {"path": path, "size_bytes": size_bytes, "may_be_evicted": "eviction" in request.state.features}
+    is_logged = request.state.is_logged(request["Bucket"])
+    request.require(not is_logged or name == "Retry", INVALID)
+    if is_logged or not current:
+        request.may_fail(absent)  # unless there is a deletion to ship, or a hidden object
+    return {"path": path, "generation": PRESENT, "target": Satisfying("its key", lambda text: text.endswith(path))}
+
+
+def _authorized(request: Request, action: str | None, key: str | None, keys: Document) -> Bucket | None:
+    """Without an action, or outside buckets, only root keys are allowed."""
+    bucket, is_root = request.state.buckets.get(request["Bucket"]), principal_of(request).is_root
+    request.require(is_root or (action and bucket and is_allowed(request, action, bucket, key, keys=keys)), DENIED)
+    return bucket
+
+
+@rule("operator:AwaitArchive")
+def await_archive(request: Request) -> None:
+    request.require("archive" in request.state.features, "no archive")
+
+
+@rule("operator:PutDuringOutage")
+def put_during_outage(request: Request) -> None:
+    state = request.state
+    request.require(state.is_shipped(request["Bucket"]) and "directory_archive" not in state.features, "no route")
+    request.require("lifecycle" not in bucket_of(request).settings, "it might expire before it is shipped")
+    RULES["s3:PutObject"].apply(_as_s3(request, "PutObject", state))
+
+
+def _as_s3(request: Request, name: str, state: State) -> Request:
+    """A request to S3 with the same arguments, whose errors are those of this one."""
+    step = request.step
+    inner = Request(state, Step(step.number, step.caller, f"s3:{name}", **step.arguments))
+    inner.errors, inner.optional_errors = request.errors, request.optional_errors
+    return inner
+
+
+# -- the log
+
+
+@rule("admin:GetLogStatus")
+def get_log_status(request: Request) -> object:
+    authorize_admin(request)
+    return Including({"node_id": OneOf(request.state.nodes), "role": OneOf(("member", "shipper"))})
+
+
+@rule("admin:ReleaseLog", "admin:RunRestoreDrill", is_idempotent=True)
+def show_end_of_log(request: Request) -> object:
+    """Later steps can go back to the sequence number that these show."""
+    authorize_admin(request)
+    request.check((request["seq"] or 0) >= 0, INVALID)
+    request.state.history[request.chosen("Seq")] = Snapshot(request.state.copy())
+    return Including({"last": request.chosen("Seq"), "problems": []})
+
+
+@rule("admin:ForgetLog")
+def forget_log(request: Request) -> None:
+    authorize_admin(request)
+    request.fail(INVALID if request["name"] == "amberio-log" else NOT_FOUND)
+
+
+@rule(*(f"past:{name}" for name in PAST_READS))
+def read_the_past(request: Request) -> object:
+    """S3 with the header `x-amberio-at-seq`: the objects of then, under the settings of today."""
+    name, state = request.step.name, request.state.copy()
+    bucket = bucket_of(inner := _as_s3(request, name, state))
+    request.check(state.is_logged(bucket.name), "400 InvalidRequest")
+    request.check(is_allowed(inner, PAST_READS[name], bucket, request["Key"]), DENIED)
+    then = _bucket_then(request, bucket.name, INVALID)
+    request.check(then and then.identity == bucket.identity, "404 NoSuchBucket")
+    bucket.objects = then.objects if then else {}
+    return RULES[inner.step.operation].apply(inner)
+
+
+@rule("admin:RehydrateBucket")
+def rehydrate_bucket(request: Request) -> Document:
+    bucket = _logged_bucket(request)
+    keys = [key for key in bucket.objects if bucket.current(key) and key.startswith(request["prefix"])]
+    return {"objects": len(keys), "size_bytes": ANY}
+
+
+@rule("admin:RestoreBucket")
+def restore_bucket(request: Request) -> Document:
+    bucket = _logged_bucket(request)
+    then = _bucket_then(request, bucket.name, "400 HistoryExpired")
+    request.check(not then or then.identity == bucket.identity or then.owner == bucket.owner, INVALID)
+    old, new, locked = then.objects if then else {}, dict(bucket.objects), []
+    for key in sorted(key for key in old | new if key.startswith(request["prefix"])):
+        if any(each.retention or each.legal_hold == "ON" for each in new.get(key, ()) if each not in old.get(key, ())):
+            locked.append(f"{bucket.name}/{key}")
+        else:
+            new[key] = old.get(key, ())
+    changed = [bool(own) for key, own in new.items() if own != bucket.objects.get(key)]
+    if not request["dry_run"]:
+        bucket.objects = {key: own for key, own in new.items() if own}
+    restored = OneOf(range(sum(changed), len(old) + 1))  # also those that differ in ways that users do not see
+    return {"restored": restored, "deleted": changed.count(False), "unchanged": ANY, "locked": locked}
+
+
+def _logged_bucket(request: Request) -> Bucket:
+    authorize_admin(request)
+    bucket = request.require(request.state.buckets.get(request["bucket"]), "404 NoSuchBucket")
+    request.require(request.state.is_logged(bucket.name), INVALID)
+    return bucket
+
+
+def _bucket_then(request: Request, name: str, if_expired: str) -> Bucket | None:
+    """The bucket of this name in the log, at the sequence number `at`."""
+    if not (snapshot := request.state.history.get(request["at"])):
+        request.check(False, INVALID)
+        return None
+    if (then := snapshot.state).day + HISTORY_DAYS <= request.state.day:
+        request.may_fail(if_expired)
+    return (then.buckets if then.is_logged(name) else then.hidden).get(name)
+
+
+@rule("operator:SetLoggedBuckets")
+def set_logged_buckets(request: Request) -> None:
+    """Nothing is moved: each name that is added or removed now stands for its bucket in the other store."""
+    state = request.state
+    request.require("log_tier" in state.features, "no log")
+    for name in sorted(request.require(set(state.logged) ^ set(request["names"]), "no change")):
+        was_shown, was_hidden = state.buckets.pop(name, None), state.hidden.pop(name, None)
+        state.buckets |= {name: was_hidden} if was_hidden else {}
+        state.hidden |= {name: was_shown} if was_shown else {}
+    state.logged = tuple(request["names"])
+
+
+@rule("operator:ReplaceLog")
+def replace_log(request: Request) -> None:
+    """The log is lost when all of it is said to be shipped, so users lose nothing."""
+    request.require(any(map(request.state.is_logged, request.state.buckets)), "the log may be empty")

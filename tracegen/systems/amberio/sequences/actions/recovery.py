@@ -1,0 +1,167 @@
+"""Actions on the archive and the log, and checks of what nodes claim about them."""
+
+import asyncio
+import re
+import zlib
+from hashlib import sha256
+from typing import Any, Final
+from urllib.parse import parse_qsl
+
+from tracegen.core.cluster import ArchiveEntry, RouteFaults
+from tracegen.systems.amberio.archive.metadata import ACL, ENCRYPTED, TAGS
+from tracegen.systems.amberio.model.rules.recovery import is_public
+from tracegen.systems.amberio.model.state import Bucket
+from tracegen.systems.amberio.model.steps import ROOT, Step
+from tracegen.systems.amberio.scenario import KEY_PREFIX
+from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.sequences.actions.operator import Operator
+from tracegen.systems.amberio.sequences.features import ARCHIVE_REQUEST_S, Sections
+
+POLL_S: Final = 0.3
+OUTAGE_S: Final = 3.0
+EVICTED_S: Final = 1.5 * ARCHIVE_REQUEST_S + 2
+"""From a shipment until it is finalized, and the evictor has made a pass."""
+_RUN: Final = re.compile(r"_amberio-log/.*-(\d+)-(\d+)-term-")
+"""The key of a run, with its first and last entry (docs/reference/log-formats.md)."""
+
+
+async def await_archive(operator: Operator) -> None:
+    """Wait until all is shipped, and evicted if it may be."""
+    await _await_shipped(operator)
+    await asyncio.sleep(EVICTED_S if "eviction" in operator.state.features else 0)
+
+
+async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
+    """Write an object that the archive cannot take: no node may claim that it has it."""
+    archive, state = operator.deployment.cluster.archive, operator.state
+    assert archive is not None
+    named, path = {"Bucket": put["Bucket"], "Key": put["Key"]}, f"{put['Bucket']}/{put['Key']}"
+    faults = {
+        "refuses": RouteFaults(outage="refuses"),
+        "silent": RouteFaults(outage="silent"),
+        "throttle": RouteFaults(throttle=1.0),
+        "key": RouteFaults(refuse=(zlib.crc32(f"{KEY_PREFIX}{path}".encode()) + 1) / 2**32),
+    }
+    if state.buckets[put["Bucket"]].current(put["Key"]):  # a new version needs the former body
+        await operator.call("archive:Restore", **named)
+    await _await_shipped(operator)
+    for node in state.nodes:
+        archive.route(node).faults = faults[fault]
+    write = asyncio.create_task(operator.requests.execute(Step(0, ROOT, "s3:PutObject", **put), state))
+    await asyncio.sleep(OUTAGE_S)
+    if write.done():
+        error = "424 NotArchived" if state.archive_mode == "write_through" else ""
+        expect("the error of a write that is not archived", write.result().reply.error, error)
+        expect("whether nothing is said to wait in an outage", await _has_no_lag(operator), False)
+    for node in state.nodes:
+        if any(each["path"] == path for each in (await operator.call("archive:GetStatus", node))["refused"]):
+            await operator.call("archive:Drop", node, **named)
+    for node in state.nodes:
+        archive.route(node).faults = RouteFaults()
+        archive.end_hanging_requests(node)
+    await write
+    if fault == "key":
+        await operator.call("archive:Retry", **named)
+    await _await_shipped(operator)
+
+
+async def rebuild(operator: Operator) -> None:
+    """Lose all disks, and start a new cluster on the archive."""
+    for bucket in operator.state.buckets.values():
+        for key, (newest, *_) in bucket.objects.items():
+            if newest.is_imported:  # or its later tags and ACL may stay in the cluster
+                await operator.call("archive:Restore", Bucket=bucket.name, Key=key)
+    await _await_shipped(operator)
+    await operator.stop(operator.state.nodes)
+    for node in operator.state.nodes:
+        await operator.deployment.lose_all_disks(node)
+    await _start_with(operator, {"init_scan": {"enabled": True}})
+
+    async def is_imported() -> bool:
+        return all(each["is_import_done"] for each in await _of_all(operator, "archive:GetStatus"))
+
+    await until("the import is done", is_imported, POLL_S)
+
+
+async def set_logged_buckets(operator: Operator, names: list[str]) -> None:
+    """Change `log.buckets`, on which all nodes must agree."""
+    await operator.stop(operator.state.nodes)
+    await _start_with(operator, {"log": {"buckets": names}})
+
+
+async def replace_log(operator: Operator) -> None:
+    """Lose the log, and continue from the archive."""
+    await _await_shipped(operator)
+    await operator.stop(operator.state.nodes)
+    await operator.deployment.reseed_log()
+    await operator.start(operator.state.nodes)
+
+
+async def check_archive(operator: Operator) -> None:
+    """The archive has each object that an index calls archived; and, if no node reports lag, all and no others."""
+    if "archive" not in (state := operator.state).features:
+        return
+    has_no_lag, indexes = await _has_no_lag(operator), await _of_all(operator, "archive:ListIndex", limit=1000)
+    items = sorted((each["generation"], each["is_archived"], each["path"]) for index in indexes for each in index)
+    claims = {path: is_archived for _, is_archived, path in items}
+    held = {key.removeprefix(KEY_PREFIX): entry for key, entry in (await operator.deployment.archived()).items()}
+    for name, bucket in state.buckets.items():
+        is_complete = has_no_lag and state.is_shipped(name)
+        for key in filter(bucket.current, bucket.objects):
+            entry = held.pop(f"{name}/{key}", None)
+            if is_complete or (claims.get(f"{name}/{key}") and not state.is_logged(name)):
+                _check_copy(bucket, key, entry)
+        if is_complete:
+            expect("deleted objects in the archive", [path for path in held if path.startswith(f"{name}/")], [])
+
+
+def _check_copy(bucket: Bucket, key: str, entry: ArchiveEntry | None) -> None:
+    version, what = bucket.objects[key][0], f"in the archive, of {bucket.name}/{key:.50}"
+    expect(f"whether a copy is {what}", entry is not None, True)
+    assert entry is not None
+    is_plain = entry.sha256 == sha256(version.body).hexdigest()
+    expect(
+        f"plaintext, ciphertext {what}", (is_plain, ENCRYPTED in entry.metadata), (not version.encryption, not is_plain)
+    )
+    own = {name: value for name, value in version.headers.get("Metadata", {}).items() if not value.startswith("=?")}
+    expect(f"the metadata {what}", {name: entry.metadata.get(name) for name in own}, own)
+    if ACL in entry.metadata or not version.is_imported:  # of an imported object, only withdrawals are shipped
+        expect(f"whether the ACL is public {what}", ACL in entry.metadata, is_public(bucket, version))
+    if not version.is_imported:
+        expect(f"the tags {what}", dict(parse_qsl(entry.metadata.get(TAGS, ""), keep_blank_values=True)), version.tags)
+
+
+async def check_log(operator: Operator) -> None:
+    """The watermarks are in order, and the archive has runs without a gap up to the high-water mark."""
+    if "log_tier" not in operator.state.features:
+        return
+    statuses, end = await _of_all(operator, "admin:GetLogStatus"), 0
+    runs = filter(None, map(_RUN.search, await operator.deployment.archived()))
+    for first, last in sorted((int(run[1]), int(run[2])) for run in runs):
+        end = max(end, last) if first <= end + 1 else end
+    for status in statuses:
+        marks = [status[name] for name in ("floor", "hwm", "lwm", "last")]
+        expect("the watermarks of the log", marks, sorted(marks))
+        expect("the end of the log's runs", end, max(end, status["hwm"], status["trimmed"], status["purged"]))
+
+
+async def _await_shipped(operator: Operator) -> None:
+    async def is_shipped() -> bool:
+        status = await operator.call("admin:GetLogStatus") if "log_tier" in operator.state.features else {}
+        return status.get("hwm") == status.get("last") and await _has_no_lag(operator)
+
+    await until("all is shipped", is_shipped, POLL_S)
+
+
+async def _has_no_lag(operator: Operator) -> bool:
+    return not any(each["pending"] or each["quarantined"] for each in await _of_all(operator, "archive:GetStatus"))
+
+
+async def _of_all(operator: Operator, operation: str, **parameters: Any) -> list[Any]:
+    return [await operator.call(operation, node, **parameters) for node in operator.state.nodes]
+
+
+async def _start_with(operator: Operator, sections: Sections) -> None:
+    for node in operator.deployment.cluster.nodes:
+        operator.deployment.configure(node, sections)
+    await operator.start(operator.state.nodes)

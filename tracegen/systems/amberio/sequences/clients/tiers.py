@@ -1,0 +1,45 @@
+"""The clients of the archive's routes, and of S3 at a sequence number of the log."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import quote
+
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.steps import Reply
+from tracegen.systems.amberio.sequences.clients import s3
+from tracegen.systems.amberio.sequences.clients.admin import json_reply
+from tracegen.systems.amberio.sequences.clients.sender import Sender
+
+ARCHIVE: Final = "/_/api/v1/archive"
+_ROUTES: Final = {"Ship": "blobs", "Retry": "retry", "Drop": "drop", "Restore": "restore"}
+
+
+async def call_archive(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`. The response to ListIndex is the items of all pages, except deletions."""
+    path = quote(f"{parameters['Bucket']}/{parameters['Key']}", "") if "Bucket" in parameters else ""
+    if name == "GetStatus":
+        return json_reply(await sender.send("GET", ARCHIVE, {}))
+    if name in _ROUTES:
+        return json_reply(await sender.send("POST", f"{ARCHIVE}/{_ROUTES[name]}/{path}", {}))
+    items, cursor, target = [], "", f"{ARCHIVE}/index?prefix={path}&limit={parameters['limit']}"
+    for _ in range(s3.PAGES_MAX):
+        if (reply := json_reply(await sender.send("GET", target + (cursor and f"&cursor={quote(cursor)}"), {}))).error:
+            return reply
+        items += [each for each in reply.document["items"] if not each["deleted"]]
+        if not (cursor := reply.document["next_cursor"]):
+            return Reply(items)
+    return Reply(error=f"more than {s3.PAGES_MAX} pages")
+
+
+async def call_past(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`."""
+    return await s3.call(_SenderAt(**vars(sender), seq=str(parameters.pop("at"))), name, parameters)
+
+
+@dataclass(kw_only=True)
+class _SenderAt(Sender):
+    seq: str
+
+    async def send(self, method: str, target: str, headers: Mapping[str, str], *more: Any, **named: Any) -> Response:
+        return await super().send(method, target, {**headers, "x-amberio-at-seq": self.seq}, *more, **named)

@@ -1,0 +1,111 @@
+"""The archive, the log, and backups of the configuration."""
+
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from tracegen.systems.amberio.model.rules.tiers import PAST_READS
+from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.steps import Chosen, Document
+from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, DRAWS, Draw, draws
+
+REDRAWS: Final = 10
+FUTURE_SEQ: Final = 2**52
+DAMAGED_BACKUPS: Final = [{path: {"attributes": [], "body": "ew=="}} for path in ("photos/a", "/b/photos")]
+
+
+@draws("archive:GetStatus", weight=0.4, feature="archive")
+@draws("operator:AwaitArchive", weight=0.7, feature="archive")
+@draws("admin:GetLogStatus", "admin:RunRestoreDrill", feature="log_tier")
+@draws("operator:ReplaceLog", weight=0.2, feature="log_tier")
+@draws("admin:ExportConfiguration", weight=2, feature="backups")
+@draws("operator:Rebuild", weight=1.5, feature="rebuilds")
+def no_parameters(draw: Draw) -> Document:
+    draw.account = ""
+    return {}
+
+
+@draws("s3:RestoreObject", weight=3, feature="eviction")
+def restore_object(draw: Draw) -> Document:
+    named, version = draw.version()
+    for _ in range(REDRAWS):
+        if version.restored_until is None:
+            named, version = draw.version()
+    return named | {"RestoreRequest": {"Days": draw.pick(1, 1, 2, 3, 0)}}
+
+
+@draws("archive:Ship", "archive:Restore", weight=2, feature="archive")
+def any_path(draw: Draw) -> dict[str, Any]:
+    return {"Bucket": (bucket := draw.bucket()).name, "Key": draw.key(bucket)}
+
+
+@draws("archive:Retry", "archive:Drop", weight=0.4, feature="archive")
+def any_path_by_root(draw: Draw) -> Document:
+    return {**any_path(draw), **no_parameters(draw)}
+
+
+@draws("archive:ListIndex", feature="archive")
+def list_index(draw: Draw) -> Document:
+    path = any_path(draw)
+    return path | {"Key": path["Key"][: draw.pick(0, 0, 2, 3)], "limit": draw.pick(1, 2, 1000)}
+
+
+@draws("operator:PutDuringOutage", weight=0.7, feature="archive")
+def put_during_outage(draw: Draw) -> Document:
+    return any_path(draw) | {"Body": draw.content(), "fault": draw.pick("refuses", "silent", "throttle", "key", "key")}
+
+
+draws("admin:ReleaseLog", weight=2, feature="log_tier")(lambda draw: {"seq": draw.pick(0, 1, 5, FUTURE_SEQ, -1)})
+draws("admin:ForgetLog", weight=1, feature="log_tier")(lambda draw: {"name": draw.pick("amberio-log", "other")})
+draws("operator:SetLoggedBuckets", weight=0.5, feature="log_tier")(lambda draw: {"names": draw.some(BUCKETS, 2)})
+
+
+def _of_log(draw: Draw, state: State) -> Draw:
+    """Mostly draws from the logged buckets of this state."""
+    buckets = {name: each for name, each in state.buckets.items() if state.is_logged(name) or draw.maybe(0.1)}
+    return Draw(draw.rng, replace(state, buckets=buckets))
+
+
+def read_the_past(name: str, draw: Draw) -> Document:
+    """Its parameters are drawn from the state of then, or of now."""
+    at = draw.existing(draw.state.history, FUTURE_SEQ, "first", share=0.95)
+    then = _of_log(draw, draw.state.history[at].state if isinstance(at, Chosen) and draw.maybe(0.8) else draw.state)
+    drawn = {field: each for field, each in DRAWS[f"s3:{name}"].parameters(then).items() if "Since" not in field}
+    draw.account = then.account
+    return drawn | {"at": at}
+
+
+for _name in PAST_READS:
+    draws(f"past:{_name}", weight=5 if _name == "GetObject" else 1, feature="log_tier")(partial(read_the_past, _name))
+
+
+@draws("admin:RehydrateBucket", feature="log_tier")
+def key_range(draw: Draw) -> dict[str, Any]:
+    return {
+        "bucket": (bucket := _of_log(draw, draw.state).bucket()).name,
+        "prefix": draw.key(bucket)[: draw.pick(0, 0, 1, 3)],
+    }
+
+
+@draws("admin:RestoreBucket", weight=2, feature="log_tier")
+def restore_bucket(draw: Draw) -> Document:
+    return key_range(draw) | {"at": draw.existing(draw.state.history, FUTURE_SEQ), "dry_run": draw.sometimes(True)}
+
+
+@draws("admin:ImportConfiguration", weight=5, feature="backups")
+def import_configuration(draw: Draw) -> Document:
+    """The model does not order the times of one day, so the operator confirms the owner where that would matter."""
+    usable = [name for name, each in draw.state.backups.items() if each.state.buckets]
+    if not usable or draw.maybe(0.1):
+        return {"backup": {"format": 1, "registers": draw.pick(*DAMAGED_BACKUPS)}}
+    day = draw.state.backups[registers := draw.pick(*usable)].state.day
+    return {
+        "backup": {"format": 1, "registers": registers, "taken_ms": Chosen(registers.step, "Taken")},
+        "replace": draw.maybe(),
+        "dry_run": draw.maybe(0.2),
+        "same_owner": [
+            name
+            for name, bucket in draw.state.buckets.items()
+            if any(own[0].modified.day == day for own in bucket.objects.values())
+        ],
+    }

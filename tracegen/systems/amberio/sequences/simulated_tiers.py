@@ -1,0 +1,66 @@
+"""The archive and the log behind a `SimDeployment`."""
+
+import random
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Final
+
+from impl.archive.remote import RemoteArchive
+from impl.archive.retries import ArchiveLimits
+from impl.config.settings import Settings
+from impl.logtier.cold.reader import ColdTier
+from impl.logtier.recovery import reseed
+from impl.logtier.tier import LogEnvironment, LogSizes
+from impl.trace import SharedTrace
+from tracegen.core.cluster import ArchiveEntry
+from tracegen.systems.amberio.sim.archive import DirectoryArchive, entries_of
+from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.environment import SimRandom
+from tracegen.systems.amberio.sim.memory_files import MemoryFiles
+from tracegen.systems.amberio.sim.shared_log import SharedLog, SimLogClient
+
+SIZES: Final = LogSizes(part_bytes=60_000, block_bytes=8192)
+
+
+class SimTiers:
+    """Connects the nodes to one log; and, with a `directory`, to an archive there instead of the simulated S3."""
+
+    def __init__(self, cluster: SimCluster, seed: int, directory: Path | None) -> None:
+        self._cluster = cluster
+        self._rng = random.Random(f"{seed}/log")
+        self._hot: dict[str, MemoryFiles] = {}
+        self._directory = DirectoryArchive(directory, cluster.loop, seed) if directory else None
+        self.log = SharedLog(cluster.loop, self._rng, latency_s=0.002)
+        for node in map(cluster.sim_node, cluster.nodes):
+            node.log_tier = self._open
+            node.directory = self._directory.access if self._directory else None
+
+    def archived(self) -> dict[str, ArchiveEntry]:
+        """See `Deployment`."""
+        archive = self._directory or self._cluster.archive
+        return entries_of(archive.objects()) if archive else {}
+
+    async def reseed_log(self) -> None:
+        """See `Deployment`."""
+        self.log = SharedLog(self._cluster.loop, self._rng, latency_s=0.002)
+        node = self._cluster.sim_node(self._cluster.nodes[0])
+        around = await self._open(node.settings, node.name, ExitStack())
+        cold = ColdTier(around.archive, around.prefix, SharedTrace())
+        await reseed(around.log, cold, "operator", node.clock.now_ms())
+
+    def close(self) -> None:
+        if self._directory:
+            self._directory.close()
+
+    async def _open(self, settings: Settings, node: str, locks: ExitStack) -> LogEnvironment:
+        """A node finds its hot tier as it left it, as a power cut did, or not at all."""
+        left, bucket = self._hot.get(node, MemoryFiles()), self._cluster.archive
+        assert bucket is not None
+        files = self._hot[node] = self._rng.choice((left, left.after_power_cut(self._rng), MemoryFiles()))
+        clock, rng = self._cluster.sim_node(node).clock, SimRandom(self._rng)
+        access = self._directory.access(f"log of {node}", True) if self._directory else bucket.access(node)
+        archive, prefix = (
+            RemoteArchive(access, ArchiveLimits(), clock, rng),
+            settings.archive.key_of(settings.log.prefix),
+        )
+        return LogEnvironment(SimLogClient(self.log, node), archive, prefix, files, clock, rng, sizes=SIZES)
