@@ -108,7 +108,7 @@ async def upload_part(call: S3Call) -> Response:
     body = call.body(also=kind.algorithm)
     upload_checksums.check_declared(kind, body.declared)
     body.check_size(PUT_BYTES_MAX)
-    stored = await _store(call, number, body)
+    stored, _ = await _store(call, number, body)
     headers = metadata.of_checksum(body.checksum)[:1] + encryption_headers(call, call.data_key)
     return Response(200, (("ETag", f'"{stored.etag}"'), *headers))
 
@@ -120,17 +120,18 @@ async def copy_part(call: S3Call) -> Response:
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
     _, source = await objects.source_of(call)
     body = _copied(call, source, kind.algorithm)
-    stored = await _store(call, number, body)
-    copied = CopyPartResult(call.buckets.clock.now_ms(), stored.etag, body.checksum)
+    stored, modified_ms = await _store(call, number, body)
+    copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
     return xml_response(copied, encryption_headers(call, call.data_key) + versions.headers_of_source(source.head))
 
 
-async def _store(call: S3Call, number: int, body: CheckedBody) -> Stored:
+async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, int]:
+    """Returns the part, and its time as ListParts shows it."""
     upload_id = call.arguments["uploadId"]
     await call.buckets.quotas.reserve(call.found, None, body.size_bytes or 0)
     stored = await call.buckets.encryption.store(call.path, body, call.data_key, 0, number)
     stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
-    await call.node.write(
+    written = await call.node.write(
         part_path(upload_id, number),
         stored,
         condition=NO_CONDITION,
@@ -145,7 +146,7 @@ async def _store(call: S3Call, number: int, body: CheckedBody) -> Stored:
         raise
     await call.node.confirm_upload_part(call.path, stored)
     call.backend.upload_meter.part_sizes.add(stored.size_bytes)
-    return stored
+    return stored, written.updated_at_ms
 
 
 def _copied(call: S3Call, source: Content, algorithm: Algorithm | None) -> CheckedBody:
