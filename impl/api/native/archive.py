@@ -111,6 +111,8 @@ class ArchiveApi:
         """A page of this node's archive records, for the paths it replicates, in byte order of the paths."""
         query = arguments.query_arguments(request.query)
         prefix = arguments.raw_prefix(query)
+        if request.bucket is not None and self._node.is_logged(prefix):
+            return json_response(200, IndexResponse([], None))  # any records are of a hidden bucket with its name
 
         async def read_page(after: str | None, limit: int) -> Page[ArchiveRecord]:
             rows, next_after = await self._operations.index(prefix, after, limit)
