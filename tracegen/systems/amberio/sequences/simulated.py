@@ -63,6 +63,7 @@ class SimDeployment(Deployment):
         await super().lose_all_disks(node)  # which may spare some
         for disk in self.cluster.numbered_disks(node).values():
             disk.empty()
+            disk.is_replaced = False  # it founds a new cluster
 
     async def archived(self) -> dict[str, ArchiveEntry]:
         return self.tiers.archived()

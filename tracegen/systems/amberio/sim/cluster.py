@@ -253,8 +253,6 @@ class SimCluster:
 
         The digests of an encrypted one are not known here; but that of its plaintext must be on no disk.
         """
-        if self._settings.log.decides(target.removeprefix("/")):
-            return  # the log has it, and its workload checks that
         if is_encrypted:
             if self._is_audited and any(
                 disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()
@@ -545,7 +543,9 @@ class SimConnection:
         response = await request.result
         late.cancel()
         if method == "PUT" and body is not None and isinstance(response, Response) and response.status in STORED:
-            cluster.acknowledged(target, body, is_encrypted=b"x-amz-server-side-encryption" in response.headers)
+            is_encrypted = any(field.startswith(b"x-amz-server-side-encryption") for field in response.headers)
+            if not (b"x-amberio-seq" in response.headers or node.settings.log.decides(_path_in(target))):
+                cluster.acknowledged(target, body, is_encrypted=is_encrypted)
         latency_s = cluster.client_latency_s()
         if response == "late" or cluster.loop.time() + latency_s > end_s:
             raise Lost(f"{name} did not answer within {deadline_s:g} s")

@@ -43,7 +43,7 @@ def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> s
     if found is None:
         state.buckets[saved.name] = replace(wanted, objects={}, uploads={}, creation=request.now())
         return "created"
-    if _configuration(found) == _configuration(saved):
+    if _configuration(found) == _configuration(saved) and (found.created == saved.created or not _is_closed(found)):
         return "same"
     if _is_closed(found):
         is_older = any(own[0].modified.day < saved_day for own in found.objects.values())
