@@ -47,6 +47,8 @@ class Requests:
             sender = Sender(
                 self._deployment, node or state.nodes[drawn % len(state.nodes)], key, step.via, f"step-{invocation}"
             )
+            if not is_read(step.name):
+                self._recorder.write_begins(sender.node)
             invoke_us = self._recorder.clock.now_us()
             try:
                 reply = await CLIENTS[step.api](sender, step.name, dict(parameters))

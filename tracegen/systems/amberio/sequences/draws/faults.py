@@ -29,18 +29,19 @@ def _declare(name: str, weight: float, feature: str) -> None:
         options = {
             "how": draw.pick("reset", "stall"),
             "direction": draw.pick("in", "out"),
-            "period_s": 0.1,
+            "period_s": 0.05,
+            "when": draw.pick("at_once", "mid_write", "mid_write"),
             "late_s": 0.5,
         }
         return {
             "target": "all" if nemesis.may_hit_all and draw.maybe() else "+".join(draw.some(nodes, draw.pick(1, 2))),
             "at_s": round(draw.rng.uniform(0, 0.05), 4),
-            "for_s": draw.pick(0.2, 0.5, 1.0, 2.0),
+            "for_s": draw.pick(0.1, 0.2, 0.3, 0.5, 1.5),
             **{option: value for option, value in options.items() if option in nemesis.parameters},
         }
 
 
 for _name in _OF_ANY_CLUSTER:
-    _declare(_name, 1.2 if _name in ("kill", "power_cut") else 0.4, "faults")
+    _declare(_name, 1.0 if _name in ("kill", "power_cut") else 0.25, "faults")
 for _name in _OF_ARCHIVES:
     _declare(_name, 0.3, "archive_faults")
