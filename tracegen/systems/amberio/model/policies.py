@@ -20,6 +20,8 @@ _ORDERS: Final = {
     "GreaterThan": operator.gt,
     "GreaterThanEquals": operator.ge,
 }
+_EQUALITIES: Final = ("StringEquals", "StringEqualsIgnoreCase", "StringLike", "ArnEquals", "ArnLike", "IpAddress")
+_IDENTIFYING: Final = ("aws:PrincipalAccount", "aws:PrincipalArn", "aws:username", "aws:SourceIp")
 _VARIABLE: Final = re.compile(r"\$\{([^}]+)\}")
 
 
@@ -46,11 +48,14 @@ def effects(
 
 def is_public(policy: Document) -> bool:
     """Does it grant to everybody, without a condition on who or where they are? ("The meaning of public", S3 guide.)"""
-    fixing = {"StringEquals": {"aws:PrincipalAccount", "aws:PrincipalArn"}, "IpAddress": {"aws:SourceIp"}}
     return any(
         statement["Effect"] == "Allow"
         and "*" in listed(statement.get("Principal", "*"))
-        and not any(fixing.get(test, set()) & set(keys) for test, keys in statement.get("Condition", {}).items())
+        and not any(
+            test in _EQUALITIES and key in _IDENTIFYING and not re.search("[*?$]", "".join(listed(values)))
+            for test, tested in statement.get("Condition", {}).items()
+            for key, values in tested.items()
+        )
         for statement in policy["Statement"]
     )
 
