@@ -59,7 +59,9 @@ class _Amount(msgspec.Struct, frozen=True):
 class _Ledger:
     """One bucket on this node. `admitted` has the writes that `usage` may lack; `running`, those not over yet."""
 
-    def __init__(self) -> None:
+    def __init__(self, quota: Quota | None) -> None:
+        self.quota = quota
+        """The quota under which it has counted every write."""
         self.usage = Usage()
         self.admitted = _Amount()
         self.running: dict[asyncio.Task[Any], _Amount] = {}
@@ -88,7 +90,7 @@ class Quotas:
         self._spool_directory = spool_directory
         self._node = node
         self._clock = clock
-        self._ledgers: dict[tuple[str, str, Quota | None], _Ledger] = {}
+        self._ledgers: dict[tuple[str, str], _Ledger] = {}
 
     async def usage(self, bucket: Bucket, fresh: bool) -> Usage:
         """A bucket's usage; that of a large one may be an earlier one, unless `fresh`. Raises the errors of lists."""
@@ -105,6 +107,8 @@ class Quotas:
         not cover. It counts until a measurement has begun after the task's end, whether the write succeeded or not.
         """
         if (quota := bucket.documents.quota) is None:
+            if self._ledgers and (known := self._ledgers.get((bucket.name, bucket.creation_id))):
+                known.quota = None
             return
         ledger, task = self._ledger(bucket), asyncio.current_task()
         assert task is not None
@@ -142,8 +146,9 @@ class Quotas:
         return _Amount(max(0, size_bytes - replaced.size_bytes))
 
     def _ledger(self, bucket: Bucket) -> _Ledger:
-        key = bucket.name, bucket.creation_id, bucket.documents.quota  # without a quota, writes were not counted
-        ledger = self._ledgers[key] = self._ledgers.pop(key) if key in self._ledgers else _Ledger()
+        key = bucket.name, bucket.creation_id
+        known, quota = self._ledgers.pop(key, None), bucket.documents.quota
+        ledger = self._ledgers[key] = known if known and known.quota == quota else _Ledger(quota)
         if len(self._ledgers) > LEDGERS_MAX:
             del self._ledgers[next(iter(self._ledgers))]
         return ledger
