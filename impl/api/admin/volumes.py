@@ -12,7 +12,7 @@ from impl.services.volumes.log import cleaning
 from impl.services.volumes.log.journal import Journal
 from impl.services.volumes.log.objects import EMPTY, VolumeObjects, each
 from impl.services.volumes.log.tree import ExtentMap
-from impl.services.volumes.operations import Delta, DeltaPiece, apply_delta, delta_of
+from impl.services.volumes.operations import Delta, DeltaPiece, apply_delta, check_delta, delta_of
 from impl.services.volumes.service import VolumeService
 
 _SNAPSHOT: Final = "/volumes/{volume}/snapshots/{snapshot}"
@@ -188,7 +188,9 @@ class VolumesAdmin:
     @endpoint("POST", "/volumes/{volume}/delta", "WriteVolume")
     async def write(self, params: NewPieces) -> OfVolume:
         """Write to a volume, durably."""
-        async with self._gateway.open(await self._gateway.find(params.volume, None)) as disk:
+        export = await self._gateway.find(params.volume, None)
+        check_delta(export.volume, params.pieces)
+        async with self._gateway.open(export) as disk:
             await apply_delta(disk, params.pieces)
         return OfVolume(params.volume)
 

@@ -95,6 +95,14 @@ def admits(volume: Volume, client: str | None) -> bool:
     return client is None or not volume.hosts or client in volume.hosts
 
 
+def check_range(span: Range, name: str, size_bytes: int) -> None:
+    """Raises InvalidArgument or RangeNotSatisfiable unless these are whole sectors of a volume."""
+    if span[0] % SECTOR_BYTES or span[1] % SECTOR_BYTES:
+        raise InvalidArgument(f"the range is {span}; use multiples of {SECTOR_BYTES} bytes")
+    if not 0 <= span[0] <= span[1] <= size_bytes:
+        raise RangeNotSatisfiable(f"the range is {span}, but {name} has {size_bytes} bytes")
+
+
 class VolumeDevice:
     """One client's access; read-only unless `source` is a writer. Ranges are in bytes, and consist of whole sectors.
 
@@ -202,10 +210,7 @@ class VolumeDevice:
         meter, began_s = self._meter, self.catalog.clock.monotonic_s()
         try:
             qos = await self._limits()
-            if span[0] % SECTOR_BYTES or span[1] % SECTOR_BYTES:
-                raise InvalidArgument(f"the range is {span}; use multiples of {SECTOR_BYTES} bytes")
-            if not 0 <= span[0] <= span[1] <= self.size_bytes:
-                raise RangeNotSatisfiable(f"the range is {span}, but {self.volume.name} has {self.size_bytes} bytes")
+            check_range(span, self.volume.name, self.size_bytes)
             if (qos.iops or qos.bytes_per_s) and operation != "flush":
                 await meter.throttle(size_bytes, self._limits)
             yield

@@ -12,7 +12,7 @@ import msgspec
 
 from impl.errors import InvalidArgument, VolumeConflict
 from impl.services.volumes.catalog import Snapshot, Volume, Volumes
-from impl.services.volumes.disk import VolumeDevice
+from impl.services.volumes.disk import VolumeDevice, check_range
 from impl.services.volumes.gateway import LIVE, Gateway
 from impl.services.volumes.log.journal import SAMPLED_BYTES, SECTOR_BYTES, Journal, JournalRecord, sampled
 from impl.services.volumes.log.objects import EMPTY, Home, Ref, VolumeLayout
@@ -196,13 +196,16 @@ async def delta_of(tree: ExtentMap, since: Ref, snapshot: Snapshot, start: int) 
     return Delta(pieces)
 
 
-async def apply_delta(disk: VolumeDevice, pieces: list[DeltaPiece]) -> None:
-    """Write pieces, and flush. Raises InvalidArgument if one's content is not as long as its range."""
+def check_delta(volume: Volume, pieces: list[DeltaPiece]) -> None:
+    """Raises InvalidArgument or RangeNotSatisfiable if any piece does not fit the volume, or its content."""
     for piece in pieces:
-        if not piece.content:
-            await disk.discard(piece.start, piece.end)
-        elif len(piece.content) == piece.end - piece.start:
-            await disk.write(piece.start, piece.content)
-        else:
+        if len(piece.content) not in (0, piece.end - piece.start):
             raise InvalidArgument(f"the piece from {piece.start} to {piece.end} has {len(piece.content)} bytes")
+        check_range((piece.start, piece.end), volume.name, volume.size_bytes)
+
+
+async def apply_delta(disk: VolumeDevice, pieces: list[DeltaPiece]) -> None:
+    """Write pieces that `check_delta` has accepted, and flush."""
+    for piece in pieces:
+        await (disk.write(piece.start, piece.content) if piece.content else disk.discard(piece.start, piece.end))
     await disk.flush()
