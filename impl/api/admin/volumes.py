@@ -203,8 +203,7 @@ class VolumesAdmin:
     @endpoint("GET", "/nodes/{node}/volumes/{volume}/statistics", "GetNodeVolumeStatistics")
     async def statistics_at(self, params: VolumeAtNode) -> VolumeStatistics:
         """The requests to a volume at one node."""
-        if (meter := self._gateway.meters.get(params.volume)) is None:
-            return VolumeStatistics({}, 0.0)
+        meter = self._gateway.meter_of(await self._volume(params))
         times = {kind: meter.times[kind] for kind in sorted({*meter.times, *meter.errors})}
         operations = {
             kind: VolumeTraffic(sum(of.buckets), meter.size_bytes[kind], of.total, meter.errors[kind])

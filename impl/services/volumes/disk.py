@@ -29,7 +29,8 @@ EPSILON_S: Final = 1e-6
 class VolumeMeter:
     """Statistics by operation, and two token buckets: one of requests, and one of bytes."""
 
-    def __init__(self, clock: Clock) -> None:
+    def __init__(self, clock: Clock, volume_id: str) -> None:
+        self.volume_id = volume_id
         self.times = defaultdict[str, metrics.Distribution](metrics.VOLUME_REQUEST_SECONDS.series)
         self.size_bytes = Counter[str]()
         self.errors = Counter[str]()

@@ -70,6 +70,11 @@ class Gateway:
         """The number of volumes that this node writes to."""
         return sum(each.writer is not None and not each.writer.failure for each in self._attachments.values())
 
+    def meter_of(self, volume: Volume) -> VolumeMeter:
+        """A volume's meter; a new one if this node has not served it, even if it served another of that name."""
+        meter = self.meters.get(volume.name)
+        return meter if meter and meter.volume_id == volume.id else VolumeMeter(self._clock, volume.id)
+
     async def visible(self, client: str | None) -> list[Volume]:
         """The volumes that a client may open."""
         return [volume for volume in (await self.catalog.read()).values() if admits(volume, client)]
@@ -89,7 +94,7 @@ class Gateway:
     async def open(self, export: Export, wait_s: float = WAIT_S) -> AsyncIterator[VolumeDevice]:
         """Use an export. Raises VolumeConflict if it is writable, and still attached to another node after `wait_s`."""
         volume, backing = export.volume, self.catalog.backing
-        meter = self.meters.setdefault(volume.name, VolumeMeter(self._clock))
+        meter = self.meters[volume.name] = self.meter_of(volume)
         if export.snapshot is not None:
             yield VolumeDevice(self.catalog, export, Journal(backing, volume.home, export.snapshot.root), meter)
         elif export.is_read_only:
