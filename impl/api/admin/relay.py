@@ -74,6 +74,8 @@ class Relay:
         content = await self._send(params.node, msgspec.json.encode(_Call(declared.name, params)))
         try:
             reply = msgspec.json.decode(content, type=_Reply)
+            if reply.status == NeverWritten.status:
+                raise NeverWritten(reply.message)
             if reply.status != 200:
                 raise (PeerError if reply.status >= 500 else InvalidArgument)(reply.message)
             return cast(Result, msgspec.convert(reply.result, declared.types["return"], str_keys=True))
