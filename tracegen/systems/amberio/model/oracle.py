@@ -61,6 +61,8 @@ class Oracle:
     def observe(self, concurrent: Sequence[Observation]) -> None:
         """Keep the states that some order of these steps leads to. Raises Mismatch, and changes nothing, if none."""
         self._mismatches.clear()
+        if concurrent[1:]:  # rules see that the first one is concurrent, too
+            concurrent = [each._replace(step=each.step.but(is_concurrent=True)) for each in concurrent]
         pending = dict(enumerate(concurrent))
         possible = _distinct(after for state in self.states for after in self._orders(state, pending))
         if not possible and concurrent:

@@ -6,6 +6,7 @@ from typing import Any, Final, NamedTuple, Self
 
 from tracegen.systems.amberio.model.patterns import Learned
 from tracegen.systems.amberio.model.steps import Chosen, Document, Moment
+from tracegen.systems.amberio.model.volumes import BlockVolume
 
 NULL: Final = "null"
 """The id of a version that was written while versioning was not enabled."""
@@ -169,6 +170,9 @@ class State(Mutable):
     """By sequence numbers of the log."""
     backups: dict[Chosen, Snapshot] = field(default_factory=dict)
     day: int = 0
+    volumes: dict[str, BlockVolume] = field(default_factory=dict)
+    rate_limits: Document | None = None
+    """None if they were never changed."""
     learned: Learned = field(default_factory=dict)
     buckets: dict[str, Bucket] = field(default_factory=dict)
 

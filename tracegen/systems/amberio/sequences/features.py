@@ -82,6 +82,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "conditions": Feature(),
     "encryption": Feature(),
     "object_lock": Feature(),
+    "select": Feature(0.3),
+    "invalid_input": Feature(),
     # -- access
     "policies": Feature(),
     "acls": Feature(),
@@ -92,6 +94,10 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "lifecycle": Feature(sections={"s3": {"rules": {"lifecycle_every_s": JOBS_EVERY_S}}}),
     # -- other APIs
     # -- administration
+    "volumes": Feature(0.3),
+    "quotas": Feature(0.3),
+    "rate_limits": Feature(0.25),
+    "audit": Feature(0.3, {"audit": {"objects": True}}, is_configured=True),
     # -- lakehouse
     # -- storage
     "archive": Feature(0.5, is_configured=True),

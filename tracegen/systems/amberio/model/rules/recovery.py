@@ -35,6 +35,8 @@ def import_configuration(request: Request) -> object:
     request.require(not isinstance(registers := request["backup"]["registers"], dict), "400 InvalidArgument")
     saved = request.require(request.state.backups.get(registers), "400 InvalidArgument").state
     state = request.state.copy() if request["dry_run"] else request.state
+    if saved.rate_limits is not None and (state.rate_limits is None or request["replace"]):
+        state.rate_limits = saved.rate_limits
     return Including({f"/b/{name}": _restore(request, state, each, saved.day) for name, each in saved.buckets.items()})
 
 

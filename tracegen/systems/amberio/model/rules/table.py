@@ -5,13 +5,18 @@ from typing import Final
 from tracegen.systems.amberio.model.request import Job, ReadBack
 from tracegen.systems.amberio.model.rules import (
     buckets,
+    invalid,
     lifecycle,
+    lifecycle_preview,
+    limits,
     listing,
     objects,
     operator,
     recovery,
+    select,
     tiers,
     uploads,
+    volumes,
 )
 
 MODULES: Final = (
@@ -19,6 +24,11 @@ MODULES: Final = (
     listing,
     objects,
     uploads,
+    select,
+    invalid,
+    lifecycle_preview,
+    limits,
+    volumes,
     lifecycle,
     tiers,
     recovery,

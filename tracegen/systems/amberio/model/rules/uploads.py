@@ -10,6 +10,7 @@ from tracegen.systems.amberio.model.patterns import ANY, PRESENT
 from tracegen.systems.amberio.model.principals import DENIED, principal_of
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.rules import lifecycle, versions
+from tracegen.systems.amberio.model.rules.limits import check_quota
 from tracegen.systems.amberio.model.rules.listing import algorithm_fields, upload_fields
 from tracegen.systems.amberio.model.rules.objects import customer_key, part_checksum, written_fields
 from tracegen.systems.amberio.model.state import PART_BYTES_MIN, Bucket, Checksum, Part, State, Upload
@@ -139,6 +140,7 @@ def _upload(request: Request, bucket: Bucket, action: str) -> Upload:
 
 
 def _add_part(request: Request, upload: Upload, body: bytes) -> Part:
+    check_quota(request, bucket_of(request), len(body))
     part = Part(request["PartNumber"], body, versions.etag_of(request, upload.version, body), request.now())
     upload.parts[part.number] = part
     return part

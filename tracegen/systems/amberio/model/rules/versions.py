@@ -14,6 +14,7 @@ from tracegen.systems.amberio.model.access import is_allowed
 from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.principals import DENIED, principal_of
 from tracegen.systems.amberio.model.request import Request
+from tracegen.systems.amberio.model.rules.limits import check_quota_for
 from tracegen.systems.amberio.model.state import MASTER_KEYS, NULL, Bucket, Checksum, Retention, Version
 from tracegen.systems.amberio.model.steps import ANONYMOUS, Chosen, Document, Moment
 
@@ -87,6 +88,7 @@ def etag_of(request: Request, version: Version, body: bytes) -> str | Chosen:
 
 def write(request: Request, bucket: Bucket, key: str, version: Version) -> Version:
     """Add a version, if the request's conditions hold. Returns it with its id."""
+    check_quota_for(request, bucket, key, version)
     current = bucket.current(key)
     if request["IfMatch"]:
         request.require(is_allowed(request, "s3:GetObject", bucket, key), DENIED)

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.systems.amberio.sequences.actions import nodes, recovery
+from tracegen.systems.amberio.sequences.actions import limits, nodes, recovery
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
@@ -12,6 +12,8 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "Rebuild": recovery.rebuild,
     "SetLoggedBuckets": recovery.set_logged_buckets,
     "ReplaceLog": recovery.replace_log,
+    "CheckAuditLog": limits.check_audit_log,
+    "CheckRateLimits": limits.check_rate_limits,
     "PassDays": nodes.pass_days,
     "RestartAll": nodes.restart_all,
 }

@@ -7,9 +7,11 @@ from email.utils import parsedate_to_datetime
 from functools import cache
 from typing import Any
 from urllib.parse import quote, urlencode
+from xml.etree import ElementTree
 
 import botocore.session
 from botocore.awsrequest import HeadersDict
+from botocore.eventstream import EventStreamBuffer
 from botocore.parsers import PROTOCOL_PARSERS
 from botocore.serialize import create_serializer
 
@@ -43,6 +45,8 @@ def encode(operation: Any, parameters: Document) -> tuple[str, str, dict[str, st
 
 def decode(operation: Any, response: Response, deployment: Deployment) -> Reply:
     """A response as boto3 would return it, but with times as `Moment`s."""
+    if operation.has_event_stream_output and response.status == 200:
+        return Reply(_events(response.body))
     parser = PROTOCOL_PARSERS[operation.metadata["protocol"]](lambda text: deployment.moment_of(_time(text)))
     headers = HeadersDict({name.decode(): value.decode("latin-1") for name, value in response.headers.items()})
     raw = {"status_code": response.status, "headers": headers, "body": response.body}
@@ -54,6 +58,18 @@ def decode(operation: Any, response: Response, deployment: Deployment) -> Reply:
         return Reply(error=f"{response.status}{code}", message=document["Error"].get("Message", ""))
     del document["ResponseMetadata"]
     return Reply(document if response.status in (200, 204) else document | {"HTTPStatus": response.status})
+
+
+def _events(body: bytes) -> Document:
+    """The events of SelectObjectContent by their type, with all records joined."""
+    events, document = EventStreamBuffer(), dict[str, Any](Records=b"")
+    events.add_data(body)
+    for event in events:
+        if (kind := event.headers[":event-type"]) == "Records":
+            document[kind] += event.payload
+        else:
+            document[kind] = kind == "End" or {each.tag: int(each.text or 0) for each in ElementTree.XML(event.payload)}
+    return document
 
 
 def _time(text: str) -> datetime:

@@ -1,5 +1,6 @@
 """Signs and sends the requests of one attempt of a step."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
@@ -17,6 +18,7 @@ from tracegen.systems.amberio.sequences.deployment import Deployment
 
 TIMEOUT_S: Final = 20.0
 """Longer than any fault, so that a node is done with an attempt before the next one begins."""
+SLOW_DOWN_S: Final = 0.2
 UNSIGNED: Final = "UNSIGNED-PAYLOAD"
 
 
@@ -69,6 +71,9 @@ class Sender:
                 response = await connection.request(method, target, fields, content, TIMEOUT_S)
         except (Lost, NotSent) as error:
             raise Unavailable(str(error), is_unknown=isinstance(error, Lost)) from None
+        if response.status == 503 and b"a second; slow down" in response.body:
+            await asyncio.sleep(SLOW_DOWN_S)  # a step of many requests would exceed its rate limit in every attempt
+            return await self.send_unsigned(method, target, headers, body)
         if response.status in (503, 507):
             is_unknown = response.headers.get(b"x-amberio-outcome") == b"unknown"
             raise Unavailable(f"{response.status} {response.body[:400]!r}", is_unknown=is_unknown)

@@ -14,5 +14,6 @@ CLIENTS: Final[Mapping[str, Client]] = {
     "s3": s3.call,
     "past": tiers.call_past,
     "archive": tiers.call_archive,
+    "invalid": lambda sender, _, given: s3.call(sender, given["name"], given["valid"] | given["wrong"]),
     "admin": admin.call,
 }

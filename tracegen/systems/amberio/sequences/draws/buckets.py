@@ -111,6 +111,11 @@ def untag_resource(draw: Draw) -> Document:
     return any_resource(draw) | {"TagKeys": list(draw.pick(*TAGS))}
 
 
+@draws("admin:GetLifecycleSteps", weight=2, feature="lifecycle")
+def preview_lifecycle(draw: Draw) -> Document:
+    return {"bucket": draw.bucket().name, "in_days": draw.pick(None, 2, 3, 30), "disabled": draw.sometimes(True)}
+
+
 @draws("s3:PutBucketLifecycleConfiguration", weight=3, feature="lifecycle")
 def put_lifecycle(draw: Draw) -> Document:
     rules = [{"ID": f"rule-{number}", **_lifecycle_rule(draw)} for number in range(draw.rng.randint(1, 3))]

@@ -8,6 +8,7 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
+from tracegen.systems.amberio.model.rules.select import FORMATS, PLAIN_LINES, Records
 from tracegen.systems.amberio.model.state import Bucket, State, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Content, Document, Moment, Step
 
@@ -102,6 +103,10 @@ class Draw:
     def content(self) -> Content:
         """Some bodies are equal, and so share their parts."""
         size_bytes = self.pick(*(LARGE_SIZES if self.uses("large_bodies", 0.4) else SIZES))
+        if self.uses("select", 0.7):
+            given = self.pick(*FORMATS, *3 * FORMATS[:1])  # parts of one format add up to an object with records
+            repeats = 1 + size_bytes // len(given.body) if given in PLAIN_LINES else 1
+            return Records(FORMATS.index(given), repeats * len(given.body))
         return Content(0 if self.maybe(0.3) else self.rng.randrange(1000), size_bytes)
 
     def day(self) -> Moment:

@@ -1,0 +1,43 @@
+"""The preview of lifecycle rules (docs/operate/lifecycle.md): what the job's first pass would do on a later day."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from tracegen.systems.amberio.model.patterns import ANY, PRESENT, OneOf, Unordered
+from tracegen.systems.amberio.model.request import Request, rule
+from tracegen.systems.amberio.model.rules import lifecycle
+from tracegen.systems.amberio.model.rules.limits import administered_bucket
+from tracegen.systems.amberio.model.rules.versions import is_locked
+from tracegen.systems.amberio.model.state import Bucket
+from tracegen.systems.amberio.model.steps import Document
+
+
+@rule("admin:GetLifecycleSteps")
+def preview(request: Request) -> Document:
+    """The pass runs on a copy without locks, where every expiration leaves a marker."""
+    rights = ("s3:GetLifecycleConfiguration", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads")
+    bucket = administered_bucket(request, *rights)
+    rules = request.require(bucket.settings.get("lifecycle"), "404 NoSuchLifecycleConfiguration")["Rules"]
+    rules = [{**each, "Status": "Enabled"} for each in rules if request["disabled"] or each["Status"] == "Enabled"]
+    after = replace(bucket.copy(), versioning="Enabled", settings={"lifecycle": {"Rules": rules}})
+    for key, own in bucket.objects.items():
+        after.objects[key] = tuple(replace(each, retention=None, legal_hold="") for each in own)
+    day = request.state.day + (request["in_days"] or 0)
+    list(lifecycle.run_job(Request(replace(request.state.copy(), day=day, buckets={bucket.name: after}), request.step)))
+    reason = {"rule": OneOf([each["ID"] for each in rules]), "due_ms": PRESENT, "why": PRESENT}
+    return {"steps": Unordered([{**each, **reason} for each in _changes(bucket, after, day)])}
+
+
+def _changes(bucket: Bucket, after: Bucket, day: int) -> Iterator[Document]:
+    for upload_id, upload in bucket.uploads.items():
+        if upload_id not in after.uploads:
+            yield {"key": upload.key, "version": upload_id, "action": "abort_upload"}
+    for key, (newest, *older) in bucket.objects.items():
+        named = {"key": key, "version": newest.id, "held_by": ANY if "replication" in bucket.settings else ""}
+        for version in (each for each in older if not after.find(key, each.id)):
+            held = {"held_by": "object lock"} if is_locked(version, day) else {}
+            yield {**named, **held, "version": version.id, "action": "delete_noncurrent"}
+        if (left := after.find(key)) is None or left.id != newest.id:
+            yield named | {"action": "expire" if left else "delete_marker"}
+        elif left.storage_class != newest.storage_class:
+            yield named | {"action": "transition"}

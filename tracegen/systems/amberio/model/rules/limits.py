@@ -1,0 +1,129 @@
+"""Usage, quotas, rate limits and the audit log (docs/operate/admin.md)."""
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from tracegen.systems.amberio.model.access import is_allowed
+from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Satisfying
+from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, principal_of
+from tracegen.systems.amberio.model.request import Request, read, rule
+from tracegen.systems.amberio.model.state import NULL, Bucket, State, Version
+from tracegen.systems.amberio.model.steps import ACCOUNTS, Document, Step
+
+EXCEEDED: Final = "403 QuotaExceeded"
+
+
+def usage(bucket: Bucket) -> dict[str, int]:
+    """Old versions and the parts of uploads count; delete markers do not."""
+    sizes = [len(each.body) for own in bucket.objects.values() for each in own if not each.is_marker]
+    upload_bytes = sum(len(part.body) for upload in bucket.uploads.values() for part in upload.parts.values())
+    return {
+        "objects": len(list(filter(bucket.current, bucket.objects))),
+        "versions": len(sizes),
+        "size_bytes": sum(sizes) + upload_bytes,
+        "upload_bytes": upload_bytes,
+    }
+
+
+def check_quota(request: Request, bucket: Bucket, size_bytes: int, versions: int = 0) -> None:
+    """For a write that adds this much. Several nodes may overshoot a quota together."""
+    quota = bucket.settings.get("quota", {})
+    if quota and request.step.is_concurrent:  # writes in progress count in full, and an overwrite may race a delete
+        request.may_fail(EXCEEDED)
+        return
+    for limit, used, added in (("bytes_max", "size_bytes", size_bytes), ("objects_max", "versions", versions)):
+        if limit in quota and added > 0 and usage(bucket)[used] + added > quota[limit]:
+            request.may_fail(EXCEEDED)
+            request.check(request.state.nodes[1:], EXCEEDED)
+
+
+def check_quota_for(request: Request, bucket: Bucket, key: str, version: Version) -> None:
+    """For a new version. The parts of an upload have been counted already."""
+    replaced = None if bucket.versioning == "Enabled" else bucket.find(key, NULL)
+    size_bytes = 0 if version.parts else len(version.body) - len(replaced.body if replaced else b"")
+    check_quota(request, bucket, size_bytes, replaced is None or replaced.is_marker)
+
+
+def administered_bucket(request: Request, *actions: str) -> Bucket:
+    """The bucket of an admin request that needs these rights of S3."""
+    error = "404 NoSuchBucket" if principal_of(request).is_root or not actions else DENIED
+    bucket = request.require(request.state.buckets.get(request["bucket"]), error)
+    request.require(all(is_allowed(request, action, bucket) for action in actions), DENIED)
+    return bucket
+
+
+@rule("admin:PutBucketQuota")
+def put_quota(request: Request) -> Document:
+    authorize_admin(request)
+    quota = administered_bucket(request).settings["quota"] = request.given("bytes_max", "objects_max")
+    return quota
+
+
+@rule("admin:GetBucketUsage")
+def get_usage(request: Request) -> Document:
+    bucket = administered_bucket(request, "s3:ListBucket")
+    return {"usage": {"measured_ms": PRESENT, **usage(bucket)}, "quota": bucket.settings.get("quota", {})}
+
+
+@rule("admin:ListBuckets")
+def list_buckets(request: Request) -> Document:
+    authorize_admin(request)
+    items = [
+        {"bucket": name, "owner": each.owner, "versioning": each.versioning, "quota": each.settings.get("quota", {})}
+        for name, each in sorted(request.state.buckets.items())
+    ]
+    return {"items": [{**item, "created_ms": PRESENT} for item in items]}
+
+
+@rule("admin:PutRateLimit")
+def put_rate_limit(request: Request) -> Document:
+    """A limit changes no response, since clients retry."""
+    authorize_admin(request)
+    if limit := request.given("requests_per_s", "bytes_per_s"):
+        request.check(min(limit.values()) > 0, "400 InvalidArgument")
+        request.check(request["subject"] in ACCOUNTS, "404 NotFound")
+    changed = {**(request.state.rate_limits or {}), request["subject"]: limit}
+    request.state.rate_limits = {subject: each for subject, each in changed.items() if each}
+    return request.state.rate_limits
+
+
+@rule("admin:ListRateLimits", "admin:ListNodeRateLimits")
+def list_rate_limits(request: Request) -> Document:
+    authorize_admin(request, "admin:ListRateLimits")
+    request.check(request["node"] in (None, *request.state.nodes), "404 NotFound")
+    return request.state.rate_limits or {}
+
+
+@rule("admin:ListAuditEvents", "admin:ListNodeAuditEvents")
+def list_audit_events(request: Request) -> object:
+    """The state has no events: the action CheckAuditLog compares them with the steps."""
+    authorize_admin(request, "admin:ListAuditEvents")
+    request.check(request["node"] in (None, *request.state.nodes), "404 NotFound")
+
+    def is_page(events: Sequence[Document]) -> bool:
+        times = [each["time_ms"] for each in events]
+        return times == sorted(times, reverse=True)[: request["limit"] or 100] and all(
+            request.given("kind", "node").items() <= each.items()
+            and (request["search"] or "") in json.dumps(each)
+            and "secret-of-" not in json.dumps(each)
+            for each in events
+        )
+
+    events = Satisfying("matching events without secrets, newest first", is_page)
+    return events if request["node"] else {"events": events, "next_cursor": ANY, "missing": ANY}
+
+
+@rule("operator:CheckAuditLog", "operator:CheckRateLimits")
+def check_one_node(request: Request) -> None:
+    """Larger clusters run under faults, and a crash may lose events and refills the token buckets."""
+    request.check(len(request.state.nodes) == 1, "there are several nodes")
+    request.check(request.state.rate_limits or request.step.name == "CheckAuditLog", "there is no limit")
+
+
+def read_back(state: State) -> Iterator[Step]:
+    """All quotas and rate limits."""
+    if "quotas" in state.features:
+        yield from (read("admin:GetBucketUsage", bucket=name, fresh=True) for name in state.buckets)
+    if "rate_limits" in state.features:
+        yield read("admin:ListRateLimits")

@@ -1,0 +1,46 @@
+"""Checks of what no single response shows: that rate limits apply, and that the audit log is complete."""
+
+import asyncio
+import re
+from collections import Counter
+from typing import Final
+
+from tracegen.systems.amberio.model.request import RULES
+from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.scripting import BrokenPromise
+from tracegen.systems.amberio.sequences.actions.operator import Operator
+
+EVENTS_MAX: Final = 1000
+_ON_OBJECTS: Final = re.compile(r"s3:(\w+Objects?(Tagging)?|\w*Upload\w*)")
+_KEEP_THE_NODE: Final = ("PassDays", "CheckAuditLog", "CheckRateLimits")
+
+
+async def check_rate_limits(operator: Operator) -> None:
+    """A burst is one second's worth, so the requests of a second and a half take half a second."""
+    clock = asyncio.get_running_loop().time
+    await operator.call("admin:ListRateLimits")  # a node that has just started may not have read them
+    for account, limit in (operator.state.rate_limits or {}).items():
+        began_s, count = clock(), limit.get("requests_per_s", 0) * 3 // 2
+        for _ in range(count):
+            await operator.requests.execute(Step(0, account, "s3:HeadBucket", Bucket="absent"), operator.state)
+        if count and clock() - began_s < 0.5:
+            raise BrokenPromise(f"a rate limit is exceeded: {count} requests of {account} in {clock() - began_s:.2f} s")
+
+
+async def check_audit_log(operator: Operator) -> None:
+    """Each change and denial since the node's start has an event. A simulated node keeps its log in memory."""
+    wanted = Counter[tuple[str, str]]()
+    for step, reply, *_ in operator.requests.observed:
+        name, rule = f"{step.api}{step.name}".lower(), RULES.get(step.operation)
+        if step.api == "operator" and step.name not in _KEEP_THE_NODE:
+            wanted.clear()
+        elif step.api not in ("s3", "admin", "iam") or step.via or not rule:
+            continue
+        elif reply.error in ("403 AccessDenied", "403 QuotaExceeded") and isinstance(step.caller, str):
+            wanted["denial", name] += 1
+        elif not (reply.error or rule.is_read or "BypassGovernanceRetention" in step.parameters):
+            wanted["object" if _ON_OBJECTS.fullmatch(step.operation) else "change", name] += 1
+    events = (await operator.call("admin:ListAuditEvents", limit=EVENTS_MAX))["events"]
+    missing = wanted - Counter((each["kind"], each["operation"].replace("_", "")) for each in events)
+    if missing and len(events) < EVENTS_MAX:
+        raise BrokenPromise(f"the audit log lacks these events: {dict(missing)}")

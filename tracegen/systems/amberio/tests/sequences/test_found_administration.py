@@ -1,0 +1,44 @@
+"""Sequences that showed bugs in quotas and volumes."""
+
+from tracegen.systems.amberio.model.steps import Content, Step
+from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.run import replay
+
+SECTOR = {"start": 0, "end": 512, "content": Content(1, 512)}
+
+
+def test_a_quota_that_is_set_again_counts_what_was_written_without_it() -> None:
+    replay(
+        Setup(1),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "admin:PutBucketQuota", bucket="photos", objects_max=2),
+        Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a"),
+        Step(4, "root", "admin:PutBucketQuota", bucket="photos"),
+        Step(5, "alice", "s3:PutObject", Bucket="photos", Key="b"),
+        Step(6, "root", "admin:PutBucketQuota", bucket="photos", objects_max=2),
+        Step(7, "alice", "s3:PutObject", Bucket="photos", Key="c"),
+    )
+
+
+def test_a_delta_that_is_refused_writes_none_of_its_pieces() -> None:
+    replay(
+        Setup(1),
+        Step(1, "root", "admin:CreateVolume", volume="data", size_bytes=1024),
+        Step(2, "root", "admin:WriteVolume", volume="data", pieces=[SECTOR, {"start": 1024, "end": 2048}]),
+        Step(3, "root", "admin:CompactVolume", volume="data"),
+    )
+
+
+def test_a_volume_does_not_inherit_the_statistics_of_a_deleted_one() -> None:
+    replay(
+        Setup(1),
+        Step(1, "root", "admin:CreateVolume", volume="data", size_bytes=1024),
+        Step(2, "root", "admin:WriteVolume", volume="data", pieces=[SECTOR]),
+        Step(3, "root", "admin:DeleteVolume", volume="data"),
+        Step(4, "root", "admin:CreateVolume", volume="data", size_bytes=1024),
+        Step(5, "root", "admin:GetVolumeStatistics", volume="data"),
+    )
+
+
+def test_a_missing_volume_is_not_found_through_any_node() -> None:
+    replay(Setup(1, 3), *(Step(number, "root", "admin:AttachVolume", volume="data", node="n1") for number in (1, 2, 3)))
