@@ -4,8 +4,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Self
 
+from tracegen.systems.amberio.model.lakehouse import Entry, FileUrl, Recipient, SharedTable
 from tracegen.systems.amberio.model.patterns import Learned
-from tracegen.systems.amberio.model.steps import Chosen, Document, Moment
+from tracegen.systems.amberio.model.steps import Caller, Chosen, Document, Moment
 from tracegen.systems.amberio.model.volumes import BlockVolume
 
 NULL: Final = "null"
@@ -157,6 +158,19 @@ class Snapshot(NamedTuple):
 
 
 @dataclass
+class Lakehouse(Mutable):
+    """`entries` are by name. The files of `dropped` ones, which are by UUID, still exist."""
+
+    warehouse: Bucket | None = None
+    storage_key: Caller | None = None
+    entries: dict[str, Entry] = field(default_factory=lambda: {"": Entry()})
+    dropped: dict[Chosen | None, Entry] = field(default_factory=dict)
+    shares: dict[str, Mapping[tuple[str, str], SharedTable]] = field(default_factory=dict)
+    recipients: dict[str, Recipient] = field(default_factory=dict)
+    urls: dict[Chosen, FileUrl] = field(default_factory=dict)
+
+
+@dataclass
 class State(Mutable):
     """`features` are those that the run has switched on (`sequences/features.py`)."""
 
@@ -175,6 +189,12 @@ class State(Mutable):
     """None if they were never changed."""
     learned: Learned = field(default_factory=dict)
     buckets: dict[str, Bucket] = field(default_factory=dict)
+    lake: Lakehouse = field(default_factory=Lakehouse)
+
+    @property
+    def all_buckets(self) -> Mapping[str, Bucket]:
+        """With the warehouse, whose objects the model does not have."""
+        return self.buckets | ({self.lake.warehouse.name: self.lake.warehouse} if self.lake.warehouse else {})
 
     @property
     def archive_mode(self) -> str:

@@ -99,6 +99,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "rate_limits": Feature(0.25),
     "audit": Feature(0.3, {"audit": {"objects": True}}, is_configured=True),
     # -- lakehouse
+    "tables": Feature(0.3),
+    "sharing": Feature(0.8, needs=("tables",)),
     # -- storage
     "archive": Feature(0.5, is_configured=True),
     "directory_archive": Feature(0.25, is_configured=True, needs=("archive",)),
@@ -108,7 +110,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "log_tier": Feature(0.4, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
     "archive_faults": Feature(needs=("archive",), excludes=("directory_archive",)),
     "backups": Feature(),
-    "rebuilds": Feature(0.8, needs=("archive", "backups"), shape=DURABLE),
+    # a rebuild loses the catalog, and would leave a bucket whose objects the model does not have
+    "rebuilds": Feature(0.8, needs=("archive", "backups"), excludes=("tables",), shape=DURABLE),
     # -- nodes
     "restarts": Feature(0.3, shape=DURABLE),
     "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),

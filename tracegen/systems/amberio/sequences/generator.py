@@ -14,7 +14,7 @@ from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Step
 from tracegen.systems.amberio.sequences import draws
 from tracegen.systems.amberio.sequences.clients.s3 import operation_model
 from tracegen.systems.amberio.sequences.draws.access import caller
-from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw
+from tracegen.systems.amberio.sequences.draws.draw import DRAWS, PREREQUISITES, Draw
 from tracegen.systems.amberio.sequences.features import Setup
 
 for _module in pkgutil.iter_modules(draws.__path__):
@@ -23,8 +23,9 @@ for _module in pkgutil.iter_modules(draws.__path__):
 ATOMIC: Final = (
     re.compile("s3:(Put|Get|Head|Delete)Object(Tagging|Acl|Retention|LegalHold)?"),
     re.compile("s3:((Put|Get|Delete)(Bucket(Versioning|Tagging|Cors|Encryption)|ObjectLockConfiguration)|.*Resource)"),
+    re.compile("iceberg:(AppendRows|CommitTransaction|LoadTable)"),
 )
-"""Sets of operations that are linearizable among each other: each takes effect in one register."""
+"""Sets of operations that are linearizable among each other: each takes effect in one register or transaction."""
 FAVOURED_WEIGHT: Final = 3.0
 CONCURRENT_SHARE: Final = 0.3
 KEPT_SHARE: Final = 0.5
@@ -56,6 +57,8 @@ class Generator:
             if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
                 continue
             draw = Draw(rng, state, rival)
+            if not rival and (missing := PREREQUISITES.get(DRAWS[operation].feature)) and draw.maybe(0.8):
+                operation = missing(state) or operation
             step = self._step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
             if rival and draw.uses("concurrency", 1.0):
                 step = step.but(is_concurrent=True)

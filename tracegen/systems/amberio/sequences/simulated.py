@@ -46,6 +46,7 @@ class SimDeployment(Deployment):
         for node in map(cluster.sim_node, cluster.nodes):
             node.relay = partial(self._relay, node.name)
             node.is_guarded = True
+            node.client_ip = "127.0.0.1"
             node.access_keys = Credentials(map(_credential, ACCESS_KEYS))
 
     def now_s(self) -> float:

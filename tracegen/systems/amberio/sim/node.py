@@ -140,6 +140,7 @@ class SimNode:
         self.violations: dict[str, None] = {}
         self.is_dark = False
         self.access_keys = KEYS
+        self.client_ip = ""
         self.delivery_client: DeliveryClient = _NoTargets()
         self.log_tier: OpenLogTier = _not_simulated
         """Opens its log tier, if its settings have one."""
@@ -388,6 +389,7 @@ class SimNode:
 
         async def serve() -> None:
             now.router.frontend.tick()
+            request.source_ip = self.client_ip
             await request.serve(now.router)
             del now.serving[request]
 

@@ -55,7 +55,7 @@ def list_buckets(request: Request) -> Document:
     sees_all = principal.may("s3:ListAllMyBuckets", "*", principal.account)
     shown = [
         {"Name": name, "CreationDate": bucket.created, "BucketRegion": REGION}
-        for name, bucket in sorted(request.state.buckets.items())
+        for name, bucket in sorted(request.state.all_buckets.items())
         if name.startswith(request["Prefix"] or "") and request["BucketRegion"] in (None, REGION)
         if principal.is_root or bucket.owner == principal.account
         if sees_all or is_allowed(request, "s3:ListBucket", bucket, keys={})

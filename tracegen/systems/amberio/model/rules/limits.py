@@ -71,7 +71,7 @@ def list_buckets(request: Request) -> Document:
     authorize_admin(request)
     items = [
         {"bucket": name, "owner": each.owner, "versioning": each.versioning, "quota": each.settings.get("quota", {})}
-        for name, each in sorted(request.state.buckets.items())
+        for name, each in sorted(request.state.all_buckets.items())
     ]
     return {"items": [{**item, "created_ms": PRESENT} for item in items]}
 

@@ -5,6 +5,8 @@ from typing import Final
 from tracegen.systems.amberio.model.request import Job, ReadBack
 from tracegen.systems.amberio.model.rules import (
     buckets,
+    catalog,
+    iceberg,
     invalid,
     lifecycle,
     lifecycle_preview,
@@ -14,6 +16,7 @@ from tracegen.systems.amberio.model.rules import (
     operator,
     recovery,
     select,
+    sharing,
     tiers,
     uploads,
     volumes,
@@ -32,6 +35,9 @@ MODULES: Final = (
     lifecycle,
     tiers,
     recovery,
+    catalog,
+    iceberg,
+    sharing,
     operator,
 )
 JOBS: Final[list[Job]] = [each.run_job for each in MODULES if hasattr(each, "run_job")]

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.systems.amberio.sequences.actions import limits, nodes, recovery
+from tracegen.systems.amberio.sequences.actions import lakehouse, limits, nodes, recovery
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
@@ -14,6 +14,7 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "ReplaceLog": recovery.replace_log,
     "CheckAuditLog": limits.check_audit_log,
     "CheckRateLimits": limits.check_rate_limits,
+    "CreateWarehouse": lakehouse.create_warehouse,
     "PassDays": nodes.pass_days,
     "RestartAll": nodes.restart_all,
 }

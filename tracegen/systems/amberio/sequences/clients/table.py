@@ -5,7 +5,9 @@ from typing import Final
 
 from tracegen.systems.amberio.sequences.clients import (
     admin,
+    iceberg,
     s3,
+    sharing,
     tiers,
 )
 from tracegen.systems.amberio.sequences.clients.sender import Client
@@ -16,4 +18,6 @@ CLIENTS: Final[Mapping[str, Client]] = {
     "archive": tiers.call_archive,
     "invalid": lambda sender, _, given: s3.call(sender, given["name"], given["valid"] | given["wrong"]),
     "admin": admin.call,
+    "iceberg": iceberg.call,
+    "sharing": sharing.call,
 }
