@@ -76,6 +76,14 @@ class IcebergCall:
         regions = dict.fromkeys(("s3.region", "client.region"), self.catalog.region)
         return {"s3.endpoint": self.request.base_url, "s3.path-style-access": "true", **regions}
 
+    @property
+    def idempotency_key(self) -> IdempotencyKey | None:
+        """The key in the request's header, if any. Raises CatalogError."""
+        request = self.request
+        if text := request.header(b"idempotency-key"):
+            return IdempotencyKey.of(text, f"{request.account} {request.operation}", self.catalog.clock.now_ms())
+        return None
+
     def body(self, kind: type[T]) -> T:
         """The body. Raises CatalogError."""
         return arguments.json_body(self.content, kind, CatalogError)
@@ -93,10 +101,7 @@ class IcebergCall:
 
     async def change(self, queue: str, decide: Callable[[Transaction[CatalogEntry]], Awaitable[T]]) -> T | None:
         """As `Store.change`, with the request's Idempotency-Key."""
-        request, key = self.request, None
-        if text := request.header(b"idempotency-key"):
-            key = IdempotencyKey.of(text, f"{request.account} {request.operation}", self.catalog.clock.now_ms())
-        return await self.catalog.store.change(queue, decide, key)
+        return await self.catalog.store.change(queue, decide, self.idempotency_key)
 
     async def edit(
         self, resource: Resource, action: str, edited: Callable[[CatalogEntry], CatalogEntry | None]

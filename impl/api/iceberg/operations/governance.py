@@ -217,7 +217,9 @@ async def create_data_filter(call: IcebergCall) -> Response:
         raise CatalogError(f"a filter must leave a column, and name only these: {', '.join(names)[:500]}")
     whom = tuple(map(normalised, asked.principals))
     unique_ids = tuple(id_ for _, id_ in await bind(denial, call.catalog.directory.stored_account) if id_)
-    new = DataFilter(call.catalog.random.token()[:16], whom, columns, asked.row_filter, ids, unique_ids)
+    key = call.idempotency_key  # a retry must get the id that the first attempt has stored
+    id_ = key.digest.hex() if key else call.catalog.random.token()
+    new = DataFilter(id_[:16], whom, columns, asked.row_filter, ids, unique_ids)
 
     def added(entry: CatalogEntry) -> CatalogEntry:
         if len(entry.filters) >= FILTERS_MAX:
