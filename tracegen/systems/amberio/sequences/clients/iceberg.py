@@ -1,5 +1,6 @@
 """The client of the Iceberg catalog. Unless a step asks for delegated `access`, it uses files with the root key."""
 
+import asyncio
 import json
 import uuid
 import zlib
@@ -55,6 +56,8 @@ _ROUTES: Final = {
         for verb in ("Get", "Put")
     },
 }
+PAUSE_S: Final = 0.1
+"""Between files under a rate limit: a step that is throttled starts again, and might never end."""
 _DELETED: Final = 2
 """The status of an entry in a manifest."""
 _Files = Callable[[str, str], Awaitable[Response]]
@@ -248,6 +251,7 @@ async def _contents(sender: Sender, url: str, loaded: Document, access: str | No
 
 
 async def _signed(sender: Sender, url: str, method: str, location: str) -> Response:
+    await _pause(sender)
     asked = json.dumps({"method": method, "uri": f"http://localhost{_path(location)}"}).encode()
     if (response := await sender.send("POST", f"/iceberg/v1/{WAREHOUSE}{url}/sign", {}, asked)).status != 200:
         return response
@@ -256,7 +260,14 @@ async def _signed(sender: Sender, url: str, method: str, location: str) -> Respo
 
 
 async def _file(sender: Sender, method: str, location: str, content: bytes = b"") -> Response:
+    if sender.key and sender.key.session_token:
+        await _pause(sender)
     return await sender.send(method, _path(location), {}, content)
+
+
+async def _pause(sender: Sender) -> None:
+    if "rate_limits" in sender.deployment.setup.features:
+        await asyncio.sleep(PAUSE_S)
 
 
 async def _read(files: _Files, location: str) -> bytes:
