@@ -4,21 +4,19 @@ The versions that the source lists in the end are the truth, so writes that were
 """
 
 import asyncio
-import contextvars
-import random
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Mapping
-from typing import Final, TypeVar
+from collections.abc import Callable, Mapping
+from typing import Final
 from xml.etree import ElementTree
 
 import msgspec
 
 from impl.config.apis import TargetSettings
-from impl.errors import TargetUnavailable
-from impl.services.jobs.delivery import Body, Reply
+from tracegen.core.cluster import Response
 from tracegen.systems.amberio.features.workload import FeatureWorkload
 from tracegen.systems.amberio.scripting import versioning, xml
 from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.deliveries import SimDeliveryClient
 
 WEBHOOK, STORE = "webhook", "store"
 """The names of the targets. The store is this very cluster, so it suffers the same faults."""
@@ -58,6 +56,15 @@ class DeliveriesWorkload(FeatureWorkload):
             await self.ask(method, target, str(number) if method == "PUT" else "", headers)
         await asyncio.sleep(self.rng.uniform(0, THINK_S))
 
+    @property
+    def is_down(self) -> bool:
+        """After a finding, since a loop of replicas would never become quiescent."""
+        return bool(self.findings)
+
+    async def replicated(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> Response:
+        """Send a request for the store to a node of the same cluster."""
+        return await self.ask(method, url, body.decode(), headers)
+
     def notified(self, message: bytes) -> None:
         """The webhook has received this message."""
         about = msgspec.json.decode(message)["Records"][0]["s3"]["object"]
@@ -92,54 +99,3 @@ class DeliveriesWorkload(FeatureWorkload):
             return None
         listed = reversed(ElementTree.fromstring(response.body).findall("*[{*}VersionId]"))
         return {int(each.findtext("{*}VersionId", "")): each.findtext("{*}ETag", "")[1:9] for each in listed}
-
-
-LOST_SHARE: Final = 0.08
-LATE_SHARE: Final = 0.15
-LATE_S_MAX: Final = 4.0
-
-T = TypeVar("T")
-
-
-class SimDeliveryClient:
-    """See `DeliveryClient`. Some deliveries are lost, and some arrive long after their sender has given up."""
-
-    def __init__(self, workload: DeliveriesWorkload, seed: str) -> None:
-        self._workload = workload
-        self._rng = random.Random(f"{seed}/deliveries")
-        self._under_way: list[asyncio.Task[object]] = []
-
-    async def notify(self, target: TargetSettings, message: bytes) -> None:
-        """Hand the message to the workload."""
-
-        async def arrive() -> None:
-            self._workload.notified(message)
-
-        await self._deliver(arrive)
-
-    async def request(
-        self, target: TargetSettings, method: str, url: str, headers: Mapping[str, str], body: Body
-    ) -> Reply:
-        """Send the request to a node of the same cluster."""
-        text = b"".join([piece async for piece in body.pieces()]).decode()
-        response = await self._deliver(lambda: self._workload.ask(method, url, text, headers))
-        named = {name.decode(): value.decode("latin-1") for name, value in response.headers.items()}
-        return Reply(response.status, named, response.body)
-
-    async def _deliver(self, arrive: Callable[[], Awaitable[T]]) -> T:
-        """A delivery in flight belongs to no node, so it outlives its sender."""
-        if (
-            self._rng.random() < LOST_SHARE or self._workload.findings
-        ):  # a loop of replicas would never become quiescent
-            raise TargetUnavailable("lost")
-        late_s = self._rng.uniform(0, LATE_S_MAX) if self._rng.random() < LATE_SHARE else 0.0
-
-        async def travel() -> T:
-            await asyncio.sleep(late_s)
-            return await arrive()
-
-        task = contextvars.Context().run(asyncio.ensure_future, travel())
-        self._under_way.append(task)
-        if late_s:
-            raise TargetUnavailable("no answer")
-        return await asyncio.shield(task)

@@ -129,10 +129,11 @@ class Oracle:
 def _is_applied_anew(step: Step, reply: Reply) -> bool:
     """May a retry with this response have met the effect of an earlier attempt, as another request would?
 
-    Even an idempotent one is authorized again, and reads its source again.
+    Even an idempotent one is authorized again, and reads its source, or the version that it changes, again.
     """
     rule = RULES[step.operation]
-    fails_early = reply.error.startswith("403") or (bool(reply.error) and "CopySource" in step.parameters)
+    reads_first = "CopySource" in step.parameters or step.name.endswith(("Tagging", "Acl", "Retention", "LegalHold"))
+    fails_early = reply.error.startswith("403") or (bool(reply.error) and reads_first)
     return not rule.is_read and (not rule.is_idempotent or fails_early)
 
 

@@ -44,6 +44,16 @@ class Request:
         """Those of these parameters that the request has."""
         return {name: value for name, value in self.step.parameters.items() if name in names}
 
+    def inner(self, operation: str, /, **parameters: Any) -> "Request":
+        """A request that the server makes for the same caller. Its errors are those of this one."""
+        inner = Request(self.state, Step(self.step.number, self.step.caller, operation, **parameters), self.attempt)
+        inner.errors, inner.optional_errors = self.errors, self.optional_errors
+        return inner
+
+    def apply(self) -> Any:
+        """The response by the rule of its operation."""
+        return RULES[self.step.operation].apply(self)
+
     def chosen(self, name: str) -> Chosen:
         """A value that the server chooses for this request."""
         return Chosen(self.step.number, name + self.attempt)

@@ -89,6 +89,9 @@ class Version:
     restored_until: int | None = None
     """The day on which the last RestoreObject ends, or 0. None unless a lifecycle rule has transitioned it."""
     is_imported: bool = False
+    replication: str = ""
+    replicas: Mapping[str, str | Chosen] = field(default_factory=dict)
+    """The id of its replica, by the ARN of that bucket."""
 
     @property
     def is_opaque(self) -> bool:
@@ -119,6 +122,8 @@ class Bucket(Mutable):
     settings: dict[str, Document] = field(default_factory=dict)
     objects: dict[str, tuple[Version, ...]] = field(default_factory=dict)
     uploads: dict[str | Chosen, Upload] = field(default_factory=dict)
+    generations: dict[str, Chosen] = field(default_factory=dict)
+    """Those of the keys whose last change was a write through the native API."""
     creation: Moment | None = None
     """When it was really created, if a backup has given it the date of another."""
 
@@ -139,14 +144,18 @@ class Bucket(Mutable):
     def add(self, key: str, version: Version) -> None:
         """Make this the newest version. It replaces one with the same id, which can only be NULL."""
         self.remove(key, version.id)
+        self.generations.pop(key, None)
         self.objects[key] = (version, *self.objects.get(key, ()))
 
     def update(self, key: str, version: Version) -> None:
         """Change a version in its place."""
+        self.generations.pop(key, None)
         self.objects[key] = tuple(version if each.id == version.id else each for each in self.objects[key])
 
     def remove(self, key: str, version_id: str | Chosen) -> None:
         """Remove a version permanently, if it exists."""
+        if self.find(key, version_id):
+            self.generations.pop(key, None)
         if left := tuple(each for each in self.objects.pop(key, ()) if each.id != version_id):
             self.objects[key] = left
 
@@ -155,6 +164,18 @@ class Snapshot(NamedTuple):
     """An earlier state, which is never changed."""
 
     state: "State"
+
+
+@dataclass(frozen=True)
+class Delivery:
+    """A change that a target has yet to get: as the `record` of a notification, or in the `destination` of a rule."""
+
+    bucket: str
+    key: str
+    event: str
+    version_id: str | Chosen
+    record: Document = field(default_factory=dict)
+    destination: Document = field(default_factory=dict)
 
 
 @dataclass
@@ -189,6 +210,12 @@ class State(Mutable):
     """None if they were never changed."""
     learned: Learned = field(default_factory=dict)
     buckets: dict[str, Bucket] = field(default_factory=dict)
+    outside: dict[str, Bucket] = field(default_factory=dict)
+    """The blobs outside buckets, by the first segment of their paths."""
+    are_targets_up: bool = True
+    outbox: list[Delivery] = field(default_factory=list)
+    notified: dict[str, tuple[Document, ...]] = field(default_factory=dict)
+    """The records that the webhook has got, for each key and subscription."""
     lake: Lakehouse = field(default_factory=Lakehouse)
 
     @property

@@ -1,16 +1,25 @@
 """The cluster that a sequence runs on, with what an operator can do to its machines."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Collection
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
-from typing import Final
+from typing import Final, NamedTuple
 
 from tracegen.core.cluster import ArchiveEntry, Cluster
 from tracegen.core.nemesis import Capability
 from tracegen.systems.amberio.model.steps import Moment
 from tracegen.systems.amberio.sequences.features import Sections, Setup
+from tracegen.systems.amberio.sequences.targets import Targets
 
 DAY_S: Final = 86_400
+
+
+class GrpcResult(NamedTuple):
+    """The end of a call. `status` is a name such as NOT_FOUND."""
+
+    status: str
+    trailers: Mapping[str, str]
+    messages: Sequence[bytes]
 
 
 class Deployment(ABC):
@@ -22,6 +31,7 @@ class Deployment(ABC):
     def __init__(self, setup: Setup, cluster: Cluster) -> None:
         self.setup = setup
         self.cluster = cluster
+        self.targets = Targets(cluster)
         self.sections = dict.fromkeys(cluster.nodes, setup.sections)
         self._day_zero_s = self.now_s() // DAY_S * DAY_S
 
@@ -36,6 +46,14 @@ class Deployment(ABC):
     @abstractmethod
     def configure(self, node: str, sections: Sections) -> None:
         """Change these settings in a node's file, which it reads when it next starts or reloads."""
+
+    @abstractmethod
+    async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
+        """Call a method of the object store with these messages. Raises NotSent, Lost."""
+
+    @abstractmethod
+    async def backlog(self, node: str) -> int | None:
+        """The number of deliveries in all outboxes; None if this node cannot tell now."""
 
     @abstractmethod
     async def reseed_log(self) -> None:

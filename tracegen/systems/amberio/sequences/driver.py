@@ -74,7 +74,9 @@ class Driver:
         await asyncio.gather(*self._background.values(), return_exceptions=True)
 
     async def _request(self, concurrent: Sequence[Step]) -> None:
+        self.deployment.targets.is_paused = True
         observed = await self._observe(concurrent)
+        self.deployment.targets.is_paused = False
         if not all(RULES[each.step.operation].is_read for each in observed):
             await self._await_jobs(concurrent[0])
         if len(self._oracle.states) > 1:

@@ -8,6 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
+from tracegen.systems.amberio.model.rules.browsers import WEBSITES
+from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
 from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, archive_mode
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT
 from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS
@@ -24,6 +26,11 @@ DOMAIN: Final = "s3.test"
 ACCESS_KEYS: Final = [
     {"access_key_id": name, "secret": f"secret-of-{name}", "token": f"the-bearer-token-of-{name}", "root": name == ROOT}
     for name in (ROOT, *ACCOUNTS)
+]
+_TARGET: Final = {"accounts": ["*"], "url": "http://targets.test", "allow_http": True}
+TARGETS: Final = [
+    {**_TARGET, "name": WEBHOOK},
+    {**_TARGET, "name": STORE, "kind": "s3", "access_key_id": ROOT, "secret_access_key": f"secret-of-{ROOT}"},
 ]
 COMMON: Final[Sections] = {
     "s3": {
@@ -92,7 +99,17 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "days": Feature(0.7),
     "bucket_settings": Feature(0.3),
     "lifecycle": Feature(sections={"s3": {"rules": {"lifecycle_every_s": JOBS_EVERY_S}}}),
+    "targets": Feature(0.55, {"s3": {"rules": {"targets": TARGETS, "deliver_every_s": JOBS_EVERY_S / 2}}}),
+    "notifications": Feature(0.6, needs=("targets",)),
+    "replication": Feature(0.8, needs=("targets", "versioning")),
+    "cors": Feature(0.25),
+    "websites": Feature(0.3, {"s3": {"website_domains": [WEBSITES]}}),
+    "access_logs": Feature(0.25, {"s3": {"rules": {"access_logs_every_s": JOBS_EVERY_S}}}),
     # -- other APIs
+    "forms": Feature(0.3),
+    "grpc": Feature(0.3, {"grpc": {"enabled": True}}),
+    "native": Feature(),
+    "outside_buckets": Feature(0.5, needs=("native",)),
     # -- administration
     "volumes": Feature(0.3),
     "quotas": Feature(0.3),

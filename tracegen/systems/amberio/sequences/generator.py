@@ -13,6 +13,7 @@ from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Step
 from tracegen.systems.amberio.sequences import draws
 from tracegen.systems.amberio.sequences.clients.s3 import operation_model
+from tracegen.systems.amberio.sequences.clients.signatures import CHUNKED
 from tracegen.systems.amberio.sequences.draws.access import caller
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS, PREREQUISITES, Draw
 from tracegen.systems.amberio.sequences.features import Setup
@@ -97,7 +98,9 @@ def _may_race(step: Step) -> bool:
 def _of_any_s3_request(draw: Draw, name: str) -> dict[str, Any]:
     drawn, members = {}, operation_model(name).input_shape.members
     if draw.uses("signatures", 0.7):
-        drawn["via"] = draw.pick("sigv4", "sigv4", "presigned", "virtual-host")
+        ways = ("sigv4", "sigv4", "presigned", "virtual-host", "bearer")
+        older = () if name.endswith("Resource") else ("sigv2", "presigned-v2")  # S3 Control has only version 4
+        drawn["via"] = draw.pick(*ways, *older, *(CHUNKED if "Body" in members else ()))
     if "ExpectedBucketOwner" in members and draw.maybe(0.03):
         drawn["ExpectedBucketOwner"] = draw.pick(*ACCOUNTS)
     if "RequestPayer" in members and draw.uses("bucket_settings"):

@@ -1,17 +1,24 @@
 """A `Deployment` of processes or containers."""
 
 import asyncio
+import re
 import shutil
 import subprocess
 import sys
 import time
+from collections.abc import Mapping, Sequence
+
+import grpc
 
 from tracegen.backends.cluster import RealCluster
+from tracegen.core.errors import Lost
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node
-from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment
-from tracegen.systems.amberio.sequences.features import Sections, Setup, merged
+from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_S, Sender
+from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment, GrpcResult
+from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
+from tracegen.systems.amberio.workload import mixed
 
 
 class RealDeployment(Deployment):
@@ -37,6 +44,23 @@ class RealDeployment(Deployment):
         self.sections[node] = merged(self.sections[node], sections)
         self.cluster.system.prepare(self.cluster.system.cluster[node])
 
+    async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
+        async with grpc.aio.insecure_channel(mixed.address_of(self.cluster.connection(node)), mixed.OPTIONS) as channel:
+            start = channel.stream_stream(f"/{mixed.SERVICE}/{method}")
+            call = start(iter(sent), timeout=TIMEOUT_S, metadata=tuple(metadata.items()))
+            try:
+                received = [each async for each in call]
+            except grpc.aio.AioRpcError as error:
+                if "x-amberio-code" not in (trailers := dict(tuple(error.trailing_metadata() or ()))):
+                    raise Lost(str(error)) from None
+                return GrpcResult(error.code().name, trailers, ())
+            return GrpcResult("OK", dict(tuple(await call.trailing_metadata())), received)
+
+    async def backlog(self, node: str) -> int | None:
+        await asyncio.sleep(JOBS_EVERY_S)  # the metric is from the last scan
+        metrics = await Sender(self, node, ROOT_KEY, "bearer", "").send("GET", "/_metrics", {})
+        return int(sum(map(float, re.findall(rb"(?m)^amberio_undelivered{.*} (.+)", metrics.body))))
+
     async def reseed_log(self) -> None:
         home = self.cluster.system.cluster[self.cluster.nodes[0]].home
         shutil.rmtree(home / self.setup.sections["log"]["directory"])
@@ -46,4 +70,9 @@ class RealDeployment(Deployment):
     def sections_of(self, node: Node) -> Sections:
         """A node's `sections`, with real addresses and paths."""
         has_own_log = "log_tier" in self.setup.features and self.setup.nodes == 1
-        return merged(self.sections[node.name], {"log": {"backend": "file"}} if has_own_log else {})
+        targets = [each | {"url": self.targets.listen()} for each in TARGETS if "targets" in self.setup.features]
+        return merged(
+            self.sections[node.name],
+            {"s3": {"rules": {"targets": targets}}},
+            {"log": {"backend": "file"}} if has_own_log else {},
+        )

@@ -1,6 +1,8 @@
 """A `Deployment` in the simulator. Its nodes read the same configuration as real ones, and check all access."""
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
@@ -9,16 +11,20 @@ from impl.api.admin.relay import RELAY
 from impl.config.file import settings_of
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.errors import PeerError
+from impl.errors import AmberioError, PeerError
+from impl.server.server import Server
 from tracegen.core.cluster import ArchiveEntry, Response
+from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
 from tracegen.systems.amberio.scripting import send_once
 from tracegen.systems.amberio.sequences.clients.internal import send_proved
-from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment
+from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Sections, Setup, merged
 from tracegen.systems.amberio.sequences.simulated_tiers import SimTiers
 from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.deliveries import SimDeliveryClient
+from tracegen.systems.amberio.sim.grpc import SimCall
 from tracegen.systems.amberio.sim.settings import SECRET
 from tracegen.systems.amberio.sim.simulation import Simulation
 
@@ -43,7 +49,9 @@ class SimDeployment(Deployment):
         self.tiers = SimTiers(cluster, setup.seed, directory)
         sim.at_exit(self.tiers.close)
         super().__init__(setup, cluster)
+        self._deliveries = SimDeliveryClient(self.targets, str(setup.seed), is_lossy=setup.nodes > 1)
         for node in map(cluster.sim_node, cluster.nodes):
+            node.delivery_client = self._deliveries
             node.relay = partial(self._relay, node.name)
             node.is_guarded = True
             node.client_ip = "127.0.0.1"
@@ -75,6 +83,20 @@ class SimDeployment(Deployment):
         one.settings = self._settings(self.sections[node])
         one.later_bodies = one.settings.bodies
 
+    async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
+        if (one := self.cluster.sim_node(node)).is_dark or not one.is_serving:
+            raise NotSent(f"{node} refuses connections")
+        one.accept(call := SimCall(one.server, method, metadata, sent))
+        if not isinstance(await call.result, Response):
+            raise Lost(f"the connection to {node} broke")
+        return GrpcResult(call.status, call.trailers, call.received)
+
+    async def backlog(self, node: str) -> int | None:
+        one = self.cluster.sim_node(node)
+        changes = await one.run(_backlog(one.server)) if one.is_serving else None
+        await asyncio.gather(*(each for each in self._deliveries.under_way if not each.done()))
+        return changes
+
     async def _relay(self, source: str, address: Address, call: bytes) -> bytes:
         async def send(method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
             is_open = (await self.cluster.probe_link(source, address.host, RELAY_S)).result == "answered"
@@ -96,6 +118,12 @@ class SimDeployment(Deployment):
         of_archive = archive.sections(place) if archive.is_there else NO_SECTIONS
         config = node_config(sites[0], sites, shape, SECRET, routes={}, archive=of_archive)
         return settings_of(merged(config, {"trace": {"enabled": shape.nodes > 1}}, sections), {}, "the sequence")
+
+
+async def _backlog(server: Server) -> int | None:
+    with suppress(AmberioError):
+        return sum([each.changes async for _, _, each in server.services.buckets.writers.outboxes.waiting()])
+    return None
 
 
 def _credential(key: Sections) -> Credential:

@@ -49,6 +49,7 @@ class SequenceWorkload(Workload):
             await self.driver.abandon()
 
     async def stop(self) -> list[str]:
+        self.driver.deployment.targets.close()
         (self._paths.root / TEST_FILE).write_text(as_test(self.setup, self.driver.taken), encoding="utf-8")
         return [self.failure] if self.failure else []
 

@@ -542,7 +542,8 @@ class SimConnection:
         late = cluster.loop.call_at(end_s, request.resolve, "late")
         response = await request.result
         late.cancel()
-        if method == "PUT" and body is not None and isinstance(response, Response) and response.status in STORED:
+        is_as_sent = method == "PUT" and "x-amz-decoded-content-length" not in dict(headers)
+        if is_as_sent and body is not None and isinstance(response, Response) and response.status in STORED:
             is_encrypted = any(field.startswith(b"x-amz-server-side-encryption") for field in response.headers)
             if not (b"x-amberio-seq" in response.headers or node.settings.log.decides(_path_in(target))):
                 cluster.acknowledged(target, body, is_encrypted=is_encrypted)

@@ -382,6 +382,12 @@ class SimNode:
 
     # -- for clients
 
+    @property
+    def server(self) -> Server:
+        """That of the present incarnation, which must be serving."""
+        assert self._now is not None and self._now.server is not None
+        return self._now.server
+
     def accept(self, request: SimRequest) -> None:
         """Start to serve a request, in a context of its own."""
         now = self._now

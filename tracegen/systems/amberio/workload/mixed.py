@@ -34,7 +34,7 @@ from tracegen.systems.amberio.workload.exchange import REQUEST_ID
 SERVICE: Final = "mems3.v1.ObjectStore"
 PIECE_BYTES: Final = 32 * 1024
 _USER: Final = "x-amz-meta-"
-_OPTIONS: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0))
+OPTIONS: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0))
 _FIELDS: Final = {
     "amz-sdk-invocation-id": "write_id",
     "content-type": "content_type",
@@ -55,7 +55,7 @@ APIS: Final = ("s3", "grpc", "native")
 def reflect(address: str) -> Any:
     """The descriptor of the service. Blocks; raises HarnessError."""
     try:
-        with grpc.insecure_channel(address, _OPTIONS) as channel:
+        with grpc.insecure_channel(address, OPTIONS) as channel:
             return DescriptorPool(ProtoReflectionDescriptorDatabase(channel)).FindServiceByName(SERVICE)
     except (grpc.RpcError, KeyError) as error:
         raise HarnessError(f"{address} does not serve {SERVICE}: {error}") from None
@@ -100,7 +100,7 @@ class GrpcConnection:
     ) -> list[Any]:
         method = self._service.methods_by_name[name]
         request, response = GetMessageClass(method.input_type), GetMessageClass(method.output_type)
-        async with grpc.aio.insecure_channel(self._address, _OPTIONS) as channel:
+        async with grpc.aio.insecure_channel(self._address, OPTIONS) as channel:
             call = channel.stream_stream(f"/{SERVICE}/{name}", request.SerializeToString, response.FromString)
             messages = (request(**fields) for fields in sent)
             return [each async for each in call(messages, timeout=deadline_s, metadata=tuple(metadata))]
@@ -141,7 +141,7 @@ class Mixed(S3):
 
     async def begin(self, cluster: Cluster) -> None:
         await super().begin(cluster)
-        self._service = await asyncio.to_thread(reflect, _address(cluster.connection(cluster.nodes[0])))
+        self._service = await asyncio.to_thread(reflect, address_of(cluster.connection(cluster.nodes[0])))
 
     async def write(self, connection: Connection, write: Write, deadline_s: float) -> Result:
         is_plain = write.kind in ("put", "delete") and not write.parts and write.version is None
@@ -160,7 +160,7 @@ class Mixed(S3):
     def _by(self, api: str, connection: Connection) -> Connection:
         if isinstance(connection, TaggedConnection):
             return TaggedConnection(self._by(api, connection.connection), connection.id)
-        return GrpcConnection(_address(connection), self._service) if api == "grpc" else connection
+        return GrpcConnection(address_of(connection), self._service) if api == "grpc" else connection
 
 
 def api_for(operation_id: str) -> str:
@@ -168,6 +168,7 @@ def api_for(operation_id: str) -> str:
     return APIS[zlib.crc32(operation_id.encode()) % len(APIS)]
 
 
-def _address(connection: Connection) -> str:
+def address_of(connection: Connection) -> str:
+    """The host and port of a real node."""
     assert isinstance(connection, HttpConnection), "the simulator refuses these scenarios"
     return connection.address

@@ -33,6 +33,9 @@ def create_bucket(request: Request) -> Document:
         actions += ["s3:PutBucketAcl"]
     _check_ownership(request, bucket)
     request.require(bucket.owner != ANONYMOUS and all(is_allowed(request, each, bucket) for each in actions), DENIED)
+    if (blobs := request.state.outside.pop(name, None)) and blobs.objects:
+        request.require(principal.is_root, "409 BucketAlreadyExists")
+        bucket.objects = blobs.objects
     if (existing := request.state.buckets.setdefault(name, bucket)) is not bucket:
         request.require(existing.owner == bucket.owner, "409 BucketAlreadyExists")
         if len(request.step.parameters) > 1 or existing.grants:  # in us-east-1, a plain repetition succeeds

@@ -42,6 +42,10 @@ def _retention(**period: int) -> list[Document]:
     return _each("ObjectLockConfiguration", {"ObjectLockEnabled": "Enabled", "Rule": default})
 
 
+def _queue(target: str, *events: str) -> list[Document]:
+    return _each("NotificationConfiguration/QueueConfigurations", [{"QueueArn": target, "Events": list(events)}])
+
+
 _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
     "CreateBucket": {
         "400 InvalidBucketName": _each("Bucket", "ab", "Photos", "a..b", "192.168.0.1", 64 * "a"),
@@ -103,6 +107,26 @@ _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
         _ARGUMENT: _encryption(SSEAlgorithm="AES256", KMSMasterKeyID="payroll"),
         _REFUSED: _encryption(SSEAlgorithm="aws:kms:dsse"),
     },
+    "PutBucketCors": {
+        _REQUEST: _each(
+            "CORSConfiguration/CORSRules",
+            *(
+                [{"AllowedOrigins": ["*"], "AllowedMethods": ["GET"], name: ["**"]}]
+                for name in ("AllowedOrigins", "AllowedMethods", "AllowedHeaders", "ExposeHeaders")
+            ),
+        )
+    },
+    "PutBucketWebsite": {
+        _ARGUMENT: _each("WebsiteConfiguration", {"IndexDocument": {"Suffix": "a/b"}}, {"ErrorDocument": {"Key": "a"}})
+    },
+    "PutBucketLogging": {
+        "400 InvalidTargetBucketForLogging": _each("BucketLoggingStatus/LoggingEnabled/TargetBucket", "absent")
+    },
+    "PutBucketNotificationConfiguration": {
+        _XML: _queue("webhook"),
+        _ARGUMENT: _queue("webhook", "s3:Nothing") + _queue("store", "s3:ObjectCreated:*"),
+    },
+    "PutBucketReplication": {_XML: _each("ReplicationConfiguration/Role", "store")},
     "PutBucketLifecycleConfiguration": {
         _XML: _lifecycle("Prefix", "a") + _lifecycle("Expiration", {}, {"Days": 1, "Date": Moment(1)}),
         _ARGUMENT: _lifecycle("ID", 256 * "a") + _lifecycle("Expiration", {"Days": 0}, {"Date": Moment(1, 60)}),

@@ -8,6 +8,7 @@ from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.request import Request
 from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.rules.buckets import Setting
+from tracegen.systems.amberio.model.rules.events import report, selects
 from tracegen.systems.amberio.model.rules.listing import read_lists
 from tracegen.systems.amberio.model.state import NULL, Bucket, Upload, Version
 from tracegen.systems.amberio.model.steps import Document, Moment, Step
@@ -59,6 +60,11 @@ def abort_fields(bucket: Bucket, upload: Upload) -> Document:
     return {"AbortDate": Moment(min(due)[0]), "AbortRuleId": min(due)[1]} if due else {}
 
 
+def awaits_replication(bucket: Bucket, version: Version) -> bool:
+    """The rules leave such a version alone."""
+    return "replication" in bucket.settings and version.replication in ("PENDING", "FAILED") and not version.is_marker
+
+
 def _expire(request: Request, bucket: Bucket, key: str) -> None:
     today, (newest, *older) = request.state.day, bucket.objects[key]
     for newer_noncurrent, (successor, version) in enumerate(zip((newest, *older), older, strict=False)):
@@ -67,16 +73,16 @@ def _expire(request: Request, bucket: Bucket, key: str) -> None:
             is_spared = newer_noncurrent < action.get("NewerNoncurrentVersions", 0) or versions.is_locked(
                 version, today
             )
-            if is_old and not is_spared:
-                bucket.remove(key, version.id)
+            if is_old and not is_spared and not awaits_replication(bucket, version):
+                versions.remove(request, bucket, key, version.id, "LifecycleExpiration")
     is_due = any(day <= today for day, _ in _expirations(bucket, key, newest))
-    if not newest.is_marker and is_due:
-        versions.delete_current(request, bucket, key)
+    if not newest.is_marker and is_due and not awaits_replication(bucket, newest):
+        versions.delete_current(request, bucket, key, "LifecycleExpiration")
     elif newest.is_marker and not older:
         actions = [action for _, action in _actions(bucket, key, newest, "Expiration")]
         if is_due or any(action.get("ExpiredObjectDeleteMarker") for action in actions):
-            bucket.remove(key, newest.id)
-    elif not newest.is_marker and newest.id == NULL:
+            versions.remove(request, bucket, key, newest.id, "LifecycleExpiration")
+    elif not newest.is_marker and newest.id == NULL and not awaits_replication(bucket, newest):
         _transition(request, bucket, key, newest)
 
 
@@ -91,6 +97,7 @@ def _transition(request: Request, bucket: Bucket, key: str, version: Version) ->
     coldest = next((each for each in reversed(COLD_CLASSES) if each in {*due, version.storage_class}), None)
     if coldest and coldest != version.storage_class:
         bucket.update(key, replace(version, storage_class=coldest, restored_until=version.restored_until or 0))
+        report(request, bucket, key, "LifecycleTransition", version)
 
 
 def _due_day(action: Document, version: Version) -> int:
@@ -114,16 +121,3 @@ def _actions(bucket: Bucket, key: str, version: Version, element: str) -> list[t
     """The id and this element of each enabled rule that selects a version."""
     rules = bucket.settings.get("lifecycle", {}).get("Rules", ())
     return [(each["ID"], each[element]) for each in rules if element in each and selects(each, key, version)]
-
-
-def selects(rule: Document, key: str, version: Version) -> bool:
-    """Is a rule of lifecycle or replication enabled, and does its filter select this version?"""
-    wanted = rule.get("Filter", rule)
-    wanted = wanted.get("And", wanted)
-    tags = wanted.get("Tags", [wanted["Tag"]] if "Tag" in wanted else [])
-    return bool(
-        rule["Status"] == "Enabled"
-        and key.startswith(wanted.get("Prefix", ""))
-        and all(version.tags.get(tag["Key"]) == tag["Value"] for tag in tags)
-        and wanted.get("ObjectSizeGreaterThan", -1) < len(version.body) < wanted.get("ObjectSizeLessThan", 2**63)
-    )

@@ -75,6 +75,7 @@ def get_object(request: Request) -> Document:
         "ETag": version.etag,
         "LastModified": version.modified,
         "StorageClass": None if version.storage_class == "STANDARD" else version.storage_class,
+        "ReplicationStatus": version.replication,
         **version.headers,
         **{name.removeprefix("Response"): value for name, value in overrides.items()},
         **written_fields(bucket, key, version),
@@ -164,7 +165,7 @@ def delete_object(request: Request) -> Document:
         version = bucket.find(key, version_id)
         bypasses = versions.may_bypass(request, bucket, key)
         request.require(not (version and versions.is_locked(version, request.state.day, bypasses=bypasses)), DENIED)
-        bucket.remove(key, version_id)
+        versions.remove(request, bucket, key, version_id)
         return {
             "VersionId": version_id if bucket.versioning else ANY,
             "DeleteMarker": (version and version.is_marker) or None,
@@ -221,10 +222,11 @@ def _requested_retention(request: Request) -> Retention | None:
     return Retention(document["Mode"], document["RetainUntilDate"]) if document else None
 
 
-@rule("s3:PutObjectTagging", "s3:DeleteObjectTagging")
+@rule("s3:PutObjectTagging", "s3:DeleteObjectTagging", is_idempotent=True)
 def put_tagging(request: Request) -> Document:
     bucket, version = _addressed(request)
-    bucket.update(request["Key"], replace(version, tags=access.requested_tags(request)))
+    event = "ObjectTagging:Put" if request["Tagging"] else "ObjectTagging:Delete"
+    versions.amend(request, bucket, event, replace(version, tags=access.requested_tags(request)))
     return {"VersionId": shown_id(version)}
 
 
@@ -234,13 +236,13 @@ def get_tagging(request: Request) -> Document:
     return {"VersionId": shown_id(version), "TagSet": Unordered(access.tag_set(version.tags))}
 
 
-@rule("s3:PutObjectAcl")
+@rule("s3:PutObjectAcl", is_idempotent=True)
 def put_acl(request: Request) -> None:
     bucket = bucket_of(request)
     request.check(access.ownership(bucket) != "BucketOwnerEnforced", "400 AccessControlListNotSupported")
     found = bucket.find(request["Key"], request["VersionId"])
     grants = access.requested_grants(request, bucket, (found and found.owner) or bucket.owner)
-    bucket.update(request["Key"], replace(_addressed(request)[1], grants=grants))
+    versions.amend(request, bucket, "ObjectAcl:Put", replace(_addressed(request)[1], grants=grants))
 
 
 @rule("s3:GetObjectAcl")
@@ -249,7 +251,7 @@ def get_acl(request: Request) -> Document:
     return access.acl_document(bucket, version.owner or bucket.owner, version.grants)
 
 
-@rule("s3:PutObjectRetention")
+@rule("s3:PutObjectRetention", is_idempotent=True)
 def put_retention(request: Request) -> None:
     bucket, version = _addressed(request)
     old, new = version.retention, _requested_retention(request)
@@ -258,7 +260,7 @@ def put_retention(request: Request) -> None:
     ):
         is_extended = new and (new.until == old.until or new.until.day > old.until.day)
         request.check(new and is_extended and new.mode == old.mode, DENIED)
-    bucket.update(request["Key"], replace(version, retention=new))
+    versions.amend(request, bucket, "ObjectRetention:Put", replace(version, retention=new))
 
 
 @rule("s3:GetObjectRetention")
@@ -267,10 +269,10 @@ def get_retention(request: Request) -> Document:
     return {"Retention": {"Mode": mode, "RetainUntilDate": until}}
 
 
-@rule("s3:PutObjectLegalHold")
+@rule("s3:PutObjectLegalHold", is_idempotent=True)
 def put_legal_hold(request: Request) -> None:
     bucket, version = _addressed(request)
-    bucket.update(request["Key"], replace(version, legal_hold=request["LegalHold"]["Status"]))
+    versions.amend(request, bucket, "ObjectLegalHold:Put", replace(version, legal_hold=request["LegalHold"]["Status"]))
 
 
 @rule("s3:GetObjectLegalHold")

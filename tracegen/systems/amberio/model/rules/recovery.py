@@ -13,7 +13,17 @@ from tracegen.systems.amberio.model.steps import ROOT, Document, Moment
 _BLOCKS: Final = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
 _CLOSED: Final = Bucket("", "", Moment(0), settings={"publicAccessBlock": dict.fromkeys(_BLOCKS, True)})
 """What an import creates."""
-_OUTSIDE_THE_DISKS: Final = ("features", "nodes", "day", "learned", "logged", "history", "backups")
+_OUTSIDE_THE_DISKS: Final = (
+    "features",
+    "nodes",
+    "day",
+    "learned",
+    "logged",
+    "history",
+    "backups",
+    "notified",
+    "are_targets_up",
+)
 """The fields of `State` that a rebuild leaves as they are."""
 
 
@@ -41,7 +51,7 @@ def import_configuration(request: Request) -> object:
 
 
 def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> str:
-    found, wanted = state.buckets.get(saved.name), saved.copy()
+    found, wanted = state.buckets.get(saved.name), replace(saved.copy(), generations={})
     if found is None:
         state.buckets[saved.name] = replace(wanted, objects={}, uploads={}, creation=request.now())
         return "created"
@@ -79,9 +89,9 @@ def _is_closed(bucket: Bucket) -> bool:
 def rebuild(request: Request) -> None:
     """All disks are lost when nothing is said to wait for the archive. The log is not on them."""
     lost = request.state
-    request.require(lost.archive_mode != "none" and lost.backups and not lost.hidden, "not prepared")
+    request.require(lost.archive_mode != "none" and lost.backups and not (lost.hidden or lost.outbox), "not prepared")
     request.state = State(**{name: getattr(lost, name) for name in _OUTSIDE_THE_DISKS})
-    for name, bucket in lost.buckets.items():
+    for name, bucket in (lost.outside | lost.buckets).items():
         if lost.is_logged(name):
             request.state.buckets[name] = bucket
         elif objects := {key: (_imported(request, bucket, key),) for key in bucket.objects if bucket.current(key)}:

@@ -20,7 +20,7 @@ PAST_READS: Final = {
 """The operations of S3 that can read at a sequence number, and the right that this needs."""
 
 
-@rule("s3:RestoreObject")
+@rule("s3:RestoreObject", is_idempotent=True)
 def restore_object(request: Request) -> Document:
     request.check((days := request["RestoreRequest"]["Days"]) > 0, INVALID)
     bucket, today = bucket_of(request), request.state.day
@@ -28,7 +28,7 @@ def restore_object(request: Request) -> Document:
     version = versions.authorized_version(request, "s3:RestoreObject", bucket)
     if version.restored_until is None:
         request.fail("403 InvalidObjectState")
-    bucket.update(request["Key"], replace(version, restored_until=today + days + 1))
+    versions.amend(request, bucket, "ObjectRestore:Completed", replace(version, restored_until=today + days + 1))
     return {} if version.restored_until > today else {"HTTPStatus": 202}
 
 
@@ -157,6 +157,7 @@ def restore_bucket(request: Request) -> Document:
     changed = [bool(own) for key, own in new.items() if own != bucket.objects.get(key)]
     if not request["dry_run"]:
         bucket.objects = {key: own for key, own in new.items() if own}
+        bucket.generations.clear()
     restored = OneOf(range(sum(changed), len(old) + 1))  # also those that differ in ways that users do not see
     return {"restored": restored, "deleted": changed.count(False), "unchanged": ANY, "locked": locked}
 
@@ -183,6 +184,7 @@ def set_logged_buckets(request: Request) -> None:
     """Nothing is moved: each name that is added or removed now stands for its bucket in the other store."""
     state = request.state
     request.require("log_tier" in state.features, "no log")
+    request.require(not state.outbox, "deliveries would wait for a hidden bucket")
     for name in sorted(request.require(set(state.logged) ^ set(request["names"]), "no change")):
         was_shown, was_hidden = state.buckets.pop(name, None), state.hidden.pop(name, None)
         state.buckets |= {name: was_hidden} if was_hidden else {}

@@ -85,7 +85,9 @@ def complete(request: Request) -> Document:
     request.check(all(len(part.body) >= PART_BYTES_MIN for part in parts[:-1]), "400 EntityTooSmall")
     body = b"".join(part.body for part in parts)
     request.check(request["MpuObjectSize"] in (None, len(body)), "400 InvalidRequest")
-    version = replace(upload.version, body=body, parts=parts, etag=_etag(request, parts), modified=request.now())
+    version = replace(
+        upload.version, body=body, parts=parts, etag=etag_of_parts(request, parts), modified=request.now()
+    )
     del bucket.uploads[request["UploadId"]]
     version = versions.write(request, bucket, upload.key, version)
     fields = {
@@ -146,7 +148,8 @@ def _add_part(request: Request, upload: Upload, body: bytes) -> Part:
     return part
 
 
-def _etag(request: Request, parts: tuple[Part, ...]) -> str | Chosen:
+def etag_of_parts(request: Request, parts: tuple[Part, ...]) -> str | Chosen:
+    """The ETag of an object with these parts."""
     if any(isinstance(part.etag, Chosen) for part in parts):
         return request.chosen("ETag")
     return f'"{hashlib.md5(b"".join(hashlib.md5(part.body).digest() for part in parts)).hexdigest()}-{len(parts)}"'

@@ -14,6 +14,7 @@ from tracegen.systems.amberio.model.access import is_allowed
 from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.principals import DENIED, principal_of
 from tracegen.systems.amberio.model.request import Request
+from tracegen.systems.amberio.model.rules import events
 from tracegen.systems.amberio.model.rules.limits import check_quota_for
 from tracegen.systems.amberio.model.state import MASTER_KEYS, NULL, Bucket, Checksum, Retention, Version
 from tracegen.systems.amberio.model.steps import ANONYMOUS, Chosen, Document, Moment
@@ -100,8 +101,14 @@ def write(request: Request, bucket: Bucket, key: str, version: Version) -> Versi
         until = Moment(request.state.day + default["Days"], request.chosen("RetainUntil"))
         version = replace(version, retention=Retention(default["Mode"], until))
     version = replace(version, id=_new_id(request, bucket))
-    bucket.add(key, version)
+    event = f"ObjectCreated:{events.CREATIONS.get(request.step.name, 'Put')}"
+    bucket.add(key, version := events.report(request, bucket, key, event, version))
     return version
+
+
+def amend(request: Request, bucket: Bucket, event: str, version: Version) -> None:
+    """Change a version of the request's key in its place."""
+    bucket.update(request["Key"], events.report(request, bucket, request["Key"], event, version))
 
 
 def _new_id(request: Request, bucket: Bucket) -> str | Chosen:
@@ -133,13 +140,21 @@ def _encryption(request: Request, bucket: Bucket) -> Document:
 # -- deleting, and object lock (docs/operate/object-lock.md)
 
 
-def delete_current(request: Request, bucket: Bucket, key: str) -> Version | None:
+def delete_current(request: Request, bucket: Bucket, key: str, kind: str = "ObjectRemoved") -> Version | None:
     """Delete an object. With versioning, that adds a delete marker, which is returned."""
-    if not bucket.versioning:
-        bucket.remove(key, NULL)
+    if not bucket.versioning and all(each.id == NULL for each in bucket.objects.get(key, ())):
+        remove(request, bucket, key, NULL, kind)
         return None
     bucket.add(key, marker := Version(id=_new_id(request, bucket), is_marker=True, modified=request.now()))
+    events.report(request, bucket, key, f"{kind}:DeleteMarkerCreated", marker)
     return marker
+
+
+def remove(request: Request, bucket: Bucket, key: str, version_id: str | Chosen, kind: str = "ObjectRemoved") -> None:
+    """Remove a version permanently, if it exists. `kind` is that of the event."""
+    if version := bucket.find(key, version_id):
+        bucket.remove(key, version_id)
+        events.report(request, bucket, key, f"{kind}:Delete", version)
 
 
 def check_lock(request: Request, bucket: Bucket, retention: Retention | None = None) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.systems.amberio.sequences.actions import lakehouse, limits, nodes, recovery
+from tracegen.systems.amberio.sequences.actions import bucket_rules, lakehouse, limits, nodes, recovery
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
@@ -15,6 +15,8 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "CheckAuditLog": limits.check_audit_log,
     "CheckRateLimits": limits.check_rate_limits,
     "CreateWarehouse": lakehouse.create_warehouse,
+    "SwitchTargets": bucket_rules.switch_targets,
+    "CheckAccessLog": bucket_rules.check_access_log,
     "PassDays": nodes.pass_days,
     "RestartAll": nodes.restart_all,
 }

@@ -8,9 +8,10 @@ from typing import Any, Final
 from urllib.parse import quote, unquote_plus
 from xml.etree import ElementTree
 
+from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.rules.versions import digest
 from tracegen.systems.amberio.model.steps import Document, Reply
-from tracegen.systems.amberio.sequences.clients import aws
+from tracegen.systems.amberio.sequences.clients import aws, forms
 from tracegen.systems.amberio.sequences.clients.sender import Sender, Unavailable
 from tracegen.systems.amberio.sequences.features import DOMAIN
 
@@ -29,6 +30,8 @@ _ENCODED: Final = ("Key", "Prefix", "Delimiter", "Marker", "NextMarker", "KeyMar
 
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     """See `Client`. The response to a list is the sum of all its pages."""
+    if name == "PostObject":
+        return await _post(sender, parameters)
     if name not in _PAGED:
         return await _request(sender, name, parameters)
     (limit, markers), whole = _PAGED[name], dict[str, Any]()
@@ -58,12 +61,26 @@ def operation_model(name: str) -> Any:
 
 async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
     operation = operation_model(name)
-    method, target, headers, body = aws.encode(operation, _completed(parameters))
+    method, target, headers, body = aws.encode(operation, completed(parameters))
     if operation.http_checksum.get("requestChecksumRequired"):
         headers["content-md5"] = digest("MD5", body)
     if sender.via == "virtual-host" and (bucket := parameters.get("Bucket")):
         headers["host"], target = f"{bucket}.{DOMAIN}", "/" + target.removeprefix(f"/{bucket}").removeprefix("/")
-    response = await sender.send(method, target, headers, body)
+    return decoded(sender, operation, await sender.send(method, target, headers, body))
+
+
+async def _post(sender: Sender, parameters: Document) -> Reply:
+    operation = operation_model("PutObject")
+    of_put = {name: value for name, value in completed(parameters).items() if name not in forms.OWN}
+    response = await forms.post(sender, parameters, *aws.encode(operation, of_put)[2:])
+    if response.status >= 400:
+        return decoded(sender, operation, response)
+    own = {"HTTPStatus": response.status, "Location": response.headers[b"location"].decode().partition("?")[0]}
+    return Reply(decoded(sender, operation, Response(200, response.headers, b"")).document | own)
+
+
+def decoded(sender: Sender, operation: Any, response: Response) -> Reply:
+    """A response as the model predicts it. Raises Unavailable."""
     reply = aws.decode(operation, response, sender.deployment)
     if reply.error in ("409 OperationAborted", "409 ConditionalRequestConflict"):
         raise Unavailable(reply.error, is_unknown=False)
@@ -74,7 +91,7 @@ async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
         raise Unavailable("some keys may not be deleted", is_unknown=True)
     for field in _NOT_MODELLED:
         document.pop(field, None)
-    if name == "GetBucketLocation":
+    if operation.name == "GetBucketLocation":
         document["LocationConstraint"] = ElementTree.fromstring(response.body).text
     if "Policy" in document:
         document["Policy"] = json.loads(document["Policy"])
@@ -85,7 +102,8 @@ async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
     return reply
 
 
-def _completed(parameters: Document) -> Document:
+def completed(parameters: Document) -> Document:
+    """The parameters with those that boto3 adds."""
     sent = dict(parameters)
     if source := sent.get("CopySource"):
         version = f"?versionId={source['VersionId']}" if "VersionId" in source else ""

@@ -5,15 +5,18 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from email.utils import formatdate
 from hashlib import sha256
 from typing import Any, Final, NamedTuple
+from urllib.parse import urlencode
 
 from awscrt import auth, http
 
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.model.state import REGION
-from tracegen.systems.amberio.model.steps import Reply
+from tracegen.systems.amberio.model.steps import ROOT, Reply
+from tracegen.systems.amberio.sequences.clients import signatures
 from tracegen.systems.amberio.sequences.deployment import Deployment
 
 TIMEOUT_S: Final = 20.0
@@ -28,6 +31,9 @@ class AccessKey(NamedTuple):
     id: str
     secret: str
     session_token: str | None = None
+
+
+ROOT_KEY: Final = AccessKey(ROOT, f"secret-of-{ROOT}")
 
 
 class Unavailable(Exception):
@@ -55,10 +61,20 @@ class Sender:
         headers = {"host": "localhost", **headers}
         if self.key and self.via in ("sigv4", "presigned"):
             target, headers = self._signed(self.key, method, target, headers, body, service)
-        elif self.key:
-            names = ("x-access-key", "x-secret-key", "x-amz-security-token")
-            headers |= {name: value for name, value in zip(names, self.key, strict=True) if value}
+        elif self.key and self.via in ("sigv2", "presigned-v2"):
+            target, headers = self._signed_v2(self.key, method, target, headers)
+        elif self.key and self.via in signatures.CHUNKED:
+            headers, body = self._chunked(self.key, target, headers, body)
+        else:
+            headers |= self.plain_credentials()
         return await self.send_unsigned(method, target, headers, body)
+
+    def plain_credentials(self) -> dict[str, str]:
+        """Headers with the secret itself. Only the keys in the keys file have bearer tokens."""
+        if self.key and self.via == "bearer" and self.key.secret == f"secret-of-{self.key.id}":
+            return {"authorization": f"Bearer the-bearer-token-of-{self.key.id}"}
+        names = ("x-access-key", "x-secret-key", "x-amz-security-token")
+        return {name: value for name, value in zip(names, self.key or (), strict=False) if value}
 
     async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
         """Send a request as it is. Raises Unavailable."""
@@ -92,13 +108,39 @@ class Sender:
             date=datetime.fromtimestamp(self.deployment.now_s(), UTC),
             use_double_uri_encode=False,
             should_normalize_uri_path=False,
-            signed_body_value=UNSIGNED if in_query else sha256(body).hexdigest(),
+            signed_body_value=UNSIGNED if in_query else signatures.CHUNKED.get(self.via) or sha256(body).hexdigest(),
             signed_body_header_type=auth.AwsSignedBodyHeaderType(not in_query),
             expiration_in_seconds=900,
         )
         request = http.HttpRequest(method, target, http.HttpHeaders(list(headers.items())))
         signed = auth.aws_sign_request(request, config).result()
         return signed.path, {name.lower(): value for name, value in signed.headers}
+
+    def _signed_v2(
+        self, key: AccessKey, method: str, target: str, headers: dict[str, str]
+    ) -> tuple[str, dict[str, str]]:
+        if key.session_token:
+            headers["x-amz-security-token"] = key.session_token
+        now_s = int(self.deployment.now_s())
+        date = formatdate(now_s, usegmt=True) if self.via == "sigv2" else str(now_s + 900)
+        signature = signatures.version_2(key.secret, signatures.text_of_version_2(method, target, headers, date))
+        if self.via == "sigv2":
+            return target, headers | {"date": date, "authorization": f"AWS {key.id}:{signature}"}
+        query = urlencode({"AWSAccessKeyId": key.id, "Expires": date, "Signature": signature})
+        return target + ("&" if "?" in target else "?") + query, headers
+
+    def _chunked(
+        self, key: AccessKey, target: str, headers: dict[str, str], body: bytes
+    ) -> tuple[dict[str, str], bytes]:
+        checksum, trailer = next((name for name in headers if name.startswith("x-amz-checksum-")), ""), ""
+        if checksum and self.via != "signed-chunks":
+            headers["x-amz-trailer"], trailer = checksum, f"{checksum}:{headers.pop(checksum)}"
+        elif self.via == "signed-trailer":
+            self.via = "signed-chunks"
+        headers["content-encoding"] = f"aws-chunked,{headers.get('content-encoding', '')}".strip(",")
+        headers["x-amz-decoded-content-length"] = str(len(body))
+        _, headers = self._signed(key, "PUT", target, headers, b"", "s3")
+        return headers, signatures.chunks(key.secret, headers, body, trailer)
 
 
 Client = Callable[[Sender, str, dict[str, Any]], Awaitable[Reply]]

@@ -5,9 +5,13 @@ from typing import Final
 
 from tracegen.systems.amberio.sequences.clients import (
     admin,
+    grpc,
+    http,
     iceberg,
+    native,
     s3,
     sharing,
+    targets,
     tiers,
 )
 from tracegen.systems.amberio.sequences.clients.sender import Client
@@ -17,6 +21,10 @@ CLIENTS: Final[Mapping[str, Client]] = {
     "past": tiers.call_past,
     "archive": tiers.call_archive,
     "invalid": lambda sender, _, given: s3.call(sender, given["name"], given["valid"] | given["wrong"]),
+    "native": native.call,
+    "grpc": grpc.call,
+    "http": http.call,
+    "targets": targets.call,
     "admin": admin.call,
     "iceberg": iceberg.call,
     "sharing": sharing.call,

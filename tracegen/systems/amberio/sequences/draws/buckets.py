@@ -7,7 +7,7 @@ from tracegen.systems.amberio.model.principals import account_id
 from tracegen.systems.amberio.model.rules.buckets import NEVER_SET
 from tracegen.systems.amberio.model.rules.lifecycle import COLD_CLASSES
 from tracegen.systems.amberio.model.state import REGION
-from tracegen.systems.amberio.model.steps import Document, Moment
+from tracegen.systems.amberio.model.steps import ROOT, Document, Moment
 from tracegen.systems.amberio.sequences.draws.access import OWNERSHIPS, acl
 from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, TAGS, Draw, draws, without_none
 from tracegen.systems.amberio.sequences.draws.objects import MODES
@@ -40,8 +40,11 @@ def any_configuration(draw: Draw) -> Document:
 
 @draws("s3:CreateBucket", weight=1.5)
 def create_bucket(draw: Draw) -> Document:
+    name = draw.pick(*BUCKETS, *draw.state.outside)
+    if name in draw.state.outside and draw.maybe(0.7):
+        draw.account = ROOT
     return {
-        "Bucket": draw.pick(*BUCKETS),
+        "Bucket": name,
         "ObjectLockEnabledForBucket": draw.uses("object_lock", 0.6) or None,
         "ObjectOwnership": draw.pick(*OWNERSHIPS) if draw.uses("acls") else None,
         "CreateBucketConfiguration": {"Tags": tag_set(draw.pick(*TAGS))} if draw.uses("bucket_settings") else None,
@@ -139,6 +142,8 @@ def _lifecycle_rule(draw: Draw) -> Document:
             {"Expiration": {"ExpiredObjectDeleteMarker": True}},
             {"AbortIncompleteMultipartUpload": {"DaysAfterInitiation": days}},
         ]
+    if "replication" in draw.state.features:  # what expires as soon as it is written would race with its replication
+        actions = [each for each in actions if "Expiration" not in each or "Days" in each["Expiration"]]
     if draw.uses("eviction", 0.4) or draw.maybe(0.02):
         when: Document = draw.pick({"Days": days - 1}, {"Date": Moment(draw.state.day)})
         actions = [{"Transitions": [{**when, "StorageClass": draw.pick(*COLD_CLASSES)}]}]

@@ -1,5 +1,6 @@
 """Usage, quotas, rate limits and the audit log."""
 
+from tracegen.systems.amberio.model.rules.events import destination_of
 from tracegen.systems.amberio.model.rules.limits import usage
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Document
 from tracegen.systems.amberio.sequences.draws.draw import Draw, draws
@@ -15,6 +16,8 @@ draws("operator:CheckAuditLog", weight=1.5, feature="audit")(lambda _: {})
 def put_quota(draw: Draw) -> Document:
     """Near the usage, or the same as an earlier one."""
     used = usage(bucket := draw.bucket())
+    if bucket.name in map(destination_of, draw.state.buckets.values()):
+        return {"bucket": bucket.name}  # which replicas would fit depends on their order
     size = {"bytes_max": used["size_bytes"] + draw.pick(0, 10, 1000, 70_000)}
     count = {"objects_max": used["versions"] + draw.pick(0, 1, 3)}
     return {"bucket": bucket.name, **draw.pick({}, size, count, size | count, {"objects_max": 3}, {"objects_max": 3})}

@@ -1,0 +1,86 @@
+"""Which targets must get a change of an object (docs/operate/notifications.md, replication.md)."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Final
+from urllib.parse import quote_plus
+
+from tracegen.systems.amberio.model.policies import is_like
+from tracegen.systems.amberio.model.principals import principal_of
+from tracegen.systems.amberio.model.request import Request
+from tracegen.systems.amberio.model.state import NULL, Bucket, Delivery, Version
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Document
+
+ENABLED: Final = {"Status": "Enabled"}
+CREATIONS: Final = {"PostObject": "Post", "CopyObject": "Copy", "CompleteMultipartUpload": "CompleteMultipartUpload"}
+AMENDMENTS: Final = ("ObjectTagging", "ObjectRetention", "ObjectLegalHold")
+"""The changes of a version that are replicated."""
+
+
+def report(request: Request, bucket: Bucket, key: str, event: str, version: Version) -> Version:
+    """Add the deliveries of a change to the outbox. Returns its version with the status of replication."""
+    for subscription in subscriptions(bucket):
+        rules = subscription.get("Filter", {}).get("Key", {}).get("FilterRules", ())
+        fits = all((key.startswith if each["Name"] == "prefix" else key.endswith)(each["Value"]) for each in rules)
+        if fits and any(is_like(f"s3:{event}", pattern) for pattern in subscription["Events"]):
+            record = {"configurationId": subscription["Id"], **_record(request, bucket, key, event, version)}
+            request.state.outbox.append(Delivery(bucket.name, key, event, version.id, record=record))
+    if request.step.via == "replica":
+        return replace(version, replication="REPLICA")
+    selecting = (
+        each for each in bucket.settings.get("replication", {}).get("Rules", ()) if selects(each, key, version)
+    )
+    rule = max(selecting, key=lambda each: each.get("Priority", 0), default=None)
+    if not rule or not _is_replicated(rule, event, version):
+        return version
+    request.state.outbox.append(Delivery(bucket.name, key, event, version.id, destination=rule["Destination"]))
+    return replace(version, replication=version.replication or "PENDING")
+
+
+def subscriptions(bucket: Bucket) -> Iterator[Document]:
+    """Queues, topics and functions all mean the same."""
+    for of_kind in bucket.settings.get("notification", {}).values():
+        yield from of_kind
+
+
+def destination_of(bucket: Bucket) -> str:
+    """The name of the bucket that this one replicates to, or ""."""
+    rules = bucket.settings.get("replication", {}).get("Rules")
+    return rules[0]["Destination"]["Bucket"].rpartition(":")[2] if rules else ""
+
+
+def selects(rule: Document, key: str, version: Version) -> bool:
+    """Is a rule of lifecycle or replication enabled, and does its filter select this version?"""
+    wanted = rule.get("Filter", rule)
+    wanted = wanted.get("And", wanted)
+    tags = wanted.get("Tags", [wanted["Tag"]] if "Tag" in wanted else [])
+    return bool(
+        rule["Status"] == "Enabled"
+        and key.startswith(wanted.get("Prefix", ""))
+        and all(version.tags.get(tag["Key"]) == tag["Value"] for tag in tags)
+        and wanted.get("ObjectSizeGreaterThan", -1) < len(version.body) < wanted.get("ObjectSizeLessThan", 2**63)
+    )
+
+
+def _record(request: Request, bucket: Bucket, key: str, event: str, version: Version) -> Document:
+    account = "s3.amazonaws.com" if event.startswith("Lifecycle") else principal_of(request).account
+    is_removal = event.startswith(("ObjectRemoved", "LifecycleExpiration"))
+    return {
+        "eventName": event,
+        "principalId": "Anonymous" if account == ANONYMOUS else account,
+        "owner": bucket.owner,
+        "key": quote_plus(key, safe="/"),
+        "versionId": None if version.id == NULL else version.id,
+        **({} if is_removal else {"size": len(version.body), "eTag": version.etag}),
+    }
+
+
+def _is_replicated(rule: Document, event: str, version: Version) -> bool:
+    if event.startswith(AMENDMENTS):
+        return version.replication not in ("", "REPLICA")
+    if event == "ObjectRemoved:DeleteMarkerCreated":
+        return "Filter" not in rule or rule["DeleteMarkerReplication"] == ENABLED
+    with_kms = rule.get("SourceSelectionCriteria") == {"SseKmsEncryptedObjects": ENABLED}
+    return event.startswith("ObjectCreated") and (
+        with_kms if "SSEKMSKeyId" in version.encryption else not version.is_opaque
+    )

@@ -1,0 +1,81 @@
+"""The client of the native API. The invocation id is the write id."""
+
+import json
+from datetime import datetime
+from email.utils import format_datetime, parsedate_to_datetime
+from typing import Any, Final
+from urllib.parse import quote, urlencode
+
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.steps import Document, Reply
+from tracegen.systems.amberio.sequences.clients.admin import json_reply
+from tracegen.systems.amberio.sequences.clients.s3 import PAGES_MAX
+from tracegen.systems.amberio.sequences.clients.sender import Sender
+
+_ROUTES: Final = {
+    **{f"{verb}Blob": (verb.upper(), "blobs/{Bucket}/{Key}") for verb in ("Put", "Get", "Head", "Delete")},
+    **{f"{verb}Owner": (verb.upper(), "buckets/{Bucket}/owner") for verb in ("Put", "Get")},
+    "ListBlobs": ("GET", "blobs"),
+    "ListOwners": ("GET", "buckets"),
+    "ListNodes": ("GET", "nodes"),
+    "GetHealth": ("GET", "healthz"),
+    "GetSlot": ("GET", "slots/resolve?path={Bucket}/{Key}"),
+}
+_ARGUMENTS: Final = ("VersionId", "Versioned", "Start", "End", "Prefix", "Limit", "Exact", "Cursor")
+_HEADERS: Final = {
+    "ContentType": "content-type",
+    "ContentMD5": "content-md5",
+    "Range": "range",
+    "IfMatch": "if-match",
+    "IfNoneMatch": "if-none-match",
+    "IfModifiedSince": "if-modified-since",
+    "IfUnmodifiedSince": "if-unmodified-since",
+    "IfGeneration": "x-amberio-if-generation",
+    "ExpectedBucketOwner": "x-amz-expected-bucket-owner",
+}
+
+
+async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`. The response to a list is the items of all its pages."""
+    items = []
+    for _ in range(PAGES_MAX):
+        response = await _request(sender, name, parameters)
+        if name in ("GetBlob", "HeadBlob") and response.status < 300:
+            return Reply(_blob(sender, response))
+        if (reply := json_reply(response)).error:
+            return reply
+        if "items" not in reply.document:
+            return Reply(reply.document | {"idempotent_replay": None})
+        for item in reply.document["items"]:
+            time = item.get("updated_at")
+            items.append(item | {"updated_at": time and sender.deployment.moment_of(datetime.fromisoformat(time))})
+        if not reply.document["next_cursor"]:
+            return Reply(items)
+        parameters["Cursor"] = reply.document["next_cursor"]
+    return Reply(error=f"more than {PAGES_MAX} pages")
+
+
+async def _request(sender: Sender, name: str, parameters: Document) -> Response:
+    method, path = _ROUTES[name]
+    path = path.format(Bucket=parameters.get("Bucket"), Key=quote(parameters.get("Key", "")))
+    query = {each.removesuffix("Id").lower(): _text(parameters[each]) for each in _ARGUMENTS if each in parameters}
+    headers = {header: _text(parameters[each]) for each, header in _HEADERS.items() if each in parameters}
+    body = json.dumps({"owner": parameters["Owner"]}).encode() if name == "PutOwner" else parameters.get("Body", b"")
+    target = f"/_/api/v1/{path}?{urlencode(query, quote_via=quote)}".removesuffix("?")
+    return await sender.send(method, target, headers | {"x-amberio-write-id": sender.invocation_id}, body)
+
+
+def _text(value: object) -> str:
+    return (
+        format_datetime(value, usegmt=True) if isinstance(value, datetime) else "true" if value is True else str(value)
+    )
+
+
+def _blob(sender: Sender, response: Response) -> Document:
+    headers = {name.decode(): value.decode() for name, value in response.headers.items()}
+    return {
+        **{name: headers.get(name) for name in ("etag", "content-type", "content-range", "x-amberio-version")},
+        "last-modified": sender.deployment.moment_of(parsedate_to_datetime(headers["last-modified"])),
+        "generation": int(headers["x-amberio-generation"]),
+        "body": response.body,
+    }

@@ -1,0 +1,30 @@
+"""Reads what the targets of deliveries have got, as the manual tells a consumer to."""
+
+from typing import Any
+
+import msgspec
+
+from tracegen.systems.amberio.model.rules.deliveries import batches
+from tracegen.systems.amberio.model.steps import Document, Reply
+from tracegen.systems.amberio.sequences.clients.sender import Sender
+
+
+async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`. An event that arrives out of order is taken for a duplicate, and so is missing."""
+    if name == "GetBacklog":
+        return Reply(await sender.deployment.backlog(sender.node))
+    streams: dict[str, dict[str, Document]] = {}
+    for message in sender.deployment.targets.messages:
+        (record,) = msgspec.json.decode(message)["Records"]
+        bucket, about, subscription = (record["s3"][each] for each in ("bucket", "object", "configurationId"))
+        stream, sequencer = f"{bucket['name']}/{about['key']} {subscription}", about.pop("sequencer")
+        if stream.startswith(parameters["Prefix"]) and sequencer > max(streams.setdefault(stream, {}), default=""):
+            streams[stream][sequencer] = {
+                **about,
+                **record["userIdentity"],
+                "eventName": record["eventName"],
+                "configurationId": subscription,
+                "owner": bucket["ownerIdentity"]["principalId"],
+                "eTag": about.get("eTag") and f'"{about["eTag"]}"',
+            }
+    return Reply({stream: list(batches(tuple(records.values()))) for stream, records in streams.items()})

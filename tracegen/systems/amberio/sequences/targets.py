@@ -1,0 +1,74 @@
+"""The targets of deliveries: a webhook, and a store that passes its requests on to the cluster itself."""
+
+from collections.abc import Mapping
+from itertools import cycle
+from typing import Final
+
+from tornado.httpserver import HTTPServer
+from tornado.netutil import bind_sockets
+from tornado.web import Application, RequestHandler
+
+from tracegen.core.cluster import Cluster, Response
+from tracegen.systems.amberio.model.steps import ROOT
+from tracegen.systems.amberio.scripting import send_once
+
+TIMEOUT_S: Final = 5.0
+TRIES_MAX: Final = 8
+_UNAVAILABLE: Final = Response(503, {}, b"")
+
+
+class Targets:
+    """`is_paused`: the store takes nothing while a step is under way, as the model replicates a change at once."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.is_down = False
+        self.is_paused = False
+        self.messages: list[bytes] = []
+        self._listener: HTTPServer | None = None
+        self._url = ""
+        self._cluster = cluster
+        self._nodes = cycle(cluster.nodes)
+
+    def listen(self) -> str:
+        """The URL of both for real nodes on this machine. They are served until `close`."""
+        if self._listener is None:
+            self._listener = HTTPServer(Application([(".*", _Handler, {"targets": self})], log_function=lambda _: None))
+            self._listener.add_sockets(sockets := bind_sockets(0, "127.0.0.1"))
+            self._url = f"http://127.0.0.1:{sockets[0].getsockname()[1]}"
+        return self._url
+
+    def close(self) -> None:
+        if self._listener is not None:
+            self._listener.stop()
+
+    def notified(self, message: bytes) -> None:
+        """The webhook has got this message."""
+        self.messages.append(message)
+
+    async def replicated(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> Response:
+        """The response of the store, which signs for the root key itself."""
+        if self.is_down or (self.is_paused and "?uploadId" not in url):
+            return _UNAVAILABLE
+        headers = {**headers, "authorization": f"Bearer the-bearer-token-of-{ROOT}"}
+        for _ in range(TRIES_MAX):
+            response = await send_once(self._cluster, next(self._nodes), method, url, body, headers, TIMEOUT_S)
+            if response and response.status != 503:
+                return response
+        return _UNAVAILABLE
+
+
+class _Handler(RequestHandler):
+    def initialize(self, targets: Targets) -> None:
+        self._targets = targets
+
+    async def prepare(self) -> None:
+        request, own = self.request, ("host", "content-length", "expect", "connection", "transfer-encoding")
+        if request.path == "/" and not self._targets.is_down:
+            self._targets.notified(request.body)
+            return await self.finish()
+        headers = {name.lower(): value for name, value in request.headers.items() if name.lower() not in own}
+        response = await self._targets.replicated(str(request.method), str(request.uri), headers, request.body)
+        self.set_status(response.status)
+        for name in (each for each in response.headers if each.decode() not in own):
+            self.set_header(name.decode(), response.headers[name])
+        return await self.finish(response.body or None)
