@@ -6,7 +6,7 @@ from urllib.parse import quote, urlsplit, urlunsplit
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import versions
 from impl.api.s3.call import S3Call, xml_response
-from impl.api.s3.object import object_keys, objects
+from impl.api.s3.object import object_keys, objects, state_headers
 from impl.api.s3.object.object_keys import encryption_headers
 from impl.api.s3.wire import metadata
 from impl.api.s3.wire.checksums import Algorithm, algorithm_named
@@ -28,6 +28,7 @@ async def post(call: S3Call) -> Response:
     attributes = (*attributes, *metadata.of_checksum(body.checksum))
     written = await objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
     about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
+    about += state_headers.of_write(call, stored.size_bytes, attributes)
     return _response(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 
 
