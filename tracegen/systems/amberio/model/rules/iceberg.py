@@ -162,8 +162,10 @@ def _directory(level: Named) -> str:
 
 
 @rule("iceberg:AppendRows", "iceberg:UpdateTable", "iceberg:UpdateView", is_idempotent=True)
-def update(request: Request) -> Document:
-    return _commit(named(request), request.step.parameters)
+def update(request: Request) -> object:
+    """A retry gets the table as it is by then, perhaps with the snapshots of concurrent steps."""
+    shown = _commit(named(request), request.step.parameters)
+    return {**shown, "file": PRESENT, "snapshots": PRESENT} if request.step.is_concurrent else shown
 
 
 @rule("iceberg:CommitTransaction", is_idempotent=True)
