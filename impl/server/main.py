@@ -23,6 +23,7 @@ from impl.access.keys_file import POLL_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
 from impl.api.admin.relay import RELAY
 from impl.api.http.listener import ServerName
+from impl.api.iam.issuer_client import fetch_from_issuer
 from impl.api.monitoring.metrics import ProcessMetrics
 from impl.archive.opening import open_archive
 from impl.background import BackgroundTask, Job, JobGroup, every
@@ -139,6 +140,7 @@ def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, http_s
         listeners=listeners,
         access_keys=keys.ring,
         workers=workers,
+        issuer_client=fetch_from_issuer,
         delivery_client=RealDeliveryClient(),
         relay=relay.post,
         audit_directory=settings.audit.directory or directory / "audit",

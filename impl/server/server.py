@@ -38,6 +38,7 @@ from impl.api.admin.traces import TracesAdmin
 from impl.api.admin.volumes import VolumesAdmin
 from impl.api.console.api import ConsoleApi
 from impl.api.http.routes import Route
+from impl.api.iam.issuer_client import IssuerClient
 from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.membership import MembershipApi
 from impl.api.internal.replica import InternalApi
@@ -97,6 +98,7 @@ class Environment:
     listeners: Listeners
     access_keys: KeyRing
     workers: Workers
+    issuer_client: IssuerClient
     delivery_client: DeliveryClient
     relay: Callable[[Address, bytes], Awaitable[bytes]]
     """Posts an operation of the admin API to another node, and returns the body of the response."""
@@ -153,6 +155,7 @@ class Server(Collector):
             random=random,
             access_keys=environment.access_keys,
             workers=environment.workers,
+            issuer_client=environment.issuer_client,
             spool_directory=environment.spool_directory,
         )
         environment.reloads.register("master keys", master_keys, services.rotation.take_over, ("encryption.keys",))

@@ -14,6 +14,7 @@ from impl.access.iam.directory import Directory
 from impl.api.http.exchange import METHODS, Handler, Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.api.iam.api import IamApi
+from impl.api.iam.issuer_client import IssuerClient
 from impl.api.iceberg.errors import error_response
 from impl.api.native.api import NativeApi
 from impl.api.native.guard import AccessGuard
@@ -54,6 +55,7 @@ class Services:
         random: Random,
         access_keys: KeyRing,
         workers: Workers,
+        issuer_client: IssuerClient,
         spool_directory: Path | None,
     ) -> None:
         s3 = settings.s3
@@ -69,7 +71,7 @@ class Services:
 
         self.directory = directory = Directory(node, access_keys, self.keys, clock, random)
         self.verifier = verifier = Verifier(access_keys, s3.region, clock, s3.simple_keys, s3.signature_v2, directory)
-        self.iam = IamApi(node, verifier, settings.access.oidc_issuers)
+        self.iam = IamApi(node, verifier, settings.access.oidc_issuers, issuer_client)
 
         self.buckets = buckets = Buckets(
             node, clock, random, s3.region, directory=directory, encryption=encryption, writers=writers, quotas=quotas

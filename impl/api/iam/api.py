@@ -18,6 +18,7 @@ from impl.access.iam.records import Tenant
 from impl.api.http.exchange import JSON_TYPE, HeaderPairs, Request, Response, read_body
 from impl.api.iam import entities, sts, tenants
 from impl.api.iam.call import IamCall
+from impl.api.iam.issuer_client import IssuerClient
 from impl.api.iam.operations import ACTIONS, check_not_narrowed, perform
 from impl.api.iam.wire import IamResult, Parameters, as_json, as_xml
 from impl.api.s3.wire import error_responses
@@ -48,12 +49,14 @@ _LEFT_TO_SESSIONS: Final = {
 class IamApi:
     """IAM and STS on one node. `issuers` are the URLs that accounts may register as OpenID Connect providers."""
 
-    def __init__(self, node: ObjectNode, verifier: Verifier, issuers: tuple[str, ...] = ()) -> None:
+    def __init__(
+        self, node: ObjectNode, verifier: Verifier, issuers: tuple[str, ...], issuer_client: IssuerClient
+    ) -> None:
         assert verifier.directory is not None
         self._verifier = verifier
         self._directory = verifier.directory
         self._issuers = issuers
-        self._sts = sts.Sts(self._directory, issuers)
+        self._sts = sts.Sts(self._directory, issuers, issuer_client)
         self._tenants = tenants.Tenants(node, self._directory)
         self._changes = PathQueues()
 

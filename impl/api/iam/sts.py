@@ -28,6 +28,7 @@ from impl.access.policy import parse_trust
 from impl.access.policy_conditions import Context, of_requested_tags
 from impl.access.principal import Principal
 from impl.api.iam.call import IamCall, check_quota, keys_of_entity, requested_tags
+from impl.api.iam.issuer_client import IssuerClient
 from impl.api.iam.keys import limiting_policy
 from impl.api.iam.policies import ATTACHED_MAX
 from impl.api.iam.session_attributes import (
@@ -51,9 +52,10 @@ _ROLE_ARN: Final = re.compile(r"arn:aws:iam::([0-9]{12}):role/.+")
 class Sts:
     """The actions of STS on one node. `issuers` are the URLs that web identities may come from."""
 
-    def __init__(self, directory: Directory, issuers: tuple[str, ...]) -> None:
+    def __init__(self, directory: Directory, issuers: tuple[str, ...], issuer_client: IssuerClient) -> None:
         self._directory = directory
         self._allowed_issuers = issuers
+        self._issuer_client = issuer_client
 
     async def caller_identity(self, call: IamCall) -> IamResult:
         """GetCallerIdentity, which needs no permission."""
@@ -128,7 +130,7 @@ class Sts:
     def _issuers(self) -> "Issuers":
         from impl.api.iam.web_identity import Issuers
 
-        return Issuers(self._allowed_issuers, self._directory.clock)
+        return Issuers(self._allowed_issuers, self._directory.clock, self._issuer_client)
 
     async def _of_long_term_key(self, call: IamCall) -> IamSession:
         if call.identity.token:

@@ -4,18 +4,19 @@ Imported on first use, so that a node starts without loading the libraries.
 """
 
 import asyncio
+import math
 from collections import defaultdict
 from typing import Any, Final
 
 import jwt
 import msgspec
-import urllib3
 
 from impl.access.iam.account import Account
 from impl.access.iam.errors import ExpiredTokenException, IDPCommunicationError, InvalidIdentityToken
 from impl.access.iam.records import Provider
 from impl.access.policy_conditions import Context
 from impl.api.iam.call import provider_name
+from impl.api.iam.issuer_client import IssuerClient
 from impl.api.iam.session_attributes import SessionAttributes
 from impl.config.apis import is_secure
 from impl.environment import Clock
@@ -25,8 +26,6 @@ ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES25
 KEYS_KEPT_S: Final = 300.0
 FETCH_EVERY_S_MIN: Final = 5.0
 """Anybody can send a token with an unknown key id, and must not be able to flood the issuer that way."""
-FETCH_S_MAX: Final = 5.0
-DOCUMENT_BYTES_MAX: Final = 256 * 1024
 SKEW_S: Final = 60
 
 
@@ -38,6 +37,20 @@ class WebIdentity(msgspec.Struct, frozen=True):
     audience: str
     claims: Context
     attributes: SessionAttributes
+
+
+class _Times(msgspec.Struct, frozen=True):
+    """When a token is valid. PyJWT would compare these with the system's clock, not with the node's."""
+
+    exp: float
+    nbf: float = 0
+    iat: float = 0
+
+    def check(self, now_s: float) -> None:
+        if not all(map(math.isfinite, (self.exp, self.nbf, self.iat))) or max(self.nbf, self.iat) > now_s + SKEW_S:
+            raise InvalidIdentityToken("The web identity token is not valid yet, or its times are not numbers.")
+        if self.exp <= now_s - SKEW_S:
+            raise ExpiredTokenException("Token expired")
 
 
 class _Published:
@@ -52,7 +65,8 @@ class _Published:
 class Issuers:
     """The issuers at the `allowed` URLs."""
 
-    def __init__(self, allowed: tuple[str, ...], clock: Clock) -> None:
+    def __init__(self, allowed: tuple[str, ...], clock: Clock, client: IssuerClient) -> None:
+        self._client = client
         self._allowed = allowed
         self._clock = clock
         self._published: defaultdict[str, _Published] = defaultdict(_Published)
@@ -66,11 +80,14 @@ class Issuers:
                 raise InvalidIdentityToken(f"No OpenIDConnect provider found in your account for {url[:255]}")
             key = await self._key(url, jwt.get_unverified_header(token).get("kid"))
             claims = jwt.decode(
-                token, key, ALGORITHMS, {"require": ["exp", "sub", "aud"]}, audience=provider.client_ids, leeway=SKEW_S
+                token,
+                key,
+                ALGORITHMS,
+                {"require": ["exp", "sub", "aud"], "verify_exp": False, "verify_nbf": False, "verify_iat": False},
+                audience=provider.client_ids,
             )
-        except jwt.ExpiredSignatureError:
-            raise ExpiredTokenException("Token expired") from None
-        except (jwt.PyJWTError, RecursionError) as error:
+            msgspec.convert(claims, _Times, strict=False).check(self._clock.now_ms() / 1000)
+        except (jwt.PyJWTError, msgspec.ValidationError, RecursionError) as error:
             raise InvalidIdentityToken(f"The web identity token is not valid: {error}") from None
         audiences = [claims["aud"]] if isinstance(claims["aud"], str) else claims["aud"]
         audience = next(each for each in audiences if each in provider.client_ids)
@@ -84,7 +101,7 @@ class Issuers:
             is_wanted = key_id not in published.keys or now_s - published.fetched_s > KEYS_KEPT_S
             if is_wanted and now_s - published.tried_s > FETCH_EVERY_S_MIN:
                 try:
-                    published.keys, published.fetched_s = await asyncio.to_thread(_fetch_keys, url), now_s
+                    published.keys, published.fetched_s = await _fetch_keys(self._client, url), now_s
                 finally:
                     published.tried_s = self._clock.monotonic_s()
         if now_s - published.fetched_s > KEYS_KEPT_S:
@@ -94,21 +111,18 @@ class Issuers:
         return published.keys[key_id]
 
 
-def _fetch_keys(url: str) -> dict[str | None, jwt.PyJWK]:
+async def _fetch_keys(client: IssuerClient, url: str) -> dict[str | None, jwt.PyJWK]:
     try:
-        discovery = _fetch(f"{url.rstrip('/')}/.well-known/openid-configuration")
+        discovery = await _fetch(client, f"{url.rstrip('/')}/.well-known/openid-configuration")
         if discovery.get("issuer") != url or not is_secure(str(discovery.get("jwks_uri"))):
             raise IDPCommunicationError(f"The configuration of {url} names another issuer, or no https:// jwks_uri.")
-        return {key.key_id: key for key in jwt.PyJWKSet.from_dict(_fetch(discovery["jwks_uri"])).keys}
-    except (urllib3.exceptions.HTTPError, msgspec.DecodeError, jwt.PyJWTError) as error:
+        return {key.key_id: key for key in jwt.PyJWKSet.from_dict(await _fetch(client, discovery["jwks_uri"])).keys}
+    except (msgspec.DecodeError, jwt.PyJWTError) as error:
         raise IDPCommunicationError(f"The keys of {url} could not be fetched: {error}") from None
 
 
-def _fetch(url: str) -> dict[str, Any]:
-    with urllib3.request("GET", url, timeout=FETCH_S_MAX, retries=False, preload_content=False) as response:
-        if response.status != 200:
-            raise IDPCommunicationError(f"{url} returned status {response.status}.")
-        return msgspec.json.decode(response.read(DOCUMENT_BYTES_MAX), type=dict[str, Any])
+async def _fetch(client: IssuerClient, url: str) -> dict[str, Any]:
+    return msgspec.json.decode(await client(url), type=dict[str, Any])
 
 
 def _as_keys(provider: Provider, claims: dict[str, Any]) -> Context:

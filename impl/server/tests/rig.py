@@ -5,6 +5,7 @@ import atexit
 import msgspec
 
 from impl.access.credentials import Credentials, KeyRing
+from impl.api.iam.issuer_client import fetch_from_issuer
 from impl.environment import Clock, RealClock, RealRandom
 from impl.node.interface import ObjectNode
 from impl.node.tests.rig import SETTINGS
@@ -27,5 +28,6 @@ def services_over(
         random=RealRandom(),
         access_keys=KeyRing(keys),
         workers=WORKERS,
+        issuer_client=fetch_from_issuer,
         spool_directory=None,
     )

@@ -37,6 +37,7 @@ from tracegen.backends.sim.network import SimNetwork
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.errors import HarnessError, HitByAnotherFault
 from tracegen.systems.amberio.scripting import BrokenPromise
+from tracegen.systems.amberio.sim import issuer
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock, SimRandom, SimSpace
@@ -287,6 +288,7 @@ class SimNode:
             listeners=now,
             access_keys=KeyRing(self.access_keys),
             workers=SimWorkers(),
+            issuer_client=issuer.fetch,
             delivery_client=self.delivery_client,
             relay=self.relay,
             audit_directory=None,

@@ -1,0 +1,30 @@
+"""Fetches the documents that an OpenID Connect issuer publishes. The simulator replaces it."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from impl.access.iam.errors import IDPCommunicationError
+
+FETCH_S_MAX: Final = 5.0
+DOCUMENT_BYTES_MAX: Final = 256 * 1024
+
+IssuerClient = Callable[[str], Awaitable[bytes]]
+"""Returns the document at a URL. Raises IDPCommunicationError."""
+
+
+async def fetch_from_issuer(url: str) -> bytes:
+    """The `IssuerClient` of a real node."""
+    return await asyncio.to_thread(_fetch, url)
+
+
+def _fetch(url: str) -> bytes:
+    import urllib3
+
+    try:
+        with urllib3.request("GET", url, timeout=FETCH_S_MAX, retries=False, preload_content=False) as response:
+            if response.status != 200:
+                raise IDPCommunicationError(f"{url} returned status {response.status}.")
+            return response.read(DOCUMENT_BYTES_MAX)
+    except urllib3.exceptions.HTTPError as error:
+        raise IDPCommunicationError(f"{url} could not be fetched: {error}") from None

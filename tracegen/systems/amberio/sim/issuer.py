@@ -1,0 +1,36 @@
+"""The only OpenID Connect issuer that simulated nodes can reach."""
+
+import json
+from collections.abc import Mapping
+from hashlib import sha256
+from typing import Any, Final
+
+import jwt
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from jwt.algorithms import OKPAlgorithm
+
+from impl.access.iam.errors import IDPCommunicationError
+
+URL: Final = "https://issuer.test"
+PUBLISHED: Final = "published"
+
+
+async def fetch(url: str) -> bytes:
+    """See `IssuerClient`."""
+    key = {**OKPAlgorithm.to_jwk(_key(PUBLISHED).public_key(), as_dict=True), "kid": PUBLISHED}
+    documents = {
+        f"{URL}/.well-known/openid-configuration": {"issuer": URL, "jwks_uri": f"{URL}/keys"},
+        f"{URL}/keys": {"keys": [key]},
+    }
+    if url not in documents:
+        raise IDPCommunicationError(f"{url} is not simulated")
+    return json.dumps(documents[url]).encode()
+
+
+def token(claims: Mapping[str, Any], signer: str = PUBLISHED, key_id: str = PUBLISHED) -> str:
+    """An ID token. With another `signer` or `key_id`, it is forged."""
+    return jwt.encode(dict(claims), _key(signer), "EdDSA", {"kid": key_id})
+
+
+def _key(name: str) -> Ed25519PrivateKey:
+    return Ed25519PrivateKey.from_private_bytes(sha256(name.encode()).digest())
