@@ -138,7 +138,7 @@ ACTIONS: Final = {
     # -- what AWS has and this server does not
     "GetLoginProfile": IamAction(on_user_or_self, reports.no_login_profile),
     "DeleteLoginProfile": IamAction(on_user_or_self, reports.no_login_profile),
-    "ListInstanceProfilesForRole": IamAction(on(Role), partial(reports.nothing, "InstanceProfiles")),
+    "ListInstanceProfilesForRole": IamAction(on(Role), reports.no_instance_profiles),
     "ListMFADevices": IamAction(on_user_or_self, partial(reports.nothing, "MFADevices")),
     "ListServiceSpecificCredentials": IamAction(
         on_user_or_self, partial(reports.nothing, "ServiceSpecificCredentials")

@@ -46,14 +46,21 @@ def aliases(call: IamCall) -> IamResult:
 
 
 def nothing(member: str, call: IamCall) -> IamResult:
-    """Lists what cannot exist here. Terraform asks for these before it deletes a user or a role."""
+    """Lists what a user cannot have here. Terraform asks for these before it deletes one. Raises NoSuchEntity."""
+    call.user()
     return call.page(member, (), str)
+
+
+def no_instance_profiles(call: IamCall) -> IamResult:
+    """ListInstanceProfilesForRole. Raises NoSuchEntity."""
+    call.entity(Role)
+    return call.page("InstanceProfiles", (), str)
 
 
 def no_virtual_devices(call: IamCall) -> IamResult:
     """ListVirtualMFADevices, whatever their status."""
     call.parameters.text("AssignmentStatus", "")
-    return nothing("VirtualMFADevices", call)
+    return call.page("VirtualMFADevices", (), str)
 
 
 def no_login_profile(call: IamCall) -> None:
