@@ -6,7 +6,7 @@ permissions boundary by adding that parameter to any call.
 
 from collections.abc import Callable
 
-from impl.access.iam.records import Entity, Provider, User
+from impl.access.iam.records import Entity, Provider, Role, User
 from impl.access.names import iam_arn
 from impl.access.policy_conditions import Context
 from impl.api.iam.call import NAMED_BY_ARN, IamCall, keys_of_entity, requested_tags
@@ -57,7 +57,8 @@ def on_user_or_self(call: IamCall) -> None:
 
 def on_source(call: IamCall) -> None:
     """For simulations of a user, group or role."""
-    call.require(call.parameters.text("PolicySourceArn"))
+    arn = call.parameters.text("PolicySourceArn")
+    call.require(arn, keys_of_entity(call.account.at(User, arn) or call.account.at(Role, arn)))
 
 
 def policy_arn(call: IamCall) -> Context:
