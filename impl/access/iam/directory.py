@@ -164,9 +164,9 @@ class _Lookup:
         for reference in session.roles:
             account, role = await self._entity(Role, reference)
             parent = principals.assumed(principals.of_holder(account, role, self._is_operator(account)), parent)
-        needs_records = any(limit.arns for limit in session.limits)
-        found = await self.account(account_id(parent.account)) if needs_records else None
-        principal = principals.of_session(found or Account(parent.account), parent, session)
+        if any(limit.arns for limit in session.limits):
+            await self.account(account_id(parent.account))  # not read yet for a federated user of a key in the file
+        principal = principals.of_session([each for each in self._accounts.values() if each], parent, session)
         return Identity(
             "", principal.account, principal.is_root and not principal.limits, principal, origin=session.origin
         )

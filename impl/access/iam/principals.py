@@ -1,9 +1,9 @@
 """Collects what the evaluator needs to know about a user, a role, a key or a session from its account. Pure."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from impl.access.iam.account import Account
+from impl.access.iam.account import BUILT_IN, Account
 from impl.access.iam.records import AccessKey, Group, ManagedPolicy, PolicyHolder, Role, User
 from impl.access.iam.sessions import IamSession, SessionPolicies
 from impl.access.names import account_id, sts_arn
@@ -24,7 +24,7 @@ def of_holder(account: Account, holder: PolicyHolder, is_operator: bool) -> Prin
         context["aws:username"] = holder.name
         holders += [account.get(Group, name) for name in holder.groups]
     policies = tuple(policy for each in holders for policy in _policies_of(account, each))
-    limits = (Limit(BOUNDARY, (_managed(account, holder.boundary),)),) if holder.boundary else ()
+    limits = (Limit(BOUNDARY, (_managed([account], holder.boundary),)),) if holder.boundary else ()
     names = frozenset({arn, holder.unique_id, bound_name(arn, holder.unique_id)})
     return Principal(account.name, arn, names, context, policies, limits, is_operator=is_operator)
 
@@ -35,7 +35,7 @@ def of_key(account: Account, key: AccessKey, is_operator: bool) -> Principal:
         owner = of_holder(account, account.get(User, key.user), is_operator)
     else:
         owner = of_account(account.name, key.name)
-    limits = (_limit(account, "key policy", SessionPolicies(key.policy)),) if key.policy else ()
+    limits = (_limit((), "key policy", SessionPolicies(key.policy)),) if key.policy else ()
     return replace(owner, names=owner.names | {key.name}, limits=(*owner.limits, *limits))
 
 
@@ -44,15 +44,18 @@ def assumed(role: Principal, caller: Principal) -> Principal:
     return replace(role, limits=(*role.limits, *caller.narrowing))
 
 
-def of_session(account: Account, parent: Principal, session: IamSession) -> Principal:
-    """A session of a role or of a key's owner: the parent's policies and limits, and further limits."""
+def of_session(accounts: Sequence[Account], parent: Principal, session: IamSession) -> Principal:
+    """A session of a role or of a key's owner: the parent's policies and limits, and further limits.
+
+    `accounts` have the managed policies of those limits: each belongs to the account in which it was set.
+    """
     arn = parent.arn
     context = {**parent.context, **session.context, **of_tags("aws:principaltag/", session.tags)}
     context |= {"aws:tokenissuetime": iso_time(session.issued_s), "aws:multifactorauthpresent": "false"}
     if session.name:
-        arn, unique_id = named_session(account.name, session)
+        arn, unique_id = named_session(parent.account, session)
         context["aws:userid"] = unique_id
-    limits = tuple(_limit(account, "session policy", policies) for policies in session.limits)
+    limits = tuple(_limit(accounts, "session policy", policies) for policies in session.limits)
     names = {arn, bound_name(arn, session.roles[-1].unique_id)} if session.roles else {arn}
     return replace(parent, arn=arn, names=parent.names | names, context=context, limits=(*parent.limits, *limits))
 
@@ -69,16 +72,16 @@ def _policies_of(account: Account, holder: PolicyHolder) -> Iterator[Policy]:
     for name, document in holder.inline.items():
         yield or_deny_all(parse_identity, document, f"policy {name} of {holder.kind} {holder.name}")
     for arn in holder.attached:
-        yield _managed(account, arn)
+        yield _managed([account], arn)
 
 
-def _managed(account: Account, arn: str) -> Policy:
-    policy = account.at(ManagedPolicy, arn)
+def _managed(accounts: Sequence[Account], arn: str) -> Policy:
+    policy = next(filter(None, (account.at(ManagedPolicy, arn) for account in accounts)), BUILT_IN.get(arn))
     if policy is None:
         return deny_all(arn, "missing")
     return or_deny_all(parse_identity, policy.versions[policy.default].document, f"policy {policy.name}")
 
 
-def _limit(account: Account, kind: str, policies: SessionPolicies) -> Limit:
+def _limit(accounts: Sequence[Account], kind: str, policies: SessionPolicies) -> Limit:
     inline = [or_deny_all(parse_identity, policies.document, f"the {kind}")] if policies.document else []
-    return Limit(kind, (*inline, *(_managed(account, arn) for arn in policies.arns)))
+    return Limit(kind, (*inline, *(_managed(accounts, arn) for arn in policies.arns)))
