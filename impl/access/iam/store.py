@@ -7,7 +7,7 @@ since. When that attribute is full, the next change writes a new snapshot.
 
 import asyncio
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, replace
 from typing import Final, Protocol
 
@@ -15,7 +15,7 @@ import msgspec
 
 from impl.access.iam.account import Account, Changes
 from impl.access.iam.errors import InvalidInput, LimitExceeded
-from impl.access.iam.records import AnyRecord
+from impl.access.iam.records import AnyRecord, Record
 from impl.access.names import account_id
 from impl.environment import Random
 from impl.errors import InternalError
@@ -125,6 +125,11 @@ class AccountStore:
         if head.body is not None:
             return head.body
         return b"".join([bytes(piece) async for piece in self._node.body(path, head, 0, head.size_bytes)])
+
+
+def records_in(body: bytes, journal: str | bytes) -> Mapping[str, Record]:
+    """The records in a register with this body and this journal. Raises DecodeError."""
+    return Account("", _SNAPSHOT.decode(body)).changed(dict(_JOURNAL.decode(journal))).records
 
 
 def _check_free_space(found: Revision, changes: Changes) -> None:

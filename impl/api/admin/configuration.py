@@ -202,12 +202,15 @@ class ConfigurationAdmin:
         )
         return _result(head)
 
-    def _opened(self, saved: Saved) -> tuple[bytes, dict[str, str | bytes]]:
-        """A register's content for comparisons: it is the same whichever master key has sealed its secrets."""
+    def _opened(self, saved: Saved) -> tuple[object, dict[str, str | bytes]]:
+        """A register's content for comparisons, whichever key has sealed it, and whichever changes led to it."""
         attributes: dict[str, str | bytes] = dict(saved.attributes)
         for name, text in saved.attributes:
             with suppress(BadSeal, KeyUnavailable):
                 attributes[name] = self._keys.keys.key_of(text).decrypt(text)
+        if "journal" in attributes:
+            with suppress(msgspec.DecodeError):
+                return accounts.records_in(saved.body, attributes["journal"]), attributes | {"journal": ""}
         return saved.body, attributes
 
     async def _saved(self, path: str, head: Head) -> Saved:
