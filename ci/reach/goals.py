@@ -35,6 +35,7 @@ class Goal(NamedTuple):
 
 
 EXCEPTIONS: Final[Mapping[str, list[Goal]]] = {
+    "no user has a password": [Goal(f"iam:{verb}LoginProfile", SUCCEEDS) for verb in ("Get", "Delete")],
     "no bucket can have such a configuration": [
         Goal(f"s3:{verb}Bucket{name}", SUCCEEDS) for verb in ("Get", "Delete") for name in NEVER_SET
     ],

@@ -245,7 +245,9 @@ class _Execution:
     async def _report_progress(self) -> None:
         while True:
             passed_s = (self._recorder.clock.now_us() - self._load_from_us) / 1e6
-            planned = f" of {self._schedule.duration_s:g}" if passed_s + PROGRESS_EVERY_S < self._schedule.duration_s else ""
+            planned = (
+                f" of {self._schedule.duration_s:g}" if passed_s + PROGRESS_EVERY_S < self._schedule.duration_s else ""
+            )
             load = f"load {passed_s:.0f}{planned} s, {self._recorder.operations} operations"
             self._context.notify("; ".join([load, *self._schedule.active.values()]))
             await asyncio.sleep(PROGRESS_EVERY_S)

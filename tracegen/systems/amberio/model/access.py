@@ -6,7 +6,7 @@ from urllib.parse import parse_qsl
 
 from tracegen.systems.amberio.model.patterns import ANY, Unordered
 from tracegen.systems.amberio.model.policies import EXISTING_TAG, is_public
-from tracegen.systems.amberio.model.principals import DENIED, canonical_id, principal_of
+from tracegen.systems.amberio.model.principals import DENIED, bound, canonical_id, principal_of
 from tracegen.systems.amberio.model.request import Request
 from tracegen.systems.amberio.model.state import Bucket, Grants, Version
 from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Moment
@@ -96,7 +96,7 @@ def is_allowed(
         f"{S3_ARN}{bucket.name}" if key is None else f"{S3_ARN}{bucket.name}/{key}",
         bucket.owner,
         {**(condition_keys(request) if keys is None else keys), **existing},
-        policy=policy,
+        policy=policy and bound(policy, bucket.bindings),
         is_granted=_is_granted(principal.account, action, bucket, version),
     )
 
@@ -186,8 +186,9 @@ def _is_granted(account: str, action: str, bucket: Bucket, version: Version | No
     if version is NEW_OBJECT and action == "s3:PutObjectAcl":
         action = "s3:PutObject"  # a grantee that may write an object may choose its ACL
     groups = (ALL_USERS,) if account == ANONYMOUS else (ALL_USERS, AUTHENTICATED)
-    names = (canonical_id(account), *(() if blocks(bucket, "IgnorePublicAcls") else groups))
-    names = names[account == ANONYMOUS :]  # it has the id of a bucket without an owner, but not its rights
+    # a grant to the owner is none to its users, nor to the anonymous user, who has the id of a bucket without an owner
+    itself = () if account in (bucket.owner, ANONYMOUS) else (canonical_id(account),)
+    names = (*itself, *(() if blocks(bucket, "IgnorePublicAcls") else groups))
     of_object = {*(version.grants or ()), *_private(version.owner or bucket.owner)} if version else ()
     return any(
         name in names and granted in (needed, "FULL_CONTROL") and action in actions

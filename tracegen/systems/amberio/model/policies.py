@@ -22,7 +22,7 @@ _ORDERS: Final = {
 }
 _EQUALITIES: Final = ("StringEquals", "StringEqualsIgnoreCase", "StringLike", "ArnEquals", "ArnLike", "IpAddress")
 _IDENTIFYING: Final = ("aws:PrincipalAccount", "aws:PrincipalArn", "aws:username", "aws:SourceIp")
-_VARIABLE: Final = re.compile(r"\$\{([^}]+)\}")
+_VARIABLE: Final = re.compile(r"\$\{([^},]+)(?:, '(.*?)')?\}")
 
 
 def effects(
@@ -33,7 +33,7 @@ def effects(
         statement["Effect"]
         for policy in policies
         for statement in policy["Statement"]
-        if _selects(statement, "Action", lambda pattern: is_like(action.lower(), pattern.lower()))
+        if _is_about(statement, action)
         and _selects(statement, "Resource", lambda pattern: is_like(resource, _expanded(pattern, keys)))
         and _selects(statement, "Principal", names.__contains__)
         and all(
@@ -44,6 +44,13 @@ def effects(
             for key, values in tested.items()
         )
     }
+
+
+def tested_keys(policies: Iterable[Document], action: str = "") -> set[str]:
+    """The keys of the conditions and variables in all statements, or in those about an action."""
+    statements = [each for policy in policies for each in policy["Statement"] if not action or _is_about(each, action)]
+    variables = {key for each in statements for text in listed(each) for key, _ in _VARIABLE.findall(text)}
+    return variables | {key for each in statements for tested in each.get("Condition", {}).values() for key in tested}
 
 
 def is_public(policy: Document) -> bool:
@@ -73,6 +80,10 @@ def is_like(text: str, pattern: str) -> bool:
     return bool(re.fullmatch(re.escape(pattern).replace(r"\*", ".*").replace(r"\?", "."), text, re.DOTALL))
 
 
+def _is_about(statement: Document, action: str) -> bool:
+    return _selects(statement, "Action", lambda pattern: is_like(action.lower(), pattern.lower()))
+
+
 def _selects(statement: Document, element: str, matches: Callable[[str], bool]) -> bool:
     if element in statement:
         return any(map(matches, listed(statement[element])))
@@ -80,8 +91,8 @@ def _selects(statement: Document, element: str, matches: Callable[[str], bool]) 
 
 
 def _expanded(pattern: str, keys: Document) -> str:
-    """A variable without a value matches nothing."""
-    return _VARIABLE.sub(lambda found: str(keys.get(found[1], "\0")), pattern)
+    """A variable without a value or a default matches nothing."""
+    return _VARIABLE.sub(lambda found: str(keys.get(found[1], found[2] or "\0")), pattern)
 
 
 def _holds(test: str, found: list[str], wanted: list[str]) -> bool:

@@ -97,7 +97,7 @@ class Rule(NamedTuple):
 
 
 RULES: Final[dict[str, Rule]] = {}
-_READS: Final = ("Get", "Head", "List", "Read", "Load", "Select", "Simulate")
+_READS: Final = ("Get", "Head", "List", "Read", "Load", "Select", "Simulate", "Decode")
 
 
 def rule(*operations: str, is_idempotent: bool = False) -> Callable[[RuleFunction], RuleFunction]:

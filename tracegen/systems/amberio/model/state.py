@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Self
 
+from tracegen.systems.amberio.model.identities import AccessKey, Entity, Session, Tenant
 from tracegen.systems.amberio.model.lakehouse import Entry, FileUrl, Recipient, SharedTable
 from tracegen.systems.amberio.model.patterns import Learned
 from tracegen.systems.amberio.model.steps import Caller, Chosen, Document, Moment
@@ -120,6 +121,8 @@ class Bucket(Mutable):
     versioning: str = ""
     grants: Grants | None = None
     settings: dict[str, Document] = field(default_factory=dict)
+    bindings: dict[str, Chosen] = field(default_factory=dict)
+    """The ids of the users and roles that its policy named when it was put, by ARN."""
     objects: dict[str, tuple[Version, ...]] = field(default_factory=dict)
     uploads: dict[str | Chosen, Upload] = field(default_factory=dict)
     generations: dict[str, Chosen] = field(default_factory=dict)
@@ -209,6 +212,12 @@ class State(Mutable):
     rate_limits: Document | None = None
     """None if they were never changed."""
     learned: Learned = field(default_factory=dict)
+    accounts: dict[str, Chosen] = field(default_factory=dict)
+    """The key of each account that has ever had a record in IAM. Its secrets are derived from that."""
+    tenants: dict[str, Tenant] = field(default_factory=dict)
+    entities: dict[Chosen, Entity] = field(default_factory=dict)
+    access_keys: dict[Chosen, AccessKey] = field(default_factory=dict)
+    sessions: dict[Caller, Session] = field(default_factory=dict)
     buckets: dict[str, Bucket] = field(default_factory=dict)
     outside: dict[str, Bucket] = field(default_factory=dict)
     """The blobs outside buckets, by the first segment of their paths."""

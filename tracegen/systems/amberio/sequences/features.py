@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
+from tracegen.systems.amberio.model.identities import ISSUERS
 from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
 from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, archive_mode
@@ -94,6 +95,12 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- access
     "policies": Feature(),
     "acls": Feature(),
+    "users": Feature(0.5),
+    "groups": Feature(),
+    "managed_policies": Feature(),
+    "sessions": Feature(),
+    "web_identity": Feature(sections={"access": {"oidc_issuers": list(ISSUERS)}}),
+    "tenants": Feature(),
     "signatures": Feature(),
     # -- rules of buckets
     "days": Feature(0.7),

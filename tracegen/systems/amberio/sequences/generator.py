@@ -15,7 +15,7 @@ from tracegen.systems.amberio.sequences import draws
 from tracegen.systems.amberio.sequences.clients.s3 import operation_model
 from tracegen.systems.amberio.sequences.clients.signatures import CHUNKED
 from tracegen.systems.amberio.sequences.draws.access import caller
-from tracegen.systems.amberio.sequences.draws.draw import DRAWS, PREREQUISITES, Draw
+from tracegen.systems.amberio.sequences.draws.draw import DRAWS, PREREQUISITES, Draw, Prerequisite
 from tracegen.systems.amberio.sequences.features import Setup
 
 for _module in pkgutil.iter_modules(draws.__path__):
@@ -41,6 +41,7 @@ class Generator:
     def __init__(self, setup: Setup) -> None:
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
         self.used: dict[int, set[str]] = {}
+        self._postponed: list[str] = []
         factors = {name: random.Random(f"{setup.seed}/{name}").choice((0.4, 1, 1, 2.5)) for name in self.operations}
         factors |= {name: max(FAVOURED_WEIGHT / DRAWS[name].weight, 2) for name in setup.favoured}
         self._weights = list(accumulate(DRAWS[name].weight * factor for name, factor in factors.items()))
@@ -55,12 +56,18 @@ class Generator:
     def _next(self, state: State, rng: random.Random, rival: Step | None = None) -> Step:
         while True:
             (operation,) = rng.choices(self.operations, cum_weights=self._weights)
+            if self._postponed and not rival:
+                operation = self._postponed.pop()
             if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
                 continue
             draw = Draw(rng, state, rival)
             if not rival and (missing := PREREQUISITES.get(DRAWS[operation].feature)) and draw.maybe(0.8):
                 operation = missing(state) or operation
-            step = self._step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
+            try:
+                step = self._step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
+            except Prerequisite as first:
+                self._postponed += [operation, str(first)]
+                continue
             if rival and draw.uses("concurrency", 1.0):
                 step = step.but(is_concurrent=True)
             if (not rival or _may_race(step)) and _is_kept(draw, step):

@@ -8,7 +8,7 @@ from tracegen.systems.amberio.model import access
 from tracegen.systems.amberio.model.access import S3_ARN, authorized_bucket, is_allowed, tag_set
 from tracegen.systems.amberio.model.patterns import Unordered
 from tracegen.systems.amberio.model.policies import is_public
-from tracegen.systems.amberio.model.principals import DENIED, account_id, canonical_id, principal_of
+from tracegen.systems.amberio.model.principals import DENIED, account_id, bind, canonical_id, principal_of
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.state import REGION, Bucket, State
 from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Step
@@ -55,13 +55,14 @@ def delete_bucket(request: Request) -> None:
 def list_buckets(request: Request) -> Document:
     principal = principal_of(request)
     request.require(principal.account != ANONYMOUS, DENIED)
-    sees_all = principal.may("s3:ListAllMyBuckets", "*", principal.account)
+    decision = principal.decide("s3:ListAllMyBuckets", f"{S3_ARN}*", principal.account)
+    request.require(decision != "explicitDeny", DENIED)
     shown = [
         {"Name": name, "CreationDate": bucket.created, "BucketRegion": REGION}
         for name, bucket in sorted(request.state.all_buckets.items())
         if name.startswith(request["Prefix"] or "") and request["BucketRegion"] in (None, REGION)
         if principal.is_root or bucket.owner == principal.account
-        if sees_all or is_allowed(request, "s3:ListBucket", bucket, keys={})
+        if decision == "allowed" or is_allowed(request, "s3:ListBucket", bucket, keys={})
     ]
     return {"Buckets": shown, "Owner": access.owner_document(principal.account), **request.given("Prefix")}
 
@@ -172,6 +173,7 @@ SETTINGS: Final[dict[str, Setting]] = {}
 
 
 def _check_policy(request: Request, bucket: Bucket) -> None:
+    bucket.bindings = bind(request, request["Policy"], "400 MalformedPolicy")
     request.check(not (is_public(request["Policy"]) and access.blocks(bucket, "BlockPublicPolicy")), DENIED)
 
 

@@ -5,8 +5,9 @@ from typing import Final
 
 from tracegen.systems.amberio.model.access import CANNED
 from tracegen.systems.amberio.model.patterns import Including, OneOf, Unordered
-from tracegen.systems.amberio.model.principals import DENIED, canonical_id, principal_of
+from tracegen.systems.amberio.model.principals import DENIED, account_id, canonical_id, principal_of
 from tracegen.systems.amberio.model.request import Request, rule
+from tracegen.systems.amberio.model.rules.iam import accounts
 from tracegen.systems.amberio.model.state import Bucket, Grants, Snapshot, State, Version
 from tracegen.systems.amberio.model.steps import ROOT, Document, Moment
 
@@ -21,6 +22,7 @@ _OUTSIDE_THE_DISKS: Final = (
     "logged",
     "history",
     "backups",
+    "sessions",
     "notified",
     "are_targets_up",
 )
@@ -47,7 +49,15 @@ def import_configuration(request: Request) -> object:
     state = request.state.copy() if request["dry_run"] else request.state
     if saved.rate_limits is not None and (state.rate_limits is None or request["replace"]):
         state.rate_limits = saved.rate_limits
-    return Including({f"/b/{name}": _restore(request, state, each, saved.day) for name, each in saved.buckets.items()})
+    results = {
+        f"/c/iam/{account_id(name)}": accounts.restore(state, saved, name, may_replace=request["replace"])
+        for name in saved.accounts
+    }
+    may_open = "different" not in results.values()
+    for name, each in saved.buckets.items():
+        is_withheld = not may_open and name in state.buckets and _is_closed(state.buckets[name])
+        results[f"/b/{name}"] = "withheld" if is_withheld else _restore(request, state, each, saved.day)
+    return Including(results)
 
 
 def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> str:
@@ -78,7 +88,7 @@ def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> s
 
 def _configuration(bucket: Bucket) -> object:
     settings = {name: each for name, each in bucket.settings.items() if each and each != {"Payer": "BucketOwner"}}
-    return bucket.owner, bucket.versioning, bucket.grants, settings
+    return bucket.owner, bucket.versioning, bucket.grants, settings, "policy" in settings and bucket.bindings
 
 
 def _is_closed(bucket: Bucket) -> bool:

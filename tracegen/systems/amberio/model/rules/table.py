@@ -26,8 +26,12 @@ from tracegen.systems.amberio.model.rules import (
     uploads,
     volumes,
 )
+from tracegen.systems.amberio.model.rules.iam import accounts, entities, sessions
 
 MODULES: Final = (
+    accounts,
+    entities,
+    sessions,
     buckets,
     listing,
     objects,

@@ -1,9 +1,11 @@
 """Callers, policies and ACLs."""
 
+import json
 from typing import Any, Final
 
 from tracegen.systems.amberio.model.access import ALL_USERS, AUTHENTICATED, CANNED, GRANT_HEADERS, S3_ARN, grantee
-from tracegen.systems.amberio.model.principals import account_id, canonical_id, iam_arn
+from tracegen.systems.amberio.model.identities import policy_of
+from tracegen.systems.amberio.model.principals import account_id, canonical_id, iam_arn, is_in_service, issued_keys
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Caller, Document
 from tracegen.systems.amberio.sequences.draws.draw import Draw, draws
 
@@ -19,6 +21,10 @@ CONDITIONS: Final = (
     ("", "aws:PrincipalAccount", _STRINGS, tuple(map(account_id, ACCOUNTS))),
     ("", "aws:PrincipalType", _STRINGS, ("Account", "User", "A*")),
     ("", "aws:PrincipalArn", ("ArnLike", "ArnNotLike"), ("arn:aws:iam::*:root", "arn:aws:iam::*:user/*")),
+    ("", "aws:PrincipalTag/class", _STRINGS, ("public", "secret")),
+    ("", "aws:SourceIdentity", _STRINGS, ("ann",)),
+    ("", "aws:MultiFactorAuthPresent", ("Bool",), ("false",)),
+    ("s3:ListBucket", "s3:prefix", _STRINGS, ("${aws:username}", "${aws:username, 'a'}/*")),
     ("", "aws:SecureTransport", ("Bool",), ("true", "false")),
     ("s3:ListBucket", "s3:prefix", _STRINGS, ("a", "a/*", "A/", "?")),
     ("s3:ListBucket", "s3:max-keys", ("NumericLessThan", "NumericGreaterThanEquals", "NumericNotEquals"), ("2",)),
@@ -36,13 +42,59 @@ CONDITIONS: Final = (
     ("s3:PutObject", "s3:object-lock-mode", _STRINGS, ("COMPLIANCE",)),
 )
 """An action, a condition key that applies to it, operators and values."""
+TENANTS: Final = ("acme", "globex", "initech")
+FLAWS: Final[tuple[Document, ...]] = (
+    *({"Effect": "allow"}, {"NotAction": "s3:*"}, {"Action": []}, {"Action": "GetObject"}, {"Resource": "photos"}),
+    *({"Principal": {"AWS": "a*"}}, {"Principal": {"Service": "s3"}}, {"Sid": float("nan")}),
+    *({"Resource": f"{S3_ARN}*/{keys}"} for keys in ("${", "${aws:TagKeys}", "?" * 1025)),
+    *({"Condition": {test: {"aws:username": "a"}}} for test in ("StringIs", "NullIfExists", "Null", "DateEquals")),
+    *({"Condition": {"Null": {key: "true"}}} for key in ("aws:colour", "ec2:Region", "iam:PolicyARN")),
+    *({"Condition": {"IpAddress": {"aws:SourceIp": each}}} for each in ((), "1.2.3.4/33")),
+    {"Condition": {"IpAddress": {}}},
+    {"Condition": {"DateEquals": {"aws:CurrentTime": "today"}}},
+    {"Effect": "Deny", "Condition": {"StringEquals": {"aws:SourceVpc": "vpc-1"}}},
+)
+"""Each makes a statement malformed in every kind of policy."""
 
 
 def caller(draw: Draw) -> Caller:
-    """Mostly the account that the step is about; others more often where they may have been given rights."""
-    if draw.maybe(0.5 if {"policies", "acls"} & draw.state.features else 0.15):
-        return draw.pick(ROOT, ANONYMOUS, ANONYMOUS, *ACCOUNTS, *ACCOUNTS)
-    return draw.account or ROOT
+    """Mostly the account that the step is about, or its users and sessions; others more often if they have rights."""
+    state, issued = draw.state, issued_keys(draw.state)
+    draw.needs(state.access_keys or "users" not in state.features or draw.maybe(0.95), "iam:CreateAccessKey")
+    if draw.maybe(0.5 if {"policies", "acls"} & state.features else 0.15):
+        chosen: Caller = draw.pick(ROOT, ANONYMOUS, ANONYMOUS, *ACCOUNTS, *ACCOUNTS)
+        chosen = draw.existing(issued, chosen, share=0.4)
+    else:
+        chosen = draw.account or ROOT
+        if chosen not in (ROOT, ANONYMOUS, *ACCOUNTS):
+            itself: list[Caller] = [
+                key_id for key_id, key in state.access_keys.items() if not key.user and key.status == "Active"
+            ]
+            chosen = next((each for each in itself if issued.get(each) == draw.account), ROOT)
+        expired = {key_id for key_id, each in state.sessions.items() if each.last_day < state.day}
+        own = (each for each, account in issued.items() if account == draw.account and each not in expired)
+        chosen = draw.existing(own, chosen, share=0.35)
+    if chosen in issued:
+        session = state.sessions.get(chosen)
+        draw.uses("web_identity" if session and session.provider else "sessions" if session else "users", 1.0)
+        draw.uses("tenants", issued[chosen] in state.tenants)
+    return chosen
+
+
+def any_account(draw: Draw) -> str:
+    """The owner of something new, which becomes the usual caller."""
+    in_service = (name for name in draw.state.tenants if is_in_service(draw.state, name))
+    draw.account = draw.existing(in_service, draw.account, share=0.4)
+    return draw.account
+
+
+def or_malformed(draw: Draw, policy: Document, action: str = "s3:GetObject") -> Document | str:
+    """Mostly this policy; else the text of one with a flaw in a statement about this action, or in the whole."""
+    if draw.maybe(0.75):
+        return policy
+    kept = {name: each for name, each in policy["Statement"][0].items() if name in ("Effect", "Principal", "Resource")}
+    flawed = json.dumps(policy_of({**kept, "Action": action, **draw.pick(*FLAWS)}))
+    return draw.sometimes("{", '{"Statement": []}', '{"Id": "a", "Id": "b"}', share=0.1) or flawed
 
 
 def s3_statement(draw: Draw, bucket: str) -> dict[str, Any]:
@@ -56,13 +108,16 @@ def s3_statement(draw: Draw, bucket: str) -> dict[str, Any]:
             {"Null": {key: draw.pick("true", "false")}} if draw.maybe(0.15) else {test: {key: draw.some(values, 2)}}
         )
     statement["Action" if action or draw.maybe(0.9) else "NotAction"] = action or draw.some(ACTIONS)
-    keys = draw.pick("*", "*", "*", "a/*", "a*", "?", "*b")
+    keys = draw.pick("*", "*", "*", "a/*", "a*", "?", "*b", "${aws:username}*")
     return statement | {"Resource": [f"{S3_ARN}{bucket}", f"{S3_ARN}{bucket}/{keys}"]}
 
 
 def principal(draw: Draw) -> object:
     """The principal of a statement in a resource's policy."""
-    account = draw.pick(*ACCOUNTS)
+    account = draw.pick(*(TENANTS if draw.uses("tenants") else ACCOUNTS))
+    entities = [each.arn for each in draw.state.entities.values() if each.kind in ("User", "Role")]
+    if entities and draw.maybe(0.4):
+        return {"AWS": draw.existing(entities, iam_arn(ACCOUNTS[0], "user/a"))}
     return "*" if draw.maybe(0.4) else {"AWS": draw.pick(iam_arn(account), account_id(account), account)}
 
 
@@ -70,7 +125,7 @@ def principal(draw: Draw) -> object:
 def put_policy(draw: Draw) -> Document:
     name = draw.bucket().name
     statements = [{"Principal": principal(draw), **s3_statement(draw, name)} for _ in range(draw.rng.randint(1, 4))]
-    return {"Bucket": name, "Policy": {"Version": "2012-10-17", "Statement": statements}}
+    return {"Bucket": name, "Policy": or_malformed(draw, policy_of(*statements))}
 
 
 @draws("s3:PutPublicAccessBlock", weight=0.5)

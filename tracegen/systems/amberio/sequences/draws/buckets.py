@@ -8,7 +8,7 @@ from tracegen.systems.amberio.model.rules.buckets import NEVER_SET
 from tracegen.systems.amberio.model.rules.lifecycle import COLD_CLASSES
 from tracegen.systems.amberio.model.state import REGION
 from tracegen.systems.amberio.model.steps import ROOT, Document, Moment
-from tracegen.systems.amberio.sequences.draws.access import OWNERSHIPS, acl
+from tracegen.systems.amberio.sequences.draws.access import OWNERSHIPS, acl, any_account
 from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, TAGS, Draw, draws, without_none
 from tracegen.systems.amberio.sequences.draws.objects import MODES
 
@@ -40,6 +40,7 @@ def any_configuration(draw: Draw) -> Document:
 
 @draws("s3:CreateBucket", weight=1.5)
 def create_bucket(draw: Draw) -> Document:
+    any_account(draw)
     name = draw.pick(*BUCKETS, *draw.state.outside)
     if name in draw.state.outside and draw.maybe(0.7):
         draw.account = ROOT

@@ -38,6 +38,10 @@ TAGS: Final[tuple[Document, ...]] = (
 Value = TypeVar("Value")
 
 
+class Prerequisite(Exception):
+    """The generator is to draw a step of this operation first, and then to try again."""
+
+
 class Draw:
     """The choices for one step. `account` usually sends it; `used` are the features that it exercises.
 
@@ -69,6 +73,11 @@ class Draw:
         """Mostly one that is there."""
         options = list(there)
         return self.rng.choice(options if options and self.maybe(share) else others)
+
+    def needs(self, is_there: object, operation: str) -> None:
+        """Unless something is there, mostly have this operation create it first."""
+        if not is_there and not self._rival and self.maybe(0.93):
+            raise Prerequisite(operation)
 
     def uses(self, feature: str, share: float = 0.3) -> bool:
         """Does this step use a feature? Never if the run does not have it."""

@@ -1,0 +1,191 @@
+"""What all calls of IAM and STS share: who may make them, the entity that they name, and how entities are shown."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import Any, Final
+
+from tracegen.systems.amberio.model.access import tag_set
+from tracegen.systems.amberio.model.identities import PROVIDER, Entity, Tenant
+from tracegen.systems.amberio.model.patterns import Unordered
+from tracegen.systems.amberio.model.principals import (
+    DENIED,
+    Principal,
+    entity_at,
+    iam_arn,
+    of_account,
+    principal_of,
+    tag_keys,
+)
+from tracegen.systems.amberio.model.request import RULES, Request
+from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.steps import ANONYMOUS, ROOT, Document
+
+ABSENT: Final = "404 NoSuchEntity"
+EXISTS: Final = "409 EntityAlreadyExists"
+IN_USE: Final = "409 DeleteConflict"
+OVER_QUOTA: Final = "409 LimitExceeded"
+INVALID: Final = "400 ValidationError"
+UNUSABLE: Final = "400 InvalidInput"
+MALFORMED: Final = "400 MalformedPolicyDocument"
+TRUST: Final = "AssumeRolePolicyDocument"
+QUOTAS: Final = {
+    **{"AccessKeysPerUser": 2, "GroupsPerUser": 10, "VersionsPerPolicy": 5},
+    **{"AttachedPoliciesPerUser": 10, "AttachedPoliciesPerGroup": 10, "AttachedPoliciesPerRole": 10},
+    **{"PolicySize": 6144, "UserPolicySize": 2048, "GroupPolicySize": 5120, "RolePolicySize": 10_240},
+}
+_FORMS: Final = {
+    **dict.fromkeys(("UserName", "GroupName", "RoleName", "PolicyName"), r"[\w+=,.@-]+"),
+    "Path": "/(.+/)?",
+    "RoleArn": r"arn:aws:iam::\d{12}:role/.+",
+    "MaxItems": r"[1-9]\d{0,2}|1000",
+    "Status": "Active|Inactive",
+    "SerialNumber": "(?!)",  # there are no MFA devices
+}
+_LEFT_TO_SESSIONS: Final = {
+    "GetSessionToken": ("GetCallerIdentity", "AssumeRole"),
+    "GetFederationToken": ("GetCallerIdentity",),
+}
+
+
+def for_each(kinds: Iterable[str], *names: str) -> list[str]:
+    """The operations with each kind of entity in the place of `{}`."""
+    return [f"iam:{name.format(kind)}" for kind in kinds for name in names]
+
+
+def kind_of(operation: str) -> str:
+    """The kind of entity that is an operation's resource."""
+    named = [kind for kind in (PROVIDER, "Group", "User", "Role", "Policy") if kind in operation]
+    return named[0] if named and "ForUser" not in operation else "User"
+
+
+def check_parameters(request: Request) -> None:
+    """Steps give a valid policy as a document, and a malformed one as a text."""
+    request.check(all(re.fullmatch(_FORMS[name], str(each)) for name, each in request.given(*_FORMS).items()), INVALID)
+    request.check(len({name.lower() for name in tags_of(request)}) == len(request["Tags"] or ()), UNUSABLE)
+    request.check(not any(isinstance(request[name], str) for name in ("Policy", "PolicyDocument", TRUST)), MALFORMED)
+
+
+def caller_of(request: Request) -> Principal:
+    """Admit a call. With our parameter Tenant, an operator acts as that tenant."""
+    caller, name = principal_of(request), request.step.name
+    request.require(caller.account != ANONYMOUS, "403 MissingAuthenticationToken")
+    if session := request.state.sessions.get(request.step.caller):
+        request.require(name in _LEFT_TO_SESSIONS.get(session.issued_by, [name]), DENIED)
+    check_parameters(request)
+    if request["Tenant"] or "Tenant" in name:
+        action = "admin:ManageTenant" if request["Tenant"] else f"admin:{name}"
+        request.require(caller.may(action, "*", ROOT) and not caller.is_narrowed, DENIED)
+    if request["Tenant"]:
+        tenant_of(request, request["Tenant"])
+        return of_account(request["Tenant"])
+    request.check(request.step.api == "sts" or RULES[request.step.operation].is_read or not caller.is_narrowed, DENIED)
+    return caller
+
+
+def authorize(request: Request, resource: str = "*", entity: Entity | None = None, action: str = "") -> str:
+    """Require the right of the operation's name, or another. Returns the caller's account."""
+    caller, keys = caller_of(request), keys_of(request, entity)
+    request.require(caller.may(action or request.step.operation, resource, caller.account, keys), DENIED)
+    return caller.account
+
+
+def keys_of(request: Request, entity: Entity | None) -> Document:
+    """The condition keys of a call about an entity."""
+    return {
+        **tag_keys("aws:ResourceTag", entity.tags if entity else {}),
+        **tag_keys("aws:RequestTag", tags_of(request)),
+        "aws:TagKeys": request["TagKeys"] or list(tags_of(request)),
+        "iam:PermissionsBoundary": request["PermissionsBoundary"] or (entity and entity.boundary),
+        "iam:PolicyARN": request["PolicyArn"] if request.step.name.startswith(("Attach", "Detach")) else None,
+    }
+
+
+def target(request: Request, name: str = "") -> Entity:
+    """The entity that a call is about. Only a caller with the right learns whether it exists."""
+    account, kind = caller_of(request).account, kind_of(request.step.name)
+    if arn := request["PolicySourceArn"] or request[f"{kind}Arn"]:
+        entity = entity_at(request.state, arn, account)
+    else:
+        entity = find(request.state, account, kind, name := name or request[f"{kind}Name"])
+        arn = entity.arn if entity else arn_of(account, kind, name)
+    authorize(request, arn, entity)
+    entity = request.require(entity, ABSENT)
+    request.check(entity.account == account or RULES[request.step.operation].is_read, UNUSABLE)
+    return entity
+
+
+def user_or_self(request: Request) -> tuple[str, Entity | None]:
+    """The account, and the user that a call names: by default the caller, which may be the account itself."""
+    caller = caller_of(request)
+    if not (request["UserName"] or caller.arns):
+        return authorize(request, iam_arn(caller.account)), None
+    return caller.account, target(
+        request, request.require(request["UserName"] or caller.keys.get("aws:username"), INVALID)
+    )
+
+
+def tenant_of(request: Request, name: str) -> Tenant:
+    """The tenant of this name, which may be suspended."""
+    tenant = request.state.tenants.get(name)
+    return tenant if tenant and tenant.status != "Deleted" else request.fail(ABSENT)
+
+
+def tags_of(request: Request) -> dict[str, str]:
+    """The tags that a call sets."""
+    return {tag["Key"]: tag["Value"] for tag in request["Tags"] or ()}
+
+
+def arn_of(account: str, kind: str, name: str, path: str = "/") -> str:
+    """The ARN of an entity that need not exist."""
+    return iam_arn(account, f"{'oidc-provider' if kind == PROVIDER else kind.lower()}{path}{name}")
+
+
+def every(state: State, account: str, *kinds: str) -> list[Entity]:
+    """An account's entities: all, or those of these kinds."""
+    return [each for each in state.entities.values() if each.account == account and (each.kind in kinds or not kinds)]
+
+
+def find(state: State, account: str, kind: str, name: str) -> Entity | None:
+    """The entity of this name, in any case."""
+    return next((each for each in every(state, account, kind) if each.name.lower() == name.lower()), None)
+
+
+def change(request: Request, entity: Entity, **changes: Any) -> Entity:
+    """Store an entity with these changes."""
+    changed = request.state.entities[entity.id] = replace(entity, **changes)
+    return changed
+
+
+def in_order(request: Request, entities: Iterable[Entity]) -> list[Entity]:
+    """Those that a list shows."""
+    below = (each for each in entities if each.path.startswith(request["PathPrefix"] or "/"))
+    return sorted(below, key=lambda each: each.name.lower())
+
+
+def holders(state: State, account: str, policy: Entity, usage: str | None = None) -> list[Entity]:
+    """The entities that use a policy: as PermissionsPolicy, as PermissionsBoundary, or as either."""
+    return [
+        each
+        for each in every(state, account)
+        if (policy.arn in each.attached and usage != "PermissionsBoundary")
+        or (policy.arn == each.boundary and usage != "PermissionsPolicy")
+    ]
+
+
+def shown(request: Request, entity: Entity, *, is_whole: bool = False) -> dict[str, Any]:
+    """An entity in a response. Lists leave out its tags and its boundary."""
+    document = {f"{entity.kind}Name": entity.name, f"{entity.kind}Id": entity.id, **entity.fields}
+    document |= {"Arn": entity.arn, "Path": entity.path, "CreateDate": entity.created}
+    if entity.versions:
+        account = caller_of(request).account
+        document |= {
+            "AttachmentCount": len(holders(request.state, account, entity, "PermissionsPolicy")),
+            "PermissionsBoundaryUsageCount": len(holders(request.state, account, entity, "PermissionsBoundary")),
+            "IsAttachable": True,
+            "UpdateDate": list(entity.versions.values())[-1].created,
+        }
+    if is_whole:
+        boundary = {"PermissionsBoundaryType": "Policy", "PermissionsBoundaryArn": entity.boundary}
+        document |= {"Tags": Unordered(tag_set(entity.tags)), "PermissionsBoundary": entity.boundary and boundary}
+    return document

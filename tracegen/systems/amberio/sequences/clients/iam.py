@@ -1,0 +1,91 @@
+"""The client of IAM and STS. botocore parses the responses that it knows; those of our own actions come as JSON."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime
+from typing import Any, Final
+from urllib.parse import unquote, urlencode
+
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.steps import Document, Reply
+from tracegen.systems.amberio.sequences.clients import aws
+from tracegen.systems.amberio.sequences.clients.sender import AccessKey, Sender
+from tracegen.systems.amberio.sequences.deployment import Deployment
+from tracegen.systems.amberio.sim import issuer
+
+PAGES_MAX: Final = 100
+
+
+async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`. The response to a list is the sum of all its pages."""
+    whole: dict[str, Any] = {}
+    for _ in range(PAGES_MAX):
+        if (reply := await _request(sender, "iam", name, parameters)).error:
+            return reply
+        is_truncated, parameters["Marker"] = reply.document.pop("IsTruncated", False), reply.document.pop("Marker", "")
+        lists = {field: each for field, each in reply.document.items() if isinstance(each, list)}
+        if sum(map(len, lists.values())) > parameters.get("MaxItems", 100):
+            return Reply(error="a page with more than MaxItems entries")
+        whole |= reply.document | {field: whole.get(field, []) + each for field, each in lists.items()}
+        if not is_truncated:
+            return Reply(whole)
+    return Reply(error=f"more than {PAGES_MAX} pages")
+
+
+async def call_sts(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`, and `model/rules/iam/sessions.py` for the parameters that AWS does not have."""
+    if claims := parameters.pop("Claims", None):
+        parameters["WebIdentityToken"] = issuer.token(claims, **parameters.pop("Forgery", {}))
+    if account := parameters.pop("DeniedTo", None):
+        denial = await _send(replace(sender, key=AccessKey(account, f"secret-of-{account}")), "iam", "ListTenants", {})
+        parameters["EncodedMessage"] = denial.headers[b"x-amberio-denial"].decode()
+    reply = await _request(sender, "sts", name, parameters)
+    if name == "GetCallerIdentity" and not reply.error:
+        reply.document["UserId"] = reply.document["UserId"].split(":")
+    return reply
+
+
+async def _request(sender: Sender, service: str, name: str, parameters: Document) -> Reply:
+    response = await _send(sender, service, name, parameters)
+    if "Tenant" not in name:
+        reply = aws.decode(aws.service_model(service).operation_model(name), response, sender.deployment)
+    elif error := (reply := Reply(json.loads(response.body))).document.get("Error"):
+        return Reply(error=f"{response.status} {error['Code']}", message=error["Message"])
+    return reply._replace(document=_decoded(sender.deployment, "", reply.document))
+
+
+async def _send(sender: Sender, service: str, name: str, parameters: Document) -> Response:
+    form = [("Action", name), *(pair for field, each in parameters.items() for pair in _flattened(field, each))]
+    accepted = "application/json" if "Tenant" in name else "*/*"
+    headers = {"content-type": "application/x-www-form-urlencoded", "accept": accepted}
+    return await sender.send("POST", "/", headers, urlencode(form).encode(), service)
+
+
+def _flattened(name: str, value: Any) -> Iterator[tuple[str, str]]:
+    """Not by botocore, which refuses our own parameters."""
+    if isinstance(value, list):
+        for number, each in enumerate(value, 1):
+            yield from _flattened(f"{name}.member.{number}", each)
+    elif isinstance(value, dict) and "Statement" not in value:
+        for field, each in value.items():
+            yield from _flattened(f"{name}.{field}", each)
+    else:
+        yield name, value if isinstance(value, str) else json.dumps(value)
+
+
+def _decoded(deployment: Deployment, name: str, value: Any) -> Any:
+    match name, value:
+        case _, dict():
+            return {field: _decoded(deployment, field, each) for field, each in value.items()}
+        case _, list():
+            return [_decoded(deployment, name, each) for each in value]
+        case "Document" | "PolicyDocument" | "AssumeRolePolicyDocument" | "DecodedMessage", _:
+            return json.loads(unquote(value))
+        case "CreateDate", str():
+            return deployment.moment_of(datetime.fromisoformat(value))
+        case "Expiration", _:
+            return round((deployment.time_of(*value).timestamp() - deployment.now_s()) / 3600)
+        case "AssumedRoleId" | "FederatedUserId", _:
+            return value.split(":")
+    return value
