@@ -173,7 +173,7 @@ class ConfigurationAdmin:
             found = buckets.of_head(wanted.name, head)
             if found.owner not in ("", wanted.owner) and not found.is_same(wanted):
                 return "different"  # another account has taken the name, and the objects are its own
-            created_ms = wanted.created_ms if found.is_placeholder else found.created_ms
+            created_ms = wanted.created_ms if found.is_placeholder and wanted.owner else found.created_ms
             wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=created_ms)
             if wanted == found:
                 return "same"
