@@ -17,7 +17,7 @@ from impl.archive.interface import ArchivedObject, ArchiveEntry
 from impl.background import BackgroundTask, Job
 from impl.config.tiers import ScanSettings
 from impl.errors import AmberioError, NotInArchive
-from impl.model import SYSTEM_START, Head, PathError, normalise_path
+from impl.model import LOGS_START, SYSTEM_START, Head, PathError, normalise_path
 from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
@@ -73,6 +73,7 @@ class Importer(Job):
         self._advanced = context.settings.advanced
         log_tier = context.settings.log
         self._reserved = () if log_tier.backend == "none" else (log_tier.prefix,)  # its files are not objects
+        self._log_record = LOGS_START + log_tier.name
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._settings = tier.settings
@@ -145,6 +146,8 @@ class Importer(Job):
     async def _import_page(self, generation: int) -> None:
         """Import the next page, then record the progress. If two nodes do so concurrently, its objects count once."""
         page = await self._archive.list(self._settings.key_prefix, self.progress.token, self._scan.page_size)
+        if any(each.key.removeprefix(self._settings.key_prefix).startswith(self._reserved) for each in page.objects):
+            await self._record_log()
         imported, left_out = 0, list[SkippedKey]()
         for done in await asyncio.gather(*map(self._import_listed, page.objects), return_exceptions=True):
             if isinstance(done, BaseException):
@@ -174,6 +177,18 @@ class Importer(Job):
         if chosen.outcome == "applied":
             self.progress = progress
             log.info("imported a page", objects=progress.imported, left_out=progress.left_out)
+
+    async def _record_log(self) -> None:
+        """The log is older than this cluster, which must miss it if it is ever taken out (impl/services/stores.py)."""
+        change = Change(
+            operation="put",
+            write_id=f"import-{self._node_id}",
+            condition=Condition("absent"),
+            etag="imported",
+            updated_at_ms=self._clock.now_ms(),
+            body=b"",
+        )
+        await self._coordinator.run(self._log_record, change)
 
     async def _import_listed(self, listed: ArchiveEntry) -> bool | SkippedKey:
         """Import one listed object; False if it no longer exists, or is reserved."""
