@@ -150,6 +150,10 @@ class Node:
         """The `log.name` of this node's log; None without one."""
         return None
 
+    def is_importing(self) -> bool:
+        """Whether an import from the archive is not known to be done."""
+        return self._tiering is not None and not self._tiering.importer.progress.is_done
+
     async def awaits_import(self, prefix: str) -> bool:
         """Whether the archive may have objects with this prefix that lists do not show yet. Raises ArchiveError."""
         return self._tiering is not None and await self._tiering.importer.may_import(prefix)

@@ -181,7 +181,8 @@ async def _admit_to_write(call: S3Call, authorizer: Authorizer[Bucket], source: 
 
 async def _authorizer(call: S3Call, name: str, expected: str) -> Authorizer[Bucket]:
     """The authorizer for a bucket. Raises AccessDenied if the header `expected` names another owner."""
-    bucket = await call.buckets.require(name)
+    may_adopt = call.node.is_importing() and _may_all(call)  # nobody else could use an imported bucket
+    bucket = await (call.buckets.require_or_adopt(name) if may_adopt else call.buckets.require(name))
     check_owner(expected, call.headers.get(expected), bucket.owner)
     return Authorizer(call.verified.identity, bucket, call.properties, may_all=_may_all(call))
 

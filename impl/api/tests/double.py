@@ -72,6 +72,9 @@ class NodeDouble:
     def stores(self) -> Sequence["NodeDouble"]:
         return (self,)
 
+    def is_importing(self) -> bool:
+        return False
+
     async def awaits_import(self, prefix: str) -> bool:
         return any(path.startswith(prefix) for path in self.not_imported)
 

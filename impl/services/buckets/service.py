@@ -72,6 +72,14 @@ class Buckets:
             raise NoSuchBucket(BucketName=name)
         return bucket
 
+    async def require_or_adopt(self, name: str) -> Bucket:
+        """The same during an import, which may not have reached the bucket's objects yet. Raises ArchiveError, too."""
+        if (bucket := await self.find(name)) is not None:
+            return bucket
+        if len(name) <= registers.NAME_CHARS_MAX and await self.node.awaits_import(f"{name}/"):
+            await self.adopt(name)
+        return await self.require(name)
+
     async def get(self, name: str) -> Bucket:
         """The same for the native and admin APIs, whose error is NeverWritten."""
         if (bucket := await self.find(name)) is None:
