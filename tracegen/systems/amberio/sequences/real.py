@@ -18,6 +18,7 @@ from tracegen.core.system import Node
 from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_S, Sender
 from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
+from tracegen.systems.amberio.sequences.real_log import ServedLog
 from tracegen.systems.amberio.workload import mixed
 
 
@@ -30,6 +31,7 @@ class RealDeployment(Deployment):
     def __init__(self, setup: Setup, cluster: RealCluster, run_paths: RunPaths) -> None:
         self._run_paths = run_paths
         self._skew_s = 0
+        self.log = ServedLog(run_paths.root / "ordered-log")
         super().__init__(setup, cluster)
 
     def now_s(self) -> float:
@@ -63,16 +65,17 @@ class RealDeployment(Deployment):
 
     async def reseed_log(self) -> None:
         home = self.cluster.system.cluster[self.cluster.nodes[0]].home
-        shutil.rmtree(home / self.setup.sections["log"]["directory"])
+        await self.log.stop()
+        shutil.rmtree(self.log.directory)
+        await self.log.start()
         command = ("-m", "impl.server", "log", "reseed", "--json", "--config", str(home / "config.yaml"))
         await asyncio.to_thread(subprocess.run, [sys.executable, *command], check=True, capture_output=True)
 
     def sections_of(self, node: Node) -> Sections:
         """A node's `sections`, with real addresses and paths."""
-        has_own_log = "log_tier" in self.setup.features and self.setup.nodes == 1
         targets = [each | {"url": self.targets.listen()} for each in TARGETS if "targets" in self.setup.features]
         return merged(
             self.sections[node.name],
             {"s3": {"rules": {"targets": targets}}},
-            {"log": {"backend": "file"}} if has_own_log else {},
+            {"log": {"address": self.log.address}} if "log_tier" in self.setup.features else {},
         )

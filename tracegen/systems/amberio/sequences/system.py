@@ -1,12 +1,14 @@
 """Amberio with a generated sequence as its load: `tracegen run --system amberio_model`."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Self
 
 from checker.progress import Notify
 from tracegen.backends.cluster import RealCluster
+from tracegen.core.cluster import ExistingObject, PluginCluster
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
 from tracegen.core.nemesis import Capability
@@ -19,6 +21,7 @@ from tracegen.mutants.process import call_with, mutants_here
 from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport, read_report
 from tracegen.runner.run import execute
+from tracegen.systems.amberio.archive.s3 import ProxiedArchive
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, FEATURES, Setup, merged
 from tracegen.systems.amberio.sequences.real import RealDeployment
@@ -81,6 +84,8 @@ class SequenceSystem(Amberio):
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
         self._setup = self.setup(scenario.seed)
         self._shape, self._archive, self.nodes = self._setup.shape, self._setup.archive, self._setup.shape.node_ids
+        if self._archive.is_there:  # a real directory has the nodes' time, and the model expects the archive's own
+            self._archive = replace(self._archive, kind="s3")
         super().configure(scenario, backend, run_paths, notify)
 
     def own_suite(self, scenario: Scenario) -> Suite:
@@ -90,6 +95,14 @@ class SequenceSystem(Amberio):
             return [SequenceWorkload(self._deployment, context, int(self.options["steps"]))]
 
         return Suite(workloads, [verify])
+
+    @asynccontextmanager
+    async def running_archive(
+        self, cluster: PluginCluster, existing: Sequence[ExistingObject]
+    ) -> AsyncIterator[ProxiedArchive | None]:
+        log = self._deployment.log.running(self._deployment.cluster.gateway, self._secret)
+        async with log, super().running_archive(cluster, existing) as archive:
+            yield archive
 
     def config_of(self, node: Node) -> dict[str, object]:
         return merged(super().config_of(node), self._deployment.sections_of(node))

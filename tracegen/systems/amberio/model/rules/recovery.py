@@ -65,7 +65,7 @@ def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> s
     if found is None:
         state.buckets[saved.name] = replace(wanted, objects={}, uploads={}, creation=request.now())
         return "created"
-    if _configuration(found) == _configuration(saved) and (found.created == saved.created or not _is_closed(found)):
+    if _configuration(found) == _configuration(saved):
         return "same"
     if _is_closed(found):
         is_older = any(own[0].modified.day < saved_day for own in found.objects.values())
@@ -77,7 +77,7 @@ def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> s
         keeps_lock = found.settings.get("object-lock") in (None, saved.settings.get("object-lock"))
         if not (request["replace"] and is_own and keeps_versions and keeps_lock):
             return "different"
-        wanted.created = found.created
+    wanted.created = saved.created if _is_closed(found) and saved.owner else found.created
     objects = {
         key: tuple(replace(each, grants=_public(saved.owner)) if is_public(found, each) else each for each in own)
         for key, own in found.objects.items()

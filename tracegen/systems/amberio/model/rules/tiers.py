@@ -105,6 +105,7 @@ def _as_s3(request: Request, name: str, state: State) -> Request:
 @rule("admin:GetLogStatus")
 def get_log_status(request: Request) -> object:
     authorize_admin(request)
+    request.check("log_tier" in request.state.features, INVALID)
     return Including({"node_id": OneOf(request.state.nodes), "role": OneOf(("member", "shipper"))})
 
 
@@ -112,7 +113,7 @@ def get_log_status(request: Request) -> object:
 def show_end_of_log(request: Request) -> object:
     """Later steps can go back to the sequence number that these show."""
     authorize_admin(request)
-    request.check((request["seq"] or 0) >= 0, INVALID)
+    request.check("log_tier" in request.state.features and (request["seq"] or 0) >= 0, INVALID)
     request.state.history[request.chosen("Seq")] = Snapshot(request.state.copy())
     return Including({"last": request.chosen("Seq"), "problems": []})
 
@@ -120,7 +121,7 @@ def show_end_of_log(request: Request) -> object:
 @rule("admin:ForgetLog")
 def forget_log(request: Request) -> None:
     authorize_admin(request)
-    request.fail(INVALID if request["name"] == "amberio-log" else NOT_FOUND)
+    request.fail(INVALID if request["name"] == "amberio-log" and "log_tier" in request.state.features else NOT_FOUND)
 
 
 @rule(*(f"past:{name}" for name in PAST_READS))
@@ -185,14 +186,23 @@ def set_logged_buckets(request: Request) -> None:
     state = request.state
     request.require("log_tier" in state.features, "no log")
     request.require(not state.outbox, "deliveries would wait for a hidden bucket")
-    for name in sorted(request.require(set(state.logged) ^ set(request["names"]), "no change")):
+    for name in sorted(request.require(set(state.logged) ^ set(request["names"] or ()), "no change")):
         was_shown, was_hidden = state.buckets.pop(name, None), state.hidden.pop(name, None)
         state.buckets |= {name: was_hidden} if was_hidden else {}
         state.hidden |= {name: was_shown} if was_shown else {}
-    state.logged = tuple(request["names"])
+    state.logged = tuple(request["names"] or ())
 
 
 @rule("operator:ReplaceLog")
 def replace_log(request: Request) -> None:
     """The log is lost when all of it is said to be shipped, so users lose nothing."""
     request.require(any(map(request.state.is_logged, request.state.buckets)), "the log may be empty")
+
+
+@rule("operator:GiveUpLog")
+def give_up_log(request: Request) -> None:
+    """Its buckets are gone, and those that it hid are back."""
+    replace_log(request)
+    set_logged_buckets(request)
+    request.state.features -= {"log_tier"}
+    request.state.hidden.clear()

@@ -76,6 +76,10 @@ async def rebuild(operator: Operator) -> None:
     for node in operator.state.nodes:
         await operator.deployment.lose_all_disks(node)
     await _start_with(operator, {"init_scan": {"enabled": True}})
+    for bucket in operator.state.buckets.values():  # clients need not wait for the import
+        if (key := max(filter(bucket.current, bucket.objects), default="")) and not bucket.objects[key][0].encryption:
+            found = await operator.call("s3:GetObject", Bucket=bucket.name, Key=key)
+            expect("a body during the import", found["Body"], bucket.objects[key][0].body)
 
     async def is_imported() -> bool:
         return all(each["is_import_done"] for each in await _of_all(operator, "archive:GetStatus"))
@@ -87,6 +91,16 @@ async def set_logged_buckets(operator: Operator, names: list[str]) -> None:
     """Change `log.buckets`, on which all nodes must agree."""
     await operator.stop(operator.state.nodes)
     await _start_with(operator, {"log": {"buckets": names}})
+
+
+async def give_up_log(operator: Operator) -> None:
+    """Take the log out of the configuration. The cluster must miss it until it is told to forget it."""
+    await operator.stop(operator.state.nodes)
+    await _start_with(operator, {"log": {"backend": "none", "buckets": []}})
+    expect(
+        "warnings of a backup without the log", len((await operator.call("admin:ExportConfiguration"))["left_out"]), 1
+    )
+    await operator.call("admin:ForgetLog", name="amberio-log")
 
 
 async def replace_log(operator: Operator) -> None:

@@ -11,6 +11,7 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "PutDuringOutage": recovery.put_during_outage,
     "Rebuild": recovery.rebuild,
     "SetLoggedBuckets": recovery.set_logged_buckets,
+    "GiveUpLog": recovery.give_up_log,
     "ReplaceLog": recovery.replace_log,
     "CheckAuditLog": limits.check_audit_log,
     "CheckRateLimits": limits.check_rate_limits,

@@ -17,7 +17,7 @@ DAMAGED_BACKUPS: Final = [{path: {"attributes": [], "body": "ew=="}} for path in
 @draws("archive:GetStatus", weight=0.4, feature="archive")
 @draws("operator:AwaitArchive", weight=0.7, feature="archive")
 @draws("admin:GetLogStatus", "admin:RunRestoreDrill", feature="log_tier")
-@draws("operator:ReplaceLog", weight=0.2, feature="log_tier")
+@draws("operator:ReplaceLog", "operator:GiveUpLog", weight=0.2, feature="log_tier")
 @draws("admin:ExportConfiguration", weight=2, feature="backups")
 @draws("operator:Rebuild", weight=1.5, feature="rebuilds")
 def no_parameters(draw: Draw) -> Document:

@@ -26,3 +26,28 @@ def test_a_copied_part_is_listed_with_the_time_that_its_response_had() -> None:
         Step(3, "alice", "s3:CreateMultipartUpload", Bucket="photos", Key="a"),
         *(Step(at, "alice", "s3:UploadPartCopy", **upload, PartNumber=at, CopySource=source) for at in range(4, 100)),
     )
+
+
+def test_a_closed_bucket_can_still_be_opened_after_a_backup_of_it_was_restored() -> None:
+    owned, closed = ({"format": 1, "registers": Chosen(at, "Registers")} for at in (3, 5))
+    replay(
+        Setup(1, 1, ("archive", "write_through", "backups", "rebuilds")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "s3:PutObject", Bucket="photos", Key="a"),
+        Step(3, "root", "admin:ExportConfiguration"),
+        Step(4, "root", "operator:Rebuild"),
+        Step(5, "root", "admin:ExportConfiguration"),
+        Step(6, "root", "operator:Rebuild"),
+        Step(7, "root", "admin:ImportConfiguration", backup=closed, same_owner=[]),
+        Step(8, "root", "admin:ImportConfiguration", backup=owned, same_owner=["photos"]),
+    )
+
+
+def test_a_rebuilt_cluster_knows_that_it_has_buckets_in_a_log() -> None:
+    replay(
+        Setup(1, 1, ("archive", "write_through", "log_tier", "backups", "rebuilds")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "admin:ExportConfiguration"),
+        Step(3, "root", "operator:Rebuild"),
+        Step(4, "root", "operator:GiveUpLog"),
+    )
