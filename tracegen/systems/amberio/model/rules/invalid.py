@@ -18,6 +18,8 @@ _ARGUMENT, _REQUEST, _XML, _REFUSED = (
     "501 NotImplemented",
 )
 _CRC: Final = "AAAAAA=="
+_OTHER_CRCS: Final[list[Document]] = [{"ChecksumCRC32": "AQAAAA=="}, {"ChecksumCRC64NVME": "AQAAAAAAAAA="}]
+"""Their error depends on the algorithm of the upload."""
 _TAG: Final = {"Key": "a", "Value": "b"}
 
 
@@ -94,7 +96,10 @@ _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
     "CreateMultipartUpload": {_REQUEST: [{"ChecksumType": "COMPOSITE"}, {"ChecksumAlgorithm": "CRC8"}]},
     "UploadPart UploadPartCopy": {_ARGUMENT: _each("PartNumber", 0, 10_001)},
     "UploadPartCopy": {_ARGUMENT: _each("CopySourceRange", "bytes=0-", "0-1")},
-    "CompleteMultipartUpload": {_REQUEST: [{"ChecksumType": "HALF"}, {"ChecksumCRC32": _CRC, "ChecksumCRC32C": _CRC}]},
+    "CompleteMultipartUpload": {
+        _REQUEST: [{"ChecksumType": "HALF"}, {"ChecksumCRC32": _CRC, "ChecksumCRC32C": _CRC}, *_OTHER_CRCS],
+        "400 BadDigest": _OTHER_CRCS,
+    },
     "PutObjectTagging PutBucketTagging": {"400 InvalidTag": _each("Tagging/TagSet", 2 * [_TAG], [_TAG | {"Key": ""}])},
     "PutObjectRetention": {_XML: _each("Retention/Mode", "GOVERNANCE", "FOREVER")},
     "PutObjectLegalHold": {_XML: _each("LegalHold/Status", "YES")},

@@ -16,11 +16,16 @@ draws("admin:ListVolumes", weight=0.5, feature="volumes")(lambda _: {})
 draws("admin:CollectVolumeGarbage", weight=1.5, feature="volumes")(lambda _: {})
 
 
-@draws("admin:FlattenVolume", "admin:CompactVolume", "admin:DeleteVolume", feature="volumes")
+@draws("admin:DeleteVolume", weight=0.7, feature="volumes")
 @draws("admin:GetVolume", "admin:GetVolumeStatistics", weight=0.5, feature="volumes")
 @draws("admin:ListSnapshots", "admin:DetachVolume", weight=0.7, feature="volumes")
 def any_volume(draw: Draw) -> dict[str, Any]:
     return {"volume": draw.existing(draw.state.volumes, *VOLUMES)}
+
+
+@draws("admin:FlattenVolume", "admin:CompactVolume", weight=2, feature="volumes")
+def with_content(draw: Draw) -> dict[str, Any]:
+    return {"volume": draw.existing((name for name, each in draw.state.volumes.items() if each.image), VOLUMES[-1])}
 
 
 @draws("admin:AttachVolume", "admin:GetNodeVolumeStatistics", weight=0.5, feature="volumes")
@@ -59,10 +64,10 @@ def _piece(draw: Draw) -> Document:
 
 @draws("admin:CreateSnapshot", weight=4, feature="volumes")
 def create_snapshot(draw: Draw) -> Document:
-    return any_volume(draw) | {"snapshot": draw.existing(SNAPSHOTS, "live", "a_b")}
+    return with_content(draw) | {"snapshot": draw.existing(SNAPSHOTS, "live", "a_b")}
 
 
-@draws("admin:GetSnapshot", "admin:DeleteSnapshot", "admin:RollBackVolume", feature="volumes")
+@draws("admin:GetSnapshot", "admin:DeleteSnapshot", "admin:RollBackVolume", weight=1.5, feature="volumes")
 def any_snapshot(draw: Draw) -> dict[str, Any]:
     there = [(name, snapshot) for name, volume in draw.state.volumes.items() for snapshot in volume.snapshots]
     volume, snapshot = draw.existing(there, (VOLUMES[0], SNAPSHOTS[0]))
@@ -71,7 +76,7 @@ def any_snapshot(draw: Draw) -> dict[str, Any]:
 
 @draws("admin:CloneSnapshot", weight=2, feature="volumes")
 def clone(draw: Draw) -> Document:
-    return any_snapshot(draw) | {"name": draw.pick(*VOLUMES)}
+    return any_snapshot(draw) | {"name": draw.pick(*VOLUMES[1:])}
 
 
 @draws("admin:ReadSnapshot", weight=2.5, feature="volumes")
