@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from tracegen.systems.amberio.model.principals import DENIED, principal_of
 from tracegen.systems.amberio.model.request import RULES, Refusal, Request, rule
-from tracegen.systems.amberio.model.steps import Document, Moment, Step
+from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Moment, Step
 
 _ARGUMENT, _REQUEST, _XML, _REFUSED = (
     "400 InvalidArgument",
@@ -157,4 +157,5 @@ def refuse(request: Request) -> None:
     with suppress(Refusal):
         RULES[valid.step.operation].apply(valid)
     request.errors += valid.errors + valid.optional_errors
+    request.check(step.caller != ANONYMOUS or "ResponseContentType" not in request["wrong"], _REQUEST)
     request.check(principal_of(request).is_root, DENIED)

@@ -16,7 +16,7 @@ from tracegen.systems.amberio.model.steps import Document
 def preview(request: Request) -> Document:
     """The pass runs on a copy without locks, where every expiration leaves a marker."""
     rights = ("s3:GetLifecycleConfiguration", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads")
-    bucket = administered_bucket(request, *rights)
+    bucket = administered_bucket(request, *rights, if_absent="404 NoSuchBucket")
     rules = request.require(bucket.settings.get("lifecycle"), "404 NoSuchLifecycleConfiguration")["Rules"]
     rules = [{**each, "Status": "Enabled"} for each in rules if request["disabled"] or each["Status"] == "Enabled"]
     after = replace(bucket.copy(), versioning="Enabled", settings={"lifecycle": {"Rules": rules}})

@@ -45,9 +45,9 @@ def check_quota_for(request: Request, bucket: Bucket, key: str, version: Version
     check_quota(request, bucket, size_bytes, replaced is None or replaced.is_marker)
 
 
-def administered_bucket(request: Request, *actions: str) -> Bucket:
+def administered_bucket(request: Request, *actions: str, if_absent: str = "404 NotFound") -> Bucket:
     """The bucket of an admin request that needs these rights of S3."""
-    error = "404 NoSuchBucket" if principal_of(request).is_root or not actions else DENIED
+    error = if_absent if principal_of(request).is_root or not actions else DENIED
     bucket = request.require(request.state.buckets.get(request["bucket"]), error)
     request.require(all(is_allowed(request, action, bucket) for action in actions), DENIED)
     return bucket
