@@ -240,7 +240,7 @@ class Server(Collector):
             BucketsAdmin(services.buckets),
             ConfigurationAdmin(node, services.keys, random),
             durability,
-            EncryptionAdmin(services.rotation, clock, settings.log.retention_s if runtime.log_tier else 0),
+            EncryptionAdmin(node, services.rotation, relay, clock, settings.log.retention_s if runtime.log_tier else 0),
             LifecycleAdmin(services.buckets, services.lifecycle),
             LogAdmin(node, runtime.log_tier, services.buckets, services.rotation),
             SharingAdmin(services.shares),

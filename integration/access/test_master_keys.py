@@ -90,7 +90,11 @@ def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp
         }
         for node in ("n1", "n2"):
             nodes.reload(node, NEW, OLD)
+        assert nodes.encryption("rotate", "--no-wait").code == 1
+        nodes.reload("n3", NEW, OLD)
         assert "retiring" in nodes.encryption("rotate", "--no-wait").out
+        nodes.reload("n3", OLD, NEW)
+        nodes.more |= with_keys(NEW, OLD)
         with refused("ServiceUnavailable"):
             nodes.as_root("n3").put_object(**at("stale"), Body=b"", **WRITING["sse-s3"])
         nodes.kill("n1")

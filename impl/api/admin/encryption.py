@@ -5,8 +5,11 @@ from typing import Literal
 import msgspec
 
 from impl.api.admin.endpoints import endpoint
+from impl.api.admin.relay import OfNode, Relay
 from impl.environment import Clock
+from impl.errors import InvalidArgument, PeerError
 from impl.keys.cluster_keys import KeyUse, State
+from impl.node.interface import Node
 from impl.services.encryption.rotation import Rotation
 
 ShownState = State | Literal["unused", "needed for history"]
@@ -42,7 +45,9 @@ class LostKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class EncryptionAdmin:
     """Master keys. `history_s` is how long the past of logged buckets stays readable; 0 without a log."""
 
-    def __init__(self, rotation: Rotation, clock: Clock, history_s: float) -> None:
+    def __init__(self, node: Node, rotation: Rotation, relay: Relay, clock: Clock, history_s: float) -> None:
+        self._node = node
+        self._relay = relay
         self._clock = clock
         self._history_s = history_s
         self._rotation = rotation
@@ -66,9 +71,17 @@ class EncryptionAdmin:
         obstacles = self._rotation.obstacles if any(key.state == "retiring" for key in listed) else []
         return MasterKeyList(listed, cluster.missing(canary), self._rotation.resealed, obstacles)
 
+    @endpoint("GET", "/nodes/{node}/encryption/keys", "ListNodeMasterKeys", needs=("admin:ListMasterKeys",))
+    async def of_node(self, params: OfNode) -> dict[str, str]:
+        """The id of the version that a node encrypts with, for each name of a master key."""
+        return {name: key.key_id for name, key in self._rotation.keys.keys.current.items()}
+
     @endpoint("POST", "/encryption/rotate", "RotateMasterKeys")
     async def rotate(self) -> MasterKeyList:
         """Start or resume retiring all but the first version of each key in this node's configuration."""
+        older = (key for key in (await self.keys()).keys if key.here == "decrypts")
+        if names := {key.name for key in older if key.state in ("active", "unused")}:
+            await self._require_same_keys(names)
         await self._rotation.begin()
         return await self.keys()
 
@@ -77,6 +90,20 @@ class EncryptionAdmin:
         """Continue without a lost key. What it encrypted stays unreadable until it is configured again."""
         await self._rotation.abandon(params.key_id)
         return await self.keys()
+
+    async def _require_same_keys(self, names: set[str]) -> None:
+        """A node without the new version could not read what is resealed, and one with another first not write."""
+        current, failures = await self._relay.call_all(self.of_node, OfNode)
+        for node in self._node.membership().serving:
+            if node not in current:
+                reason = failures.get(node, "it has just been added")
+                raise PeerError(f"the master keys of {node} are unknown: {reason}; start it, or declare it dead")
+            for name, key in self._rotation.keys.keys.current.items():
+                if name in names and current[node].get(name) != key.key_id:
+                    raise InvalidArgument(
+                        f"{node} does not encrypt with the master key {name} ({key.key_id}); put that first in "
+                        "encryption.keys on every node, and reload them"
+                    )
 
     def _state(self, use: KeyUse) -> ShownState:
         """A log's entries cannot be resealed, so they need a retired key until they expire."""
