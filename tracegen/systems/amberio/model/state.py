@@ -207,6 +207,12 @@ class State(Mutable):
     history: dict[Chosen, Snapshot] = field(default_factory=dict)
     """By sequence numbers of the log."""
     backups: dict[Chosen, Snapshot] = field(default_factory=dict)
+    factor: int = 1
+    """The number of replicas."""
+    has_first_membership: bool = True
+    codes: dict[str, str] = field(default_factory=dict)
+    """The erasure code of each bucket that does not have the default."""
+    disk_backup: Snapshot | None = None
     day: int = 0
     volumes: dict[str, BlockVolume] = field(default_factory=dict)
     rate_limits: Document | None = None

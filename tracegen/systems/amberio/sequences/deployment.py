@@ -1,12 +1,16 @@
 """The cluster that a sequence runs on, with what an operator can do to its machines."""
 
+import os
 from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from tracegen.core.cluster import ArchiveEntry, Cluster
 from tracegen.core.nemesis import Capability
+from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Moment
 from tracegen.systems.amberio.sequences.features import Sections, Setup
 from tracegen.systems.amberio.sequences.targets import Targets
@@ -28,11 +32,17 @@ class Deployment(ABC):
     capabilities: Collection[Capability] = tuple(Capability)
     """Faults that need any other are left out."""
 
+    cluster_secret: str
+    _run_paths: RunPaths
+
     def __init__(self, setup: Setup, cluster: Cluster) -> None:
         self.setup = setup
         self.cluster = cluster
         self.targets = Targets(cluster)
         self.sections = dict.fromkeys(cluster.nodes, setup.sections)
+        self._backed_up = dict(self.sections)
+        self._messages_backed_up = 0
+        self._trace_sizes: dict[Path, int] = {}
         self._day_zero_s = self.now_s() // DAY_S * DAY_S
 
     @abstractmethod
@@ -66,6 +76,41 @@ class Deployment(ABC):
     async def archived(self) -> dict[str, ArchiveEntry]:
         """What the archive holds, by key."""
         return await self.cluster.archive.contents() if self.cluster.archive else {}
+
+    async def cut_power(self, node: str) -> None:
+        """Kill a node. In the simulator, it also loses the writes that it has not synced."""
+        await self.cluster.kill(node)
+
+    async def back_up(self) -> None:
+        """Copy the disks, traces and configurations of all nodes, which are stopped."""
+        for node in self.cluster.nodes:
+            await self.cluster.copy_disk(node)
+        self._backed_up = dict(self.sections)
+        self._messages_backed_up = len(self.targets.messages)
+        self._trace_sizes = {file: file.stat().st_size for file in self._run_paths.traces.glob("*.ndjson")}
+
+    async def restore(self) -> None:
+        """Take all disks and master keys back to that time. So, too, the traces, which thus remain one behaviour."""
+        del self.targets.messages[self._messages_backed_up :]  # their sequencers will be used again
+        for node in self.cluster.nodes:
+            self.configure(node, {"encryption": {"keys": self._backed_up[node]["encryption"]["keys"]}})
+            await self._restore_disks(node)
+        for file in list(self._run_paths.traces.glob("*.ndjson")):
+            if file in self._trace_sizes:
+                os.truncate(file, self._trace_sizes[file])
+            else:
+                file.unlink()
+
+    async def _restore_disks(self, node: str) -> None:
+        await self.cluster.restore_disk(node)
+
+    def corrupt_bodies(self, node: str) -> int:
+        """Flip bits in some parts and shards of a node, if the backend can. Returns how many."""
+        return 0
+
+    def short_of_copies(self, state: State) -> set[str] | None:
+        """The paths of the objects that lack an intact copy or shard on running members; None if that is unknown."""
+        return None
 
     def time_of(self, day: int, second: int) -> datetime:
         """The time that a `Moment` stands for."""

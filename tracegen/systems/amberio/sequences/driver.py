@@ -20,7 +20,7 @@ from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS, ONLINE
+from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS, ONLINE, SCRIPTS, awaits_action
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sequences.requests import NotLearned, Requests
 
@@ -42,7 +42,8 @@ class Driver:
         self.requests = Requests(deployment, context.recorder)
         self.taken: list[Step] = []
         self._context = context
-        self._oracle = Oracle(State(frozenset(deployment.setup.features), deployment.setup.shape.founders))
+        shape = deployment.setup.shape
+        self._oracle = Oracle(State(frozenset(deployment.setup.features), shape.founders, factor=shape.factor))
         self._background: dict[str, asyncio.Task[None]] = {}
 
     @property
@@ -54,7 +55,9 @@ class Driver:
         """Execute one step, or several at once, and wait for the jobs that they cause."""
         self.taken += concurrent
         if action := self._background.get(ACTION):
-            await (self._join(ACTION) if action.done() else asyncio.sleep(THINK_S))
+            await (
+                self._join(ACTION) if action.done() or any(map(awaits_action, concurrent)) else asyncio.sleep(THINK_S)
+            )
         if concurrent[0].api == "fault":
             await self._inject(concurrent[0])
         elif concurrent[0].api == "operator":
@@ -112,6 +115,12 @@ class Driver:
         await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
         if predict(self.state, step).state is None:
             return  # the manual does not allow it now
+        if step.name in SCRIPTS:
+            for each in list(SCRIPTS[step.name](self.state, step)):
+                await self._request([each])
+            self.requests.observed.append(Observation(step, Reply()))
+            await self._check_all()
+            return
         action = ACTIONS[step.name](Operator(self.deployment, self.requests, self.state), **step.parameters)
         self._background[ACTION] = asyncio.ensure_future(action)
         if not is_online:

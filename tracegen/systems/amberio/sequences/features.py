@@ -13,7 +13,7 @@ from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
 from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, archive_mode
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT
-from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS
+from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S
 from tracegen.systems.amberio.scenario import NO_ARCHIVE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.small_limits import draw_small
 
@@ -23,6 +23,8 @@ Sections = Mapping[str, Any]
 JOBS_EVERY_S: Final = 0.5
 DURABLE: Final = {"engine": "sqlite"}
 """The `shape` of a feature that restarts nodes: a single one otherwise keeps everything in memory."""
+MACHINES: Final = ("n1", "n2", "n3", "n4")
+"""With the feature `membership`, those that are not members are spares."""
 DOMAIN: Final = "s3.test"
 ACCESS_KEYS: Final = [
     {"access_key_id": name, "secret": f"secret-of-{name}", "token": f"the-bearer-token-of-{name}", "root": name == ROOT}
@@ -138,11 +140,18 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "rebuilds": Feature(0.8, needs=("archive", "backups"), excludes=("tables",), shape=DURABLE),
     # -- nodes
     "restarts": Feature(0.3, shape=DURABLE),
+    "administration": Feature(),
+    "key_rotation": Feature(0.3, {"encryption": {"rotation_grace_s": REQUEST_S + 1}}),
+    "disk_backups": Feature(0.4, excludes=("archive",), shape=DURABLE),
+    "repairs": Feature(nodes_min=3),
+    "membership": Feature(nodes_min=3),
     "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),
     "files_engine": Feature(0.15, is_configured=True, shape={"engine": "files"}),
     "small_limits": Feature(0.3, is_configured=True),
     "collection": Feature(0.3, is_configured=True, shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0}),
-    "erasure": Feature(0.5, is_configured=True, needs=("large_bodies",), nodes_min=3, shape={"code": "rs 2+1"}),
+    "erasure": Feature(
+        0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
+    ),
 }
 
 
@@ -176,7 +185,8 @@ class Setup:
         factor = min(self.nodes, 3)
         usual = {"slots": 4, "engine": "memory" if self.nodes == 1 else "sqlite"}
         fields = merged(usual, *(each.shape for name, each in FEATURES.items() if name in self.features))
-        return ClusterShape(self.nodes, factor, factor // 2 + 1, **fields)
+        spares = len(MACHINES[self.nodes :]) if "membership" in self.features else 0
+        return ClusterShape(self.nodes + spares, factor, factor // 2 + 1, spares=spares, **fields)
 
     @property
     def archive(self) -> ArchiveShape:

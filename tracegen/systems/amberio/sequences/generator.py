@@ -91,7 +91,7 @@ class Generator:
 
 def _is_kept(draw: Draw, step: Step) -> bool:
     if step.api == "fault" or (prediction := predict(draw.state, step)).state:
-        return True
+        return not draw.must_fail
     is_absent = any(error.startswith("404") for error in prediction.errors)
     return step.api != "operator" and draw.maybe(KEPT_IF_ABSENT_SHARE if is_absent else KEPT_SHARE)
 

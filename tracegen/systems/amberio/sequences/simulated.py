@@ -12,22 +12,26 @@ from impl.config.file import settings_of
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.errors import AmberioError, PeerError
+from impl.node.startup.opening import accept_copies
 from impl.server.server import Server
 from tracegen.core.cluster import ArchiveEntry, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
-from tracegen.systems.amberio.scripting import send_once
+from tracegen.systems.amberio.scripting import expect, send_once
 from tracegen.systems.amberio.sequences.clients.internal import send_proved
 from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Sections, Setup, merged
 from tracegen.systems.amberio.sequences.simulated_tiers import SimTiers
+from tracegen.systems.amberio.sim.audits.copies import short_of_copies
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.deliveries import SimDeliveryClient
 from tracegen.systems.amberio.sim.grpc import SimCall
 from tracegen.systems.amberio.sim.settings import SECRET
 from tracegen.systems.amberio.sim.simulation import Simulation
 
+CORRUPT_FILES: Final = 3
 RELAY_S: Final = 5.0
 
 
@@ -35,6 +39,7 @@ class SimDeployment(Deployment):
     """Its cluster is not started yet. A single node writes no trace."""
 
     cluster: SimCluster
+    cluster_secret = SECRET
 
     def __init__(self, setup: Setup, sim: Simulation, run_paths: RunPaths) -> None:
         self.setup = setup
@@ -96,6 +101,29 @@ class SimDeployment(Deployment):
         changes = await one.run(_backlog(one.server)) if one.is_serving else None
         await asyncio.gather(*(each for each in self._deliveries.under_way if not each.done()))
         return changes
+
+    async def cut_power(self, node: str) -> None:
+        await self.cluster.cut_power(node)
+
+    async def back_up(self) -> None:
+        self.cluster.flush_traces()
+        await super().back_up()
+
+    async def _restore_disks(self, node: str) -> None:
+        self.cluster.flush_traces()
+        for disk in self.cluster.numbered_disks(node).values():
+            disk.put_back()
+        if not (one := self.cluster.sim_node(node)).settings.trace.enabled:  # it is optional, and ends a trace
+            expect(f"the refusal of --restored on {node}", one.command(accept_copies), "")
+
+    def corrupt_bodies(self, node: str) -> int:
+        return sum(bool(self.cluster.disk(node).flip_bit()) for _ in range(CORRUPT_FILES))
+
+    def short_of_copies(self, state: State) -> set[str] | None:
+        if self.setup.shape.engine == "memory":
+            return None
+        paths = {f"{name}/{key}" for name, bucket in state.buckets.items() for key in bucket.objects}
+        return paths.intersection(short_of_copies(map(self.cluster.sim_node, state.nodes), state.factor))
 
     async def _relay(self, source: str, address: Address, call: bytes) -> bytes:
         async def send(method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:

@@ -92,6 +92,7 @@ class SequenceSystem(Amberio):
         def workloads(context: RunContext) -> list[SequenceWorkload]:
             assert isinstance(context.cluster, RealCluster)
             self._deployment = RealDeployment(self._setup, context.cluster, self._paths)
+            self._deployment.cluster_secret = self._secret
             return [SequenceWorkload(self._deployment, context, int(self.options["steps"]))]
 
         return Suite(workloads, [verify])

@@ -281,7 +281,10 @@ class SimNode:
     async def _start(self, now: _Incarnation, is_new: bool) -> Server:
         settings = self.settings
         config = NodeConfig(
-            settings, settings.node(self.name), AgreedCluster(self._table, is_new), SharedConfig(b"", {})
+            settings,
+            settings.node(self.name),
+            AgreedCluster(self._table, is_new),
+            SharedConfig(b"", {"initial_cluster": {"nodes": []}}),
         )
         environment = Environment(
             node=self._environment(is_new),

@@ -1,6 +1,28 @@
-"""What users see of an operator's actions: in most cases nothing. `sequences/actions/` executes them."""
+"""What users see of an operator's actions: in most cases nothing. `sequences/actions/` executes them.
+
+The checks are the manual's preconditions. An action that fails one is left out.
+"""
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
 
 from tracegen.systems.amberio.model.request import Request, rule
+from tracegen.systems.amberio.model.rules.versions import is_locked
+from tracegen.systems.amberio.model.state import Snapshot, State
+from tracegen.systems.amberio.model.steps import ROOT, Step
+
+FEATURE_OF: Final = {
+    **dict.fromkeys(("RestartAll", "CutPower", "ChangeSetting", "ChangeAgreedSetting"), "restarts"),
+    **dict.fromkeys(("RotateKey", "AbandonKey"), "key_rotation"),
+    **dict.fromkeys(("BackUp", "Restore"), "disk_backups"),
+    **dict.fromkeys(("ReplaceDisk", "Heal"), "repairs"),
+    **dict.fromkeys(("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"), "membership"),
+    "Recode": "erasure",
+    "Drain": "administration",
+}
+NOT_ON_DISKS: Final = ("day", "learned", "disk_backup", "codes", "are_targets_up")
+"""The parts of the state that a restore does not take back."""
 
 
 @rule("operator:PassDays")
@@ -8,6 +30,70 @@ def pass_days(request: Request) -> None:
     request.state.day += request["days"]
 
 
-@rule("operator:RestartAll")
-def restart(request: Request) -> None:
-    request.check("restarts" in request.state.features, "memory would be lost")
+@rule("operator:RestartAll", "operator:CutPower", "operator:ChangeSetting", "operator:ChangeAgreedSetting")
+@rule("operator:ReplaceDisk", "operator:Heal", "operator:Drain", "operator:AbandonKey")
+def maintain(request: Request) -> None:
+    request.require(FEATURE_OF[request.step.name] in request.state.features, "the cluster is not set up for it")
+    request.require(request["node"] in (None, *request.state.nodes), "it is not a member")
+
+
+@rule("operator:RotateKey")
+def rotate_key(request: Request) -> None:
+    """What needs the old key is not used again."""
+    maintain(request)
+    request.state.backups.clear()
+    if "default" in request["names"]:
+        request.state.sessions.clear()
+
+
+@rule("operator:Recode")
+def recode(request: Request) -> None:
+    maintain(request)
+    request.state.codes = {request["bucket"]: request["code"]}
+
+
+@rule("operator:BackUp")
+def back_up(request: Request) -> None:
+    maintain(request)
+    request.check(request.state.buckets and not request.state.disk_backup, "one backup at a time, of some data")
+    request.check(not request.state.outbox, "a restore would deliver these changes again")
+    request.state.disk_backup = Snapshot(request.state.copy())
+
+
+@rule("operator:Restore")
+def restore(request: Request) -> None:
+    backup = request.require(request.state.disk_backup, "there is no backup").state
+    vars(request.state).update({name: each for name, each in vars(backup.copy()).items() if name not in NOT_ON_DISKS})
+    request.state.disk_backup = None
+
+
+@rule("operator:AddNode", "operator:RemoveNode", "operator:ReplaceNode", "operator:ChangeFactor")
+def change_members(request: Request) -> None:
+    maintain(request)
+    state = request.state
+    request.check(request["new"] not in state.nodes and request["factor"] != state.factor, "nothing would change")
+    request.check(not request["is_dead"] or state.factor >= 3, "its slots would have no quorum")
+    state.nodes = tuple(sorted({*state.nodes, request["new"]} - {request["node"], None}))
+    state.has_first_membership = False
+    state.factor = request["factor"] or state.factor
+    request.check(len(state.nodes) >= max(state.factor, 3), "too few nodes would be left")
+
+
+@rule("operator:RecreateBucket")
+def recreate_bucket(request: Request) -> None:
+    """Its effects are those of `steps_of_recreation`."""
+    bucket = request.require(request.state.buckets.get(request["bucket"]), "there is no such bucket")
+    versions = (version for each in bucket.objects.values() for version in each)
+    request.check(not any(is_locked(each, request.state.day, bypasses=True) for each in versions), "it is locked")
+
+
+def steps_of_recreation(state: State, step: Step) -> Iterator[Step]:
+    """Empty a bucket, delete it, and have its next owner create it."""
+    bucket = state.buckets[step.parameters["bucket"]]
+    by_root = partial(Step, step.number, ROOT, Bucket=bucket.name)
+    bypasses = "object-lock" in bucket.settings or None
+    for key, versions in bucket.objects.items():
+        for version in versions:
+            yield by_root("s3:DeleteObject", Key=key, VersionId=version.id, BypassGovernanceRetention=bypasses)
+    yield by_root("s3:DeleteBucket")
+    yield Step(step.number, step.parameters["owner"], "s3:CreateBucket", Bucket=bucket.name)

@@ -100,7 +100,8 @@ def rebuild(request: Request) -> None:
     """All disks are lost when nothing is said to wait for the archive. The log is not on them."""
     lost = request.state
     request.require(lost.archive_mode != "none" and lost.backups and not (lost.hidden or lost.outbox), "not prepared")
-    request.state = State(**{name: getattr(lost, name) for name in _OUTSIDE_THE_DISKS})
+    request.require(lost.has_first_membership, "the configurations describe another cluster")
+    request.state = State(factor=lost.factor, **{name: getattr(lost, name) for name in _OUTSIDE_THE_DISKS})
     for name, bucket in (lost.outside | lost.buckets).items():
         if lost.is_logged(name):
             request.state.buckets[name] = bucket

@@ -17,6 +17,7 @@ from tracegen.systems.amberio.model.rules import (
     limits,
     listing,
     native,
+    nodes,
     objects,
     operator,
     recovery,
@@ -52,6 +53,7 @@ MODULES: Final = (
     catalog,
     iceberg,
     sharing,
+    nodes,
     operator,
 )
 JOBS: Final[list[Job]] = [each.run_job for each in MODULES if hasattr(each, "run_job")]

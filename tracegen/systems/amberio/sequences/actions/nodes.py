@@ -1,12 +1,21 @@
-"""Actions on the machines of a cluster."""
+"""Actions on the machines of a cluster (docs/operate/restarts.md, backup.md, membership.md, erasure-coding.md)."""
 
 import asyncio
+from contextlib import suppress
 from typing import Final
 
+from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio import codes
+from tracegen.systems.amberio.model.patterns import Including
+from tracegen.systems.amberio.model.steps import Document
+from tracegen.systems.amberio.scripting import expect
+from tracegen.systems.amberio.sequences.actions import claims
 from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S
+from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, Sections
 
 CLOCKS_EXCHANGED_S: Final = 1.5
+REFUSED_S: Final = 3.0
+"""A node that may serve does so sooner."""
 
 
 async def pass_days(operator: Operator, days: int) -> None:
@@ -17,4 +26,125 @@ async def pass_days(operator: Operator, days: int) -> None:
 
 async def restart_all(operator: Operator) -> None:
     await operator.restart(operator.state.nodes)
-    await operator.call("admin:ReloadNode", node=operator.state.nodes[-1])
+
+
+async def cut_power(operator: Operator) -> None:
+    await asyncio.gather(*map(operator.deployment.cut_power, nodes := operator.state.nodes))
+    await operator.start(nodes)
+
+
+async def change_setting(operator: Operator, key: str, value: object) -> None:
+    """Restart one node after the other, as `amberio cluster restart` does."""
+    operator.configure(_sections(key, value))
+    for node in operator.state.nodes:
+        before = (await operator.call("admin:GetNode", node=node))["incarnation"]
+        await operator.call("admin:RestartNode", node=node, incarnation=before)
+        await operator.poll("admin:GetNode", {"incarnation": claims.above(before)}, node=node)
+        await operator.await_health(operator.state.nodes)
+        reloaded = await operator.call("admin:ReloadNode", node=node)
+        expect(f"the reload of {node} after its restart", reloaded, {"refused": [], "restart_needed": []})
+
+
+async def change_agreed_setting(operator: Operator, key: str, value: object) -> None:
+    """A rolling restart must stop at its first node; a restart of all together must work."""
+    cluster, nodes, first = operator.deployment.cluster, operator.state.nodes, operator.state.nodes[0]
+    operator.configure(_sections(key, value))
+    await operator.poll("admin:ReloadNode", {"restart_needed": [key]}, node=first)
+    if nodes[1:]:
+        await operator.stop([first])
+        starting = asyncio.ensure_future(cluster.start_node(first))
+        await asyncio.sleep(REFUSED_S)
+        expect(f"whether {first} serves with its own {key}", await operator.is_healthy(first), False)
+        await cluster.kill(first)
+        with suppress(HarnessError):
+            await starting
+    await operator.stop(operator.running)
+    await operator.start(nodes)
+
+
+async def drain(operator: Operator, node: str) -> None:
+    await operator.call("admin:DrainNode", node=node, draining=True)
+    await claims.check_status(operator, draining=node)
+    events = await operator.call("admin:WatchCluster", at=node)
+    expect("the events of a stream that must not hold up a drain", events.count(b"data: "), 1)
+    await operator.call("admin:DrainNode", node=node, draining=False)
+
+
+async def back_up(operator: Operator) -> None:
+    await operator.stop(operator.running)
+    await operator.deployment.back_up()
+    await operator.start(operator.state.nodes)
+
+
+async def restore(operator: Operator) -> None:
+    assert operator.state.disk_backup
+    await operator.stop(operator.running)
+    await operator.deployment.restore()
+    await operator.start(operator.state.disk_backup.state.nodes)
+
+
+async def replace_disk(operator: Operator, node: str) -> None:
+    await _heal_all(operator)
+    await operator.deployment.cluster.kill(node)
+    await operator.deployment.cluster.lose_disk(node)
+    await operator.start([node])
+    await _heal_all(operator)
+
+
+async def heal(operator: Operator, node: str, corrupts_rows: bool = False) -> None:
+    """Damage the copies of a node. The cluster must say so, while that is down and afterwards, and repair them."""
+    await _heal_all(operator)
+    await operator.stop([node])
+    await claims.check_status(operator)
+    if operator.state.factor >= 3:
+        await claims.check_durability(operator)
+    operator.deployment.corrupt_bodies(node)
+    if corrupts_rows:
+        await operator.deployment.cluster.corrupt_table_rows(node, str(operator.deployment.setup.seed), "registers")
+    await operator.start([node])
+    await claims.check_durability(operator)
+    await _heal_all(operator)
+    expect("the objects that lack a copy after healing", operator.deployment.short_of_copies(operator.state) or (), ())
+
+
+async def change_members(
+    operator: Operator, node: str = "", new: str = "", is_dead: bool = False, factor: int | None = None
+) -> None:
+    """Remove `node`, which is switched off first if it `is_dead`, and else afterwards; add `new`; set the `factor`."""
+    deployment = operator.deployment
+    changes: list[Document] = [{"node": node, "state": "dead" if is_dead else "leaving"}] if node else []
+    if new:  # the address is never dialled, as all configurations have all nodes
+        changes.append({"node": new, "state": "active", "address": f"{new}:1", "replaces": node or None})
+    if is_dead:
+        await _heal_all(operator)
+        await deployment.cluster.kill(node)
+    if new in operator.running:  # with the configuration of long ago
+        await operator.stop([new])
+    plan = await operator.call("admin:ChangeMembership", nodes=changes, factor=factor)
+    if new:
+        await operator.launch([new])
+    for member in sorted({*operator.state.nodes, new} - {node, ""}):
+        await operator.call("admin:GetCluster", at=member)
+        await operator.poll(
+            "admin:GetMembership", {"epoch": claims.above(plan["epoch"] - 1), "is_stable": True}, member
+        )
+    if node in operator.running:
+        await operator.stop([node])
+
+
+async def recode(operator: Operator, bucket: str, code: str) -> None:
+    """Give one bucket this code, and the others the default again."""
+    await change_setting(operator, "bodies.rules", [{"prefix": f"{bucket}/", **codes.node_config(code)}])
+
+
+async def _heal_all(operator: Operator) -> None:
+    """`amberio cluster heal`, until nothing lacks a copy."""
+    for node in operator.state.nodes:
+        await operator.call("admin:HealNode", node=node)
+        await operator.poll("admin:GetNode", {"healing": Including({"is_running": False})}, node=node)
+    await claims.count_until(operator, {"examples": [], "short": 0, "trouble": ""}, repairs=True)
+
+
+def _sections(key: str, value: object) -> Sections:
+    section, name = key.split(".")
+    return {section: {name: value}}

@@ -72,7 +72,7 @@ async def rebuild(operator: Operator) -> None:
             if newest.is_imported:  # or its later tags and ACL may stay in the cluster
                 await operator.call("archive:Restore", Bucket=bucket.name, Key=key)
     await _await_shipped(operator)
-    await operator.stop(operator.state.nodes)
+    await operator.stop(operator.running)
     for node in operator.state.nodes:
         await operator.deployment.lose_all_disks(node)
     await _start_with(operator, {"init_scan": {"enabled": True}})

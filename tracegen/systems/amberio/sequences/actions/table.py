@@ -3,7 +3,17 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.systems.amberio.sequences.actions import bucket_rules, lakehouse, limits, nodes, recovery
+from tracegen.systems.amberio.model.rules.operator import steps_of_recreation
+from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.sequences.actions import (
+    bucket_rules,
+    claims,
+    lakehouse,
+    limits,
+    master_keys,
+    nodes,
+    recovery,
+)
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
@@ -20,14 +30,42 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "CheckAccessLog": bucket_rules.check_access_log,
     "PassDays": nodes.pass_days,
     "RestartAll": nodes.restart_all,
+    "CutPower": nodes.cut_power,
+    "ChangeSetting": nodes.change_setting,
+    "ChangeAgreedSetting": nodes.change_agreed_setting,
+    "Drain": nodes.drain,
+    "BackUp": nodes.back_up,
+    "Restore": nodes.restore,
+    "ReplaceDisk": nodes.replace_disk,
+    "Heal": nodes.heal,
+    **dict.fromkeys(("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"), nodes.change_members),
+    "Recode": nodes.recode,
+    "RotateKey": master_keys.rotate,
+    "AbandonKey": master_keys.abandon,
 }
 """Each gets an `Operator` and the parameters of its step, and raises BrokenPromise."""
 
-ONLINE: Final[tuple[str, ...]] = ()
+ONLINE: Final[tuple[str, ...]] = (
+    *("ChangeSetting", "Recode", "RotateKey", "ReplaceDisk"),
+    *("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"),
+)
 """The actions during which a cluster keeps serving."""
+
+SCRIPTS: Final = {"RecreateBucket": steps_of_recreation}
+"""The actions that consist of ordinary steps."""
 
 CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = (
     recovery.check_archive,
     recovery.check_log,
+    claims.check_all,
+    master_keys.check_keys,
 )
 """Each compares something that the cluster reports about itself with the truth, and raises BrokenPromise."""
+
+
+def awaits_action(step: Step) -> bool:
+    """Does the result of a step depend on how far an online action has got?"""
+    is_about_nodes = "node" in step.parameters or step.name.endswith(
+        ("Membership", "MasterKeys", "Traces", "Configuration")
+    )
+    return step.api == "sts" or (step.api == "admin" and is_about_nodes)

@@ -9,6 +9,7 @@ from tracegen.systems.amberio.sequences.clients import (
     http,
     iam,
     iceberg,
+    internal,
     native,
     s3,
     sharing,
@@ -31,4 +32,5 @@ CLIENTS: Final[Mapping[str, Client]] = {
     "admin": admin.call,
     "iceberg": iceberg.call,
     "sharing": sharing.call,
+    "node": internal.call,
 }

@@ -54,6 +54,8 @@ class Draw:
         self.state = state
         self.account = ACCOUNTS[self.maybe(0.25)]
         self.used: set[str] = set()
+        self.must_fail = False
+        """Keep the step only if the model refuses it."""
 
     def maybe(self, share: float = 0.5) -> bool:
         return self.rng.random() < share

@@ -1,0 +1,83 @@
+"""Compares what a cluster says about its health and its copies with the truth. No fault may be in progress."""
+
+from typing import Any
+
+from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Satisfying, Unordered
+from tracegen.systems.amberio.model.steps import Document
+from tracegen.systems.amberio.scripting import expect
+from tracegen.systems.amberio.sequences.actions.operator import Operator, eventually
+from tracegen.systems.amberio.sequences.draws.draw import INLINE_BYTES_MAX
+
+
+def above(number: int) -> Satisfying:
+    """Any greater number."""
+    return Satisfying(f"above {number}", lambda found: found > number)
+
+
+async def check_all(operator: Operator) -> None:
+    """A single node has few copies to miscount, so only some of its runs spend time on this."""
+    if operator.state.nodes[1:] or "administration" in operator.state.features:
+        for check in (check_status, check_codes, check_durability):
+            await check(operator)
+
+
+async def check_status(operator: Operator, draining: str = "") -> None:
+    """`amberio cluster status` and the health checks, while at most one node is down or `draining`."""
+    state, shape = operator.state, operator.deployment.setup.shape
+    down = set(state.nodes).difference(operator.running)
+    statuses = {node: "unreachable" if node in down else ANY if down else "healthy" for node in state.nodes}
+    statuses |= {draining: "draining"} if draining else {}
+    nodes = Unordered([Including({"node": node, "status": status}) for node, status in statuses.items()])
+    problems: object = ANY if down or draining else []
+    found = await operator.poll("admin:GetCluster", {"problems": problems, "nodes": nodes, "replicas": state.factor})
+    hit = sum(each["slots"] for each in found["nodes"] if each["node"] in down)
+    lost = hit if state.factor < 3 else 0
+    expect("the slots", found["slots"], {"complete": shape.slots - hit, "degraded": hit - lost, "unavailable": lost})
+    expect("the health", found["health"], "unavailable" if lost else "degraded" if down or draining else "healthy")
+    expect("the replicas of all slots", sum(each["slots"] for each in found["nodes"]), shape.slots * state.factor)
+    expect("whether a node can be spared", found["can_spare_a_node"], state.factor >= 3)
+    for node in () if lost else state.nodes:
+        expect(f"the health check of {node}", await operator.is_healthy(node), node not in (*down, draining))
+
+
+async def check_codes(operator: Operator) -> None:
+    """The bodies in a bucket whose code has changed are converted."""
+    for name, code in operator.state.codes.items():
+        shards = None if code == "none" else Including({"code": code})
+        copies = OneOf((None, Including({"shards": shards})))  # a logged bucket has none
+        for key, versions in operator.state.buckets[name].objects.items() if name in operator.state.buckets else ():
+            if any(len(each.body) > INLINE_BYTES_MAX and not each.parts for each in versions):
+                await operator.poll("admin:GetObjectDurability", {"copies": copies}, path=f"{name}/{key}")
+
+
+async def check_durability(operator: Operator) -> None:
+    """`amberio durability`. Repairs go on meanwhile, so its count must be between the truth before and after it."""
+    before = operator.deployment.short_of_copies(operator.state)
+    count = await count_until(operator, {"trouble": ""})
+    expect("the objects that are lost", count["lost"] and count["examples"], 0)
+    expect("the keys that do not open", count["kinds"]["keys"]["notes"], [])
+    if before is None or not (before or count["short"]):
+        return
+    after = operator.deployment.short_of_copies(operator.state) or set()
+    named = {each["path"] for each in count["examples"]}
+    if count["short"] == len(named):
+        expect("the objects whose missing copies are not reported", (before & after) - named, set())
+    if not operator.deployment.setup.archive.is_there:
+        paths = {f"{name}/{key}" for name, bucket in operator.state.buckets.items() for key in bucket.objects}
+        expect("the whole objects that are said to lack copies", (named & paths) - before - after, set())
+
+
+async def count_until(operator: Operator, fields: Document, *, repairs: bool = False) -> Any:
+    """Have a node count all copies, until the result has these fields."""
+    node = next(node for node in operator.state.nodes if node in operator.running)
+    is_over = Satisfying("over", lambda count: count["ended_ms"] or count["trouble"] or not count["began_ms"])
+
+    async def result() -> Any:
+        return await eventually("a count", lambda: operator.call("admin:GetDurability", node, node=node), is_over)
+
+    async def count() -> Any:
+        await result()  # a step may have begun one
+        await operator.call("admin:CountDurability", node, node=node, repairs=repairs)
+        return await result()
+
+    return await eventually("the count of copies", count, Including(fields))

@@ -1,0 +1,64 @@
+"""Actions on master keys, and what the cluster claims about them (docs/operate/encryption.md)."""
+
+from collections.abc import Sequence
+
+from tracegen.systems.amberio.model.patterns import PRESENT, Satisfying
+from tracegen.systems.amberio.model.steps import ROOT, Document, Step
+from tracegen.systems.amberio.scripting import expect
+from tracegen.systems.amberio.sequences.actions.operator import Operator
+
+
+async def rotate(operator: Operator, names: Sequence[str], version: int) -> None:
+    """The manual's four steps, and an attempt to take the third too early."""
+    first, *others = operator.state.nodes
+    old, new = _configured(operator), [_key(name, version) for name in names]
+    await _reload(operator, old + new)
+    if others:
+        await _reload(operator, new + old, only=first)
+        early = await operator.requests.execute(Step(0, ROOT, "admin:RotateMasterKeys"), operator.state, first)
+        expect("a rotation while one node has the new key first", early.reply.error, "400 InvalidArgument")
+    await _reload(operator, new + old)
+    if "needed for history" not in await _retire(operator):
+        await _reload(operator, new + [key for key in old if key["name"] not in names])
+
+
+async def abandon(operator: Operator, name: str) -> None:
+    """Lose a key that the cluster has recorded, and no object needs."""
+    kept = _configured(operator)
+    await _reload(operator, [*kept, _key(name, 2), _key(name, 1)])
+    await _retire(operator)
+    await _reload(operator, kept)
+    await operator.poll("admin:GetCluster", {"health": "degraded"})
+    (key_id,) = (await operator.poll("admin:ListMasterKeys", {"missing": [PRESENT]}))["missing"]
+    await operator.call("admin:AbandonMasterKey", key_id=key_id)
+    await _reload(operator, kept)  # or the other nodes notice only after half a minute
+
+
+async def check_keys(operator: Operator) -> None:
+    """A node has the keys of its configuration, and the cluster's secret; it needs no others."""
+    names = [*(key["name"] for key in _configured(operator)), "default"]
+    uses = [(name, "decrypts" if name in names[:at] else "encrypts") for at, name in enumerate(names)]
+    keys = (await operator.poll("admin:ListMasterKeys", {"missing": [], "obstacles": []}))["keys"]
+    expect("the master keys", [(key["name"], key["here"]) for key in keys if key["here"] != "absent"], uses)
+
+
+async def _retire(operator: Operator) -> set[str]:
+    """Returns the states of all keys."""
+    await operator.call("admin:RotateMasterKeys")
+    done = Satisfying("none retiring", lambda keys: all(key["state"] != "retiring" for key in keys))
+    return {key["state"] for key in (await operator.poll("admin:ListMasterKeys", {"keys": done}))["keys"]}
+
+
+async def _reload(operator: Operator, keys: list[Document], only: str = "") -> None:
+    for node in [only] if only else operator.deployment.cluster.nodes:
+        operator.deployment.configure(node, {"encryption": {"keys": keys}})
+        if node in operator.state.nodes:
+            await operator.poll("admin:ReloadNode", {"refused": [], "restart_needed": []}, node=node)
+
+
+def _configured(operator: Operator) -> list[Document]:
+    return list(operator.deployment.sections[operator.state.nodes[0]]["encryption"]["keys"])
+
+
+def _key(name: str, version: int) -> Document:
+    return {"name": name, "secret": f"{name:-<43}{version}"}

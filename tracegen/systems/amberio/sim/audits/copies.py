@@ -1,0 +1,39 @@
+"""Counts the intact copies of objects on the disks of running nodes."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from impl.bodies.shard import name_of
+from impl.model import Register
+from tracegen.backends.sim.vfs import is_intact
+from tracegen.systems.amberio.sim.node import SimNode
+
+
+def short_of_copies(nodes: Iterable[SimNode], factor: int) -> Iterator[str]:
+    """The paths that lack a shard, or whose newest head is not on `factor` replicas together with its parts.
+
+    Bodies that are in the archive may have been evicted, so their parts are not looked for.
+    """
+    rows: dict[tuple[str, int], dict[str, Register]] = defaultdict(dict)
+    holders: dict[tuple[int, str], set[str]] = defaultdict(set)
+    for node in nodes:
+        if inside := node.inside():
+            groups = inside.running.node.membership().groups
+            for path, slot, register in inside.rows:
+                if register and register.head and node.name in groups[slot].nodes:
+                    rows[path, slot][node.name] = register
+            for file, content in (*node.disk.files("/parts/"), *node.disk.files("/shards/")):
+                *_, folder, _, name = file.split("/")
+                if is_intact(name, content):
+                    holders[int(folder), name].add(node.name)
+    for (path, slot), registers in rows.items():
+        newest = max(registers.values(), key=lambda each: each.accepted)
+        whole = {name for name, each in registers.items() if each.accepted == newest.accepted}
+        assert newest.head
+        for ref in (ref for version in newest.head.versions for ref in version.parts):
+            if ref.code and not all(holders[slot, name_of(ref, index)] for index in range(ref.code.width)):
+                whole.clear()
+            elif not ref.code and not any(each.archived for each in registers.values()):
+                whole &= holders[slot, ref.digest]
+        if len(whole) < factor:
+            yield path

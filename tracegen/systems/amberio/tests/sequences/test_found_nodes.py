@@ -1,0 +1,13 @@
+"""Sequences with operator actions that have shown bugs of the server."""
+
+from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.run import replay
+
+
+def test_a_rotation_is_refused_until_all_nodes_encrypt_with_the_new_key() -> None:
+    replay(
+        Setup(1, 3, ("key_rotation",)),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "operator:RotateKey", names=["default"], version=2),
+    )
