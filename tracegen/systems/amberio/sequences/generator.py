@@ -15,7 +15,7 @@ from tracegen.systems.amberio.sequences import draws
 from tracegen.systems.amberio.sequences.clients.s3 import operation_model
 from tracegen.systems.amberio.sequences.clients.signatures import CHUNKED
 from tracegen.systems.amberio.sequences.draws.access import caller
-from tracegen.systems.amberio.sequences.draws.draw import DRAWS, PREREQUISITES, Draw, Prerequisite
+from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite
 from tracegen.systems.amberio.sequences.features import Setup
 
 for _module in pkgutil.iter_modules(draws.__path__):
@@ -61,8 +61,6 @@ class Generator:
             if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
                 continue
             draw = Draw(rng, state, rival)
-            if not rival and (missing := PREREQUISITES.get(DRAWS[operation].feature)) and draw.maybe(0.8):
-                operation = missing(state) or operation
             try:
                 step = self._step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
             except Prerequisite as first:

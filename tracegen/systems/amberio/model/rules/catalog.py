@@ -7,7 +7,7 @@ from tracegen.systems.amberio.model.access import S3_ARN
 from tracegen.systems.amberio.model.lakehouse import OWNER, ROW_FILTERS, WAREHOUSE, Entry, kind_of, parent_of
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf
 from tracegen.systems.amberio.model.policies import EXISTING_TAG
-from tracegen.systems.amberio.model.principals import EVERYTHING, Principal, principal_of
+from tracegen.systems.amberio.model.principals import Principal, principal_of
 from tracegen.systems.amberio.model.request import Refusal, Request, rule
 from tracegen.systems.amberio.model.steps import Caller, Document, Step
 
@@ -30,6 +30,7 @@ ACTIONS: Final = {
 }
 """The least role that has each action, and the right in the bucket that stands for it."""
 ROLES: Final = ("TableReader", "TableWriter", "NamespaceOwner", "CatalogAdmin")
+_EFFECTS: Final = {"allowed": "Allow", "explicitDeny": "Deny", "implicitDeny": ""}
 
 
 @dataclass
@@ -116,12 +117,7 @@ class Named:
             keys = {f"aws:ResourceTag/{name}": value for name, value in self.tags.items()}
             policy = {"Statement": [each for document in self.policies for each in document["Statement"]]}
             resource = ICEBERG_ARN + path.rstrip("/")
-        if who.may(action, resource, OWNER, keys, policy=policy):
-            return "Allow"
-        allowed = replace(
-            who, policies=(*who.policies, EVERYTHING), limits=tuple((*it, EVERYTHING) for it in who.limits)
-        )
-        return "" if allowed.may(action, resource, OWNER, keys, policy=policy, is_granted=True) else "Deny"
+        return _EFFECTS[who.decide(action, resource, OWNER, keys, policy=policy)]
 
 
 def named(request: Request, name: str = "") -> Named:
@@ -140,7 +136,8 @@ def holder_of(request: Request, key: Caller, error: str) -> Principal:
 
 
 def lasting_key(request: Request) -> Caller:
-    """The caller's key, for work that is done later."""
+    """The caller's key, for work that is done later. It must not be a session."""
+    request.check(request.step.caller not in request.state.sessions, FORBIDDEN)
     return request.step.caller
 
 

@@ -134,8 +134,6 @@ class Drawn(NamedTuple):
 
 
 DRAWS: Final[dict[str, Drawn]] = {}
-PREREQUISITES: Final[dict[str, Callable[[State], str | None]]] = {}
-"""By feature: the operation that is mostly taken instead of its others, as they need what that makes."""
 Function = TypeVar("Function", bound=Callable[[Draw], Document])
 
 

@@ -1,6 +1,7 @@
 """Iceberg's catalog and Delta Sharing."""
 
 from collections.abc import Callable
+from itertools import takewhile
 from typing import Any, Final
 
 from tracegen.systems.amberio.model.lakehouse import (
@@ -16,10 +17,9 @@ from tracegen.systems.amberio.model.lakehouse import (
 from tracegen.systems.amberio.model.rules.catalog import ACTIONS, ICEBERG_ARN, ROLES
 from tracegen.systems.amberio.model.rules.iceberg import REBASES, SNAPSHOTS_KEPT
 from tracegen.systems.amberio.model.rules.sharing import ANYWHERE, ELSEWHERE
-from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Document
 from tracegen.systems.amberio.sequences.draws.access import principal
-from tracegen.systems.amberio.sequences.draws.draw import PREREQUISITES, Draw, draws, without_none
+from tracegen.systems.amberio.sequences.draws.draw import Draw, draws, without_none
 
 NAMESPACES: Final = ("sales", "sales", "sales.eu", "web.logs é")
 MEMBERS: Final = ("orders", "items", "a b+c")
@@ -37,29 +37,28 @@ PLANS: Final = (
 _Parameters = Callable[[Draw], Document]
 
 
-def _missing_for_tables(state: State) -> str | None:
-    entries = state.lake.entries.values()
+def _set_up(draw: Draw, operation: str) -> None:
+    """An operation needs the effects of these, as far as they come before itself."""
+    lake, entries = draw.state.lake, draw.state.lake.entries.values()
+    has_roles, is_of_catalog = any(each.roles for each in entries), operation.startswith("iceberg:")
     needed = {
-        "operator:CreateWarehouse": state.lake.warehouse,
+        "operator:CreateWarehouse": lake.warehouse,
         "iceberg:CreateNamespace": len(entries) > 1,
-        "iceberg:CreateTable": sum(each.kind == "table" for each in entries) + len(state.lake.dropped) > 1,
-        "iceberg:AppendRows": any(each.snapshots for each in entries) or state.lake.dropped,
-        "iceberg:PutRoleBinding": any(each.roles for each in entries) or not any(each.filters for each in entries),
-        "iceberg:PutStorageKey": state.lake.storage_key or not any(each.roles for each in entries),
+        "iceberg:CreateTable": sum(each.kind == "table" for each in entries) > (operation.endswith("Transaction")),
+        "iceberg:AppendRows": any(each.snapshots for each in entries),
+        "iceberg:CreateView": any(each.sql for each in entries) or not operation.endswith("View"),
+        "iceberg:DropTable": lake.dropped or operation != "iceberg:RegisterTable",
+        "iceberg:DropView": lake.dropped or operation != "iceberg:RegisterView",
+        "iceberg:PutRoleBinding": has_roles or not any(each.filters for each in entries),
+        "iceberg:PutStorageKey": lake.storage_key or not has_roles or draw.maybe(),
+        "admin:CreateShare": is_of_catalog or lake.shares,
+        "admin:AddSharedTable": is_of_catalog or any(lake.shares.values()),
+        "admin:CreateRecipient": is_of_catalog or lake.recipients,
     }
-    return next((operation for operation, is_done in needed.items() if not is_done), None)
+    for earlier in takewhile(operation.__ne__, needed):
+        draw.needs(needed[earlier], earlier)
 
 
-def _missing_for_sharing(state: State) -> str | None:
-    needed = {
-        "admin:CreateShare": state.lake.shares,
-        "admin:AddSharedTable": any(state.lake.shares.values()),
-        "admin:CreateRecipient": state.lake.recipients,
-    }
-    return _missing_for_tables(state) or next((name for name, is_done in needed.items() if not is_done), None)
-
-
-PREREQUISITES.update(tables=_missing_for_tables, sharing=_missing_for_sharing)
 draws("operator:CreateWarehouse", feature="tables")(lambda draw: {})
 
 
@@ -137,6 +136,7 @@ def _catalog(names: str, weight: float, more: _Parameters = lambda draw: {}) -> 
 
         @draws(f"iceberg:{name}", weight=weight, feature="tables")
         def parameters(draw: Draw, name: str = name) -> Document:
+            _set_up(draw, f"iceberg:{name}")
             draw.account = GUEST if draw.maybe(0.5 if draw.state.lake.storage_key else 0.05) else OWNER
             via = "" if name in ("PutStorageKey", "PutSchedule") else draw.pick("", "", "", "sigv4", "oauth")
             return {"name": _name(draw, kind_of(name, {})), "via": via, **more(draw)}
@@ -150,13 +150,13 @@ _catalog("ListNamespaces", 0.5, lambda draw: {"name": draw.pick("", "sales", "we
 _catalog("CreateNamespace", 0.8, lambda draw: _new(draw, "namespace"))
 _catalog("UpdateNamespace", 0.4, _properties)
 _catalog("CreateTable CreateStagedTable", 0.7, _new)
-_catalog("CreateView", 1, lambda draw: _new(draw) | {"sql": "SELECT 1"})
-_catalog("RegisterTable RegisterView", 1.5, _register)
+_catalog("CreateView", 0.3, lambda draw: _new(draw) | {"sql": "SELECT 1"})
+_catalog("RegisterTable RegisterView", 0.5, _register)
 _catalog("RenameTable RenameView", 0.7, lambda draw: {"to": _name(draw, "table", 0)})
-_catalog("DropTable DropView", 0.8, lambda draw: {"purge": draw.sometimes(True)})
+_catalog("DropTable DropView", 0.4, lambda draw: {"purge": draw.sometimes(True)})
 _catalog("AppendRows", 4, _change)
 _catalog("UpdateTable", 1, lambda draw: _change(draw, appends=False))
-_catalog("UpdateView", 1, lambda draw: _change(draw, "view"))
+_catalog("UpdateView", 0.5, lambda draw: _change(draw, "view"))
 _catalog("CommitTransaction", 1.5, lambda draw: {"name": None, "changes": [_change(draw), _change(draw)]})
 _catalog("LoadTable", 3, lambda draw: {"access": draw.pick(None, "vended-credentials", "remote-signing")})
 _catalog("ReadScanPlan", 1, lambda draw: {"below": draw.pick(20, 50, 100)})
@@ -211,7 +211,12 @@ def _question(draw: Draw, *fields: str) -> Document:
 
 
 def _sharing(api: str, names: str, weight: float, parameters: _Parameters) -> None:
-    draws(*(f"{api}:{name}" for name in names.split()), weight=weight, feature="sharing")(parameters)
+    for name in names.split():
+
+        @draws(f"{api}:{name}", weight=weight, feature="sharing")
+        def after_set_up(draw: Draw, name: str = name) -> Document:
+            _set_up(draw, f"{api}:{name}")
+            return parameters(draw)
 
 
 _sharing("admin", "ListShares ListRecipients", 0.6, lambda draw: {})
