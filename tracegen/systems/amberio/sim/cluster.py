@@ -545,6 +545,8 @@ class SimConnection:
         is_as_sent = method == "PUT" and "x-amz-decoded-content-length" not in dict(headers)
         if is_as_sent and body is not None and isinstance(response, Response) and response.status in STORED:
             is_encrypted = any(field.startswith(b"x-amz-server-side-encryption") for field in response.headers)
+            if target.startswith(BLOBS):  # the native API shows encryption only by an MD5 as ETag
+                is_encrypted = hashlib.md5(body).hexdigest().encode() in response.headers.get(b"etag", b"")
             if not (b"x-amberio-seq" in response.headers or node.settings.log.decides(_path_in(target))):
                 cluster.acknowledged(target, body, is_encrypted=is_encrypted)
         latency_s = cluster.client_latency_s()
