@@ -7,7 +7,7 @@ from tracegen.systems.amberio.model.access import S3_ARN
 from tracegen.systems.amberio.model.lakehouse import OWNER, ROW_FILTERS, WAREHOUSE, Entry, kind_of, parent_of
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf
 from tracegen.systems.amberio.model.policies import EXISTING_TAG
-from tracegen.systems.amberio.model.principals import Principal, principal_of
+from tracegen.systems.amberio.model.principals import Principal, bind, bound, principal_of
 from tracegen.systems.amberio.model.request import Refusal, Request, rule
 from tracegen.systems.amberio.model.steps import Caller, Document, Step
 
@@ -164,7 +164,10 @@ def put_setting(request: Request) -> None:
         replace(level, name="").authorized(action)
     if request.step.name == "PutSchedule":
         lasting_key(request)
-    level.change(settings={**level.entry.settings, setting: request["body"] or {}})
+    body = request["body"] or {}
+    if policy := body.get("policy"):
+        body = {"policy": bound(policy, bind(request, policy, INVALID))}
+    level.change(settings={**level.entry.settings, setting: body})
 
 
 @rule("iceberg:PutRoleBinding")
