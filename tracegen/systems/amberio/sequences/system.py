@@ -82,7 +82,8 @@ class SequenceSystem(Amberio):
         return super().bound(SequenceScenario(NAME, description, seed=scenario.seed))
 
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
-        self._setup = self.setup(scenario.seed)
+        drawn = self.setup(scenario.seed)  # only the simulator has an OpenID Connect issuer
+        self._setup = replace(drawn, features=tuple(each for each in drawn.features if each != "web_identity"))
         self._shape, self._archive, self.nodes = self._setup.shape, self._setup.archive, self._setup.shape.node_ids
         if self._archive.is_there:  # a real directory has the nodes' time, and the model expects the archive's own
             self._archive = replace(self._archive, kind="s3")
