@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from impl.api.iam.api import SERVICES
 from impl.api.s3.operations import OPERATIONS
 from tracegen.systems.amberio.model.rules.buckets import NEVER_SET
-from tracegen.systems.amberio.sequences.actions.table import ACTIONS
+from tracegen.systems.amberio.sequences.actions.table import ACTIONS, SCRIPTS
 from tracegen.systems.amberio.sequences.clients.admin import ENDPOINTS
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS
 from tracegen.systems.amberio.sequences.features import FEATURES, Setup
@@ -35,6 +35,7 @@ class Goal(NamedTuple):
 
 
 EXCEPTIONS: Final[Mapping[str, list[Goal]]] = {
+    "the report is made by a process that runs TLC": [Goal("admin:GetVerificationReport", SUCCEEDS)],
     "no user has a password": [Goal(f"iam:{verb}LoginProfile", SUCCEEDS) for verb in ("Get", "Delete")],
     "no bucket can have such a configuration": [
         Goal(f"s3:{verb}Bucket{name}", SUCCEEDS) for verb in ("Get", "Delete") for name in NEVER_SET
@@ -47,7 +48,7 @@ def all_goals() -> dict[str, list[Goal]]:
     """By the line of the report."""
     pairs = {
         "feature × feature": combinations(sorted(FEATURES), 2),
-        "feature × operator action": product((f"operator:{name}" for name in ACTIONS), FEATURES),
+        "feature × operator action": product((f"operator:{name}" for name in (*ACTIONS, *SCRIPTS)), FEATURES),
     }
     return {
         **{title: list(map(Goal._make, product(names, (SUCCEEDS, DENIED)))) for title, names in TABLES.items()},

@@ -98,10 +98,11 @@ async def heal(operator: Operator, node: str, corrupts_rows: bool = False) -> No
     await claims.check_status(operator)
     if operator.state.factor >= 3:
         await claims.check_durability(operator)
-    operator.deployment.corrupt_bodies(node)
     if corrupts_rows:
         await operator.deployment.cluster.corrupt_table_rows(node, str(operator.deployment.setup.seed), "registers")
     await operator.start([node])
+    await claims.check_durability(operator)
+    operator.deployment.corrupt_bodies(node)  # only now, as a node scrubs its disks when it starts
     await claims.check_durability(operator)
     await _heal_all(operator)
     expect("the objects that lack a copy after healing", operator.deployment.short_of_copies(operator.state) or (), ())
