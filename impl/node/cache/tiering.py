@@ -273,7 +273,7 @@ class Tiering(Job):
             here = frozenset(digests) - frozenset(missing)
             target = self._settings.key_of(path)
             found.append(ArchiveRecord(path, head, register.archived, register.is_finalized, target, here))
-        return found, rows.registers[-1][0] if rows.has_more and rows.registers else None
+        return found, _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
 
     def lag(self) -> Lag:
         """The backlog and the import's progress on this node."""
@@ -314,3 +314,8 @@ class Tiering(Job):
         yield metrics.INVALIDATED.of(self._write_back.invalidated)
         for each in filter(None, (self._fetcher, self._evictor, getattr(self._archive, "metrics", None))):
             yield from each.collect()
+
+
+def _cursor_after(path: str) -> str:
+    """A system path may be too long for a client's cursor. The index shows none, so it continues after all of them."""
+    return SYSTEM_START + "\U0010ffff" if path.startswith(SYSTEM_START) else path

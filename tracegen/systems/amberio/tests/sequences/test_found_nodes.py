@@ -11,3 +11,11 @@ def test_a_rotation_is_refused_until_all_nodes_encrypt_with_the_new_key() -> Non
         Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
         Step(2, "root", "operator:RotateKey", names=["default"], version=2),
     )
+
+
+def test_the_archive_index_continues_after_the_upload_of_a_long_key() -> None:
+    replay(
+        Setup(1, 1, ("archive", "write_back", "small_limits")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        *(Step(number, "alice", "s3:CreateMultipartUpload", Bucket="photos", Key="k" * 990) for number in range(2, 9)),
+    )
