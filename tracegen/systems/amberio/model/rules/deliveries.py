@@ -115,15 +115,14 @@ def _replicate(request: Request, delivery: Delivery) -> list[Step] | None:
     if not is_wanted or key == "." or (is_amendment and arn not in version.replicas):
         return _record(state, source, key, replace(version, replication="FAILED"))
     bucket = state.buckets.get(arn.removeprefix(S3_ARN))
-    if (
-        not (state.are_targets_up and bucket and bucket.versioning == "Enabled")
-        or delivery.destination.get("Account", bucket.owner) != bucket.owner
-    ):
+    if not (state.are_targets_up and bucket) or delivery.destination.get("Account", bucket.owner) != bucket.owner:
         return None
     name, parameters = _request_for(delivery, version, state.day)
     step = Step(request.step.number, ROOT, f"s3:{name}", via="replica", Bucket=bucket.name, Key=key, **parameters)
     with suppress(Refusal):
         _arrive(trial := Request(state.copy(), step), version)
+    if bucket.versioning != "Enabled" and (is_amendment or not trial.errors):
+        return None  # but a locked version is refused at once
     if trial.errors:
         return (
             _record(state, source, key, replace(version, replication="FAILED")) if _FINAL & set(trial.errors) else None
