@@ -70,8 +70,10 @@ class Deployment(ABC):
         """Empty the log, and do what `amberio log reseed` does. All nodes are stopped."""
 
     async def lose_all_disks(self, node: str) -> None:
-        """Empty every disk of a stopped node."""
+        """Empty every disk of a stopped node. Its traces go, too: those of a new cluster do not continue them."""
         await self.cluster.lose_disk(node)
+        for file in list(self._run_paths.traces.glob(f"{node}.*.ndjson")):
+            file.unlink()
 
     async def archived(self) -> dict[str, ArchiveEntry]:
         """What the archive holds, by key."""

@@ -75,9 +75,7 @@ class SimDeployment(Deployment):
 
     async def lose_all_disks(self, node: str) -> None:
         await super().lose_all_disks(node)  # which may spare some
-        for disk in self.cluster.numbered_disks(node).values():
-            disk.empty()
-            disk.is_replaced = False  # it founds a new cluster
+        self.cluster.make_new(node)
 
     async def archived(self) -> dict[str, ArchiveEntry]:
         return self.tiers.archived()

@@ -384,6 +384,13 @@ class SimCluster:
         self._lost_registers.add(node)
         return self._disks[node].empty()
 
+    def make_new(self, node: str) -> None:
+        """Empty all disks of a stopped node, which is to found a new cluster."""
+        self._removed_files[node].clear()
+        for disk in self.numbered_disks(node).values():
+            disk.empty()
+            disk.is_replaced = False
+
     async def copy_disk(self, node: str) -> None:
         self._copied_ms[node] = self.now_ms()
         for disk in self.numbered_disks(node).values():

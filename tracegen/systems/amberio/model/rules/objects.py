@@ -178,7 +178,7 @@ def delete_object(request: Request) -> Document:
         request.require(etag in ("*", request.require(current, versions.absence(request, bucket, key)).etag), FAILED)
     request.require(current is None or request["IfMatchSize"] in (None, len(current.body)), FAILED)
     marker = versions.delete_current(request, bucket, key)
-    return {"VersionId": marker.id, "DeleteMarker": True} if marker else {}
+    return {"VersionId": marker.id if bucket.versioning else shown_id(marker), "DeleteMarker": True} if marker else {}
 
 
 @rule("s3:DeleteObjects", is_idempotent=True)
