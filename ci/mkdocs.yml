@@ -85,6 +85,7 @@ nav:
   - Explanation:
       - Architecture: internals/architecture.md
       - Performance: internals/performance.md
+      - The reference model: verify/model.md
       - What is proved: verify/evidence.md
       - Decisions: internals/decisions.md
       - Storage engines: internals/engines.md

@@ -1,7 +1,7 @@
 """Amberio's plug-in: all that the harness knows about its configuration, APIs, slots and trace events.
 
 `system.py` starts its nodes, `scenario.py` has its tables of a scenario, and `suite.py` its workloads. Only the
-simulator and what runs in it (`sim`, `features`, `targets`) import the server.
+simulator and what runs in it (`sim`, `features`, `sequences`, `targets`) import the server.
 """
 
 from typing import Final

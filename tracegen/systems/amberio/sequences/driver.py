@@ -55,9 +55,8 @@ class Driver:
         """Execute one step, or several at once, and wait for the jobs that they cause."""
         self.taken += concurrent
         if action := self._background.get(ACTION):
-            await (
-                self._join(ACTION) if action.done() or any(map(awaits_action, concurrent)) else asyncio.sleep(THINK_S)
-            )
+            must_end = action.done() or any(map(awaits_action, concurrent))
+            await (self._join(ACTION) if must_end else asyncio.sleep(THINK_S))
         if concurrent[0].api == "fault":
             await self._inject(concurrent[0])
         elif concurrent[0].api == "operator":
@@ -101,7 +100,13 @@ class Driver:
         return observed
 
     async def _await_jobs(self, after: Step) -> None:
-        for step in self._oracle.run_jobs(after):
+        reads = self._oracle.run_jobs(after)
+        if (
+            reads and self._oracle.states[1:]
+        ):  # an early read would fit a state without the job, and rule out the others
+            await self._join(LINKS, MACHINES)
+            await asyncio.sleep(HEALED_S)
+        for step in reads:
             for pause_s in POLLS_S:
                 with suppress(Mismatch):
                     await self._observe([step])

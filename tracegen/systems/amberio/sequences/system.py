@@ -33,6 +33,10 @@ from tracegen.systems.amberio.system import Amberio
 
 NAME: Final = "amberio_model"
 DRAWN: Final = "drawn"
+_SIMULATED: Final = ("web_identity", "directory_archive")
+"""There is no real OpenID Connect issuer. A real directory has the nodes' time, and not one of its own."""
+_LACKING: Final = {"process": _SIMULATED, "docker": (*_SIMULATED, "tables", "sharing", "select")}
+"""The features that real nodes run without. The image has no extras."""
 
 
 @dataclass(frozen=True)
@@ -82,11 +86,11 @@ class SequenceSystem(Amberio):
         return super().bound(SequenceScenario(NAME, description, seed=scenario.seed))
 
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
-        drawn = self.setup(scenario.seed)  # only the simulator has an OpenID Connect issuer
-        self._setup = replace(drawn, features=tuple(each for each in drawn.features if each != "web_identity"))
+        drawn = self.setup(scenario.seed)
+        if lacking := [each for each in drawn.features if each in _LACKING[backend]]:
+            notify(f"without {', '.join(lacking)}, which this backend lacks")
+        self._setup = replace(drawn, features=tuple(each for each in drawn.features if each not in lacking))
         self._shape, self._archive, self.nodes = self._setup.shape, self._setup.archive, self._setup.shape.node_ids
-        if self._archive.is_there:  # a real directory has the nodes' time, and the model expects the archive's own
-            self._archive = replace(self._archive, kind="s3")
         super().configure(scenario, backend, run_paths, notify)
 
     def own_suite(self, scenario: Scenario) -> Suite:

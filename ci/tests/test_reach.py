@@ -1,0 +1,39 @@
+"""The server's tables of operations drive the generator, and `make reach` counts only what has happened."""
+
+import pytest
+
+from ci.reach.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, directed_setup, reached_by
+from tracegen.systems.amberio.model.request import RULES
+from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.sequences.draws.draw import DRAWS
+from tracegen.systems.amberio.sequences.features import FEATURES, Setup
+from tracegen.systems.amberio.sequences.run import run_sequence
+
+
+@pytest.mark.parametrize("table", TABLES)
+def test_every_operation_of_the_server_has_a_rule_and_is_drawn(table: str) -> None:
+    assert [name for name in TABLES[table] if name not in RULES or name not in DRAWS] == []
+
+
+def test_every_draw_belongs_to_a_feature_that_exists() -> None:
+    assert {each.feature for each in DRAWS.values()} <= {"", *FEATURES}
+
+
+def test_every_exception_is_a_goal() -> None:
+    assert set().union(*EXCEPTIONS.values()).difference(*all_goals().values()) == set()
+
+
+def test_a_feature_that_no_step_uses_is_not_reached() -> None:
+    steps = [
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "bob", "s3:DeleteBucket", Bucket="photos"),
+        Step(3, "alice", "s3:GetObject", Bucket="photos", Key="a"),
+    ]
+    reached = set(reached_by(run_sequence(Setup(1, 1, ("tags", "uploads")), steps)))
+    assert {Goal("s3:CreateBucket", SUCCEEDS), Goal("s3:DeleteBucket", DENIED)} <= reached
+    assert reached.isdisjoint([Goal("tags", "uploads"), Goal("s3:GetObject", SUCCEEDS), Goal("s3:GetObject", DENIED)])
+
+
+def test_a_directed_setup_has_all_that_its_goal_needs() -> None:
+    setup = directed_setup([Goal("operator:ReplaceNode", "eviction")], seed=1)
+    assert setup.nodes >= 3 and {"membership", "archive", "eviction"} <= set(setup.features)

@@ -1,0 +1,57 @@
+"""Generated sequences pass on the unmutated server, on every backend; with a bug, they shrink to a test."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from integration.support.packages import need
+from tracegen.core.run_paths import RunPaths
+from tracegen.mutants.process import call_with
+from tracegen.runner.run import run
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.run import run_sequence, shrink
+from tracegen.systems.amberio.targets.case import Case, findings
+from tracegen.systems.loading import default_scenario, load
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        *(Case(seed, "model") for seed in range(1, 4)),
+        *(pytest.param(Case(seed, "model"), marks=pytest.mark.gate) for seed in range(4, 31)),
+        *(pytest.param(Case(seed, "model-cluster"), marks=pytest.mark.gate) for seed in range(1, 7)),
+    ],
+    ids=lambda case: case.name,
+)
+def test_the_server_does_what_the_model_says(case: Case, tmp_path: Path) -> None:
+    assert run_case(case, tmp_path).found == ()
+
+
+def test_a_seed_gives_the_same_steps_and_responses_again() -> None:
+    setup = Setup(1, 3, ("retries", "concurrency", "faults", "versioning", "uploads"))
+    first, second = (repr(run_sequence(setup, 50).observed) for _ in range(2))
+    assert first == second
+
+
+@pytest.mark.gate
+def test_a_failure_shrinks_to_a_test_that_fails_only_with_the_bug() -> None:
+    mutants = ["range-off-by-one"]
+    shrunk = call_with(mutants, shrink, call_with(mutants, run_sequence, Setup(1, 1, ("native", "tags"))))
+    assert len(shrunk.steps) <= 4
+    program = shrunk.as_test() + "test_sequence()"
+    exec(program, {})
+    with pytest.raises(Exception, match="predicted"):
+        call_with(mutants, exec, program, {})
+
+
+@pytest.mark.parametrize(
+    "backend", [pytest.param("process", marks=pytest.mark.gate), pytest.param("docker", marks=pytest.mark.containers)]
+)
+def test_real_nodes_do_what_the_model_says_and_tlc_accepts_their_traces(backend: str, tmp_path: Path) -> None:
+    need("faketime")
+    features = "faults,concurrency,versioning,uploads,large_bodies,encryption,users,policies,restarts"
+    system = load("amberio_model", {"features": features, "steps": "100"})
+    verdict = asyncio.run(run(system, default_scenario(system), RunPaths(tmp_path / "run"), backend=backend))
+    assert verdict.status == "accepted", (findings(verdict), verdict.reasons)
