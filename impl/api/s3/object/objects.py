@@ -158,7 +158,7 @@ async def get(call: S3Call) -> Response:
         (0, head.size_bytes),
     )
     for name, value in metadata.header_pairs(head.attributes, is_checksum_wanted):
-        if name != metadata.TAGGING_COUNT or _may_read_tags(call):
+        if name != metadata.TAGGING_COUNT or _may_read_tags(call, head):
             content_headers[_titled(name)] = value if call.request.is_grpc else metadata.http_value(name, value)
     for argument, value in call.arguments.items():
         if argument in _OVERRIDES:
@@ -313,9 +313,11 @@ class ObjectBody:
         return b""
 
 
-def _may_read_tags(call: S3Call) -> bool:
-    version_id = call.arguments.get("versionId")
-    return call.may(action_on("s3:GetObjectTagging", version_id), call.key, version_id)
+def _may_read_tags(call: S3Call, head: Head) -> bool:
+    assert call.authorizer is not None
+    version_id, stored = call.arguments.get("versionId"), metadata.for_access(head.attributes)
+    action = action_on("s3:GetObjectTagging", version_id)
+    return call.authorizer.may_all or bool(call.authorizer.decide(action, call.key, version_id, stored=stored))
 
 
 def _check_may_copy_tags(call: S3Call, source: CopySource, head: Head) -> None:
