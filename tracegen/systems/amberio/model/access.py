@@ -101,13 +101,13 @@ def is_allowed(
     )
 
 
-def condition_keys(request: Request) -> dict[str, Any]:
+def condition_keys(request: Request, inherited_tags: Mapping[str, str] | None = None) -> dict[str, Any]:
     """The condition keys that follow from a request's parameters (docs/reference/condition-keys.md)."""
     keys = {_CONDITION_KEYS[name]: value for name, value in request.given(*_CONDITION_KEYS).items()}
     for document, field, key in (("Retention", "Mode", "mode"), ("LegalHold", "Status", "legal-hold")):
         if request[document]:
             keys[f"s3:object-lock-{key}"] = request[document][field]
-    if tags := requested_tags(request):
+    if tags := inherited_tags or requested_tags(request):
         keys |= {f"s3:RequestObjectTag/{name}": value for name, value in tags.items()}
         keys["s3:RequestObjectTagKeys"] = list(tags)
     return keys
@@ -149,6 +149,8 @@ def requested_grants(request: Request, bucket: Bucket, owner: str) -> Grants | N
     grants = {(value.split('"')[1], GRANT_HEADERS[name]) for name, value in request.given(*GRANT_HEADERS).items()}
     for grant in (request["AccessControlPolicy"] or {}).get("Grants", ()):
         grants.add((grant["Grantee"].get("ID") or grant["Grantee"]["URI"], grant["Permission"]))
+    if document := request["AccessControlPolicy"]:
+        request.check(document["Owner"]["ID"] == canonical_id(owner), DENIED)
     if request["ACL"] == "bucket-owner-full-control" and owner != bucket.owner:
         grants |= _private(owner) | _private(bucket.owner)
     elif canned := CANNED.get(request["ACL"]):

@@ -45,7 +45,9 @@ def copy_object(request: Request) -> Document:
         version = replace(version, tags=source.tags)
         if source.tags:
             authorized_version(request, "s3:GetObjectTagging", source_bucket, request["CopySource"])
-            request.require(is_allowed(request, "s3:PutObjectTagging", bucket, key), DENIED)
+            keys = access.condition_keys(request, source.tags)
+            for action in ("s3:PutObject", "s3:PutObjectTagging"):
+                request.require(is_allowed(request, action, bucket, key, access.NEW_OBJECT, keys), DENIED)
     if source.checksum and not request["ChecksumAlgorithm"]:
         version = replace(version, checksum=Checksum(source.checksum.algorithm))
     version = replace(version, body=source.body, etag=versions.etag_of(request, version, source.body))
