@@ -121,7 +121,7 @@ def _replicate(request: Request, delivery: Delivery) -> list[Step] | None:
     step = Step(request.step.number, ROOT, f"s3:{name}", via="replica", Bucket=bucket.name, Key=key, **parameters)
     with suppress(Refusal):
         _arrive(trial := Request(state.copy(), step), version)
-    if bucket.versioning != "Enabled" and (is_amendment or not trial.errors):
+    if bucket.versioning != "Enabled" and (is_amendment or "400 InvalidRequest" not in trial.errors):
         return None  # but a locked version is refused at once
     if trial.errors:
         return (
