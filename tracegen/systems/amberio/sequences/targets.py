@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from itertools import cycle
+from socket import socket
 from typing import Final
 
 from tornado.httpserver import HTTPServer
@@ -25,17 +26,21 @@ class Targets:
         self.is_paused = False
         self.messages: list[bytes] = []
         self._listener: HTTPServer | None = None
-        self._url = ""
+        self._sockets: list[socket] = []
         self._cluster = cluster
         self._nodes = cycle(cluster.nodes)
 
     def listen(self) -> str:
-        """The URL of both for real nodes on this machine. They are served until `close`."""
-        if self._listener is None:
-            self._listener = HTTPServer(Application([(".*", _Handler, {"targets": self})], log_function=lambda _: None))
-            self._listener.add_sockets(sockets := bind_sockets(0, "127.0.0.1"))
-            self._url = f"http://127.0.0.1:{sockets[0].getsockname()[1]}"
-        return self._url
+        """The URL of both for real nodes on this machine. It needs no event loop."""
+        self._sockets = self._sockets or bind_sockets(0, "127.0.0.1")
+        return f"http://127.0.0.1:{self._sockets[0].getsockname()[1]}"
+
+    def serve(self) -> None:
+        """Serve that URL, if there is one, on the running loop until `close`."""
+        if self._sockets:
+            routes = Application([(".*", _Handler, {"targets": self})], log_function=lambda _: None)
+            self._listener = HTTPServer(routes)
+            self._listener.add_sockets(self._sockets)
 
     def close(self) -> None:
         if self._listener is not None:

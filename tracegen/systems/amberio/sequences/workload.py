@@ -37,6 +37,7 @@ class SequenceWorkload(Workload):
         self._paths = context.paths
 
     async def run(self, phase: LoadPhase) -> None:
+        self.driver.deployment.targets.serve()
         try:
             for concurrent in self._generated(self._steps) if isinstance(self._steps, int) else _grouped(self._steps):
                 await self.driver.take(concurrent)
