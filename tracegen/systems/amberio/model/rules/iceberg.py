@@ -243,7 +243,7 @@ def _written(member: Named) -> Document:
 def load(request: Request) -> Document:
     """With `access`, the client reads with what the catalog delegates, and tries that on a file of another table."""
     entry = _visible(member := named(request))
-    shown = _shown(entry) | {"files": rows_of(entry.tip.files, entry.columns)}
+    shown = _shown(entry) | {"files": rows_of(entry.tip.files, entry.columns).items}  # in the order of commits
     if request["access"]:
         may_write = member.may("UpdateTable") and (member.effect(PUT) == "Allow" or ANY)
         shown |= {"may-write": may_write, "may-read-outside": False}

@@ -240,7 +240,8 @@ async def _contents(sender: Sender, url: str, loaded: Document, access: str | No
         )
         files = partial(_file, replace(sender, key=key))
     tip, found = _current(loaded["metadata"], "snapshot"), dict[str, Any](files=[])
-    for manifest in table_files.records(await _read(files, tip["manifest-list"])) if tip else ():
+    manifests = table_files.records(await _read(files, tip["manifest-list"])) if tip else []
+    for manifest in sorted(manifests, key=lambda each: each["sequence_number"]):
         for entry in table_files.records(await _read(files, manifest["manifest_path"])):
             if entry["status"] != _DELETED:
                 found["files"].append(table_files.rows(await _read(files, entry["data_file"]["file_path"])))

@@ -65,7 +65,7 @@ draws("operator:CreateWarehouse", feature="tables")(lambda draw: {})
 def _name(draw: Draw, kind: str, share: float = 0.9) -> str:
     others = NAMESPACES if kind == "namespace" else (f"{_name(draw, 'namespace')}.{draw.pick(*MEMBERS)}",)
     there = (name for name, each in draw.state.lake.entries.items() if name and each.kind == kind)
-    return draw.existing(there, *others, share=share)
+    return str(draw.existing(there, *others, share=share))
 
 
 def _level(draw: Draw) -> Document:
