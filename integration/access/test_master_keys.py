@@ -90,7 +90,7 @@ def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp
         }
         for node in ("n1", "n2"):
             nodes.reload(node, NEW, OLD)
-        assert nodes.encryption("rotate", "--no-wait").code == 1
+        assert "n3 does not encrypt with" in nodes.encryption("rotate", "--no-wait").err
         nodes.reload("n3", NEW, OLD)
         assert "retiring" in nodes.encryption("rotate", "--no-wait").out
         nodes.reload("n3", OLD, NEW)
