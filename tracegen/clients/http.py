@@ -61,7 +61,8 @@ class HttpConnection:
             stream.reader = None
             if not reader.is_complete or not reader.keeps_alive or (self._is_wary and body and reader.status >= 300):
                 self.close()
-        if not reader.is_complete:
+        is_event_stream = reader.headers.get(b"content-type") == b"text/event-stream"  # it ends with its connection
+        if not reader.is_complete and not is_event_stream:
             raise Lost("the connection broke")
         return Response(reader.status, reader.headers, b"".join(reader.body))
 
