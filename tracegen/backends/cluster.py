@@ -203,11 +203,13 @@ class RealCluster(PluginCluster):
         return await self._on_disk(node, agent.wipe)
 
     async def copy_disk(self, node: str) -> None:
-        self.pause(node)
+        if is_there := self.state(node) != "gone":
+            self.pause(node)
         try:
             await self._on_disk(node, agent.back_up, str(self._paths.copies / node))
         finally:
-            self.resume(node)
+            if is_there:
+                self.resume(node)
 
     async def restore_disk(self, node: str) -> int:
         return await self._on_disk(node, agent.restore, str(self._paths.copies / node))
