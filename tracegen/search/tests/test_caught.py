@@ -11,7 +11,7 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import cases_of
 from tracegen.systems.amberio.tests.sim.test_crash import need_fuse
 
-SAMPLED = {"incidents": 4, "store": 2, "crash": 2, "volumes": 1, "log-tier": 1}
+SAMPLED = {"incidents": 4, "store": 2, "crash": 2, "volumes": 1, "log-tier": 1, "behaviours": 1}
 RUNS_MAX = {"store": 100, "volumes": 100, "bit-rot": 1}
 SEEDS = range(1, 11)
 OF_STRIPES = {name for name in catalogue.names("cluster") if name.startswith("stripe-")}
@@ -31,7 +31,7 @@ def suite_of(name: str, target: str, scenario: str) -> pytest.MarkDecorator:
 
 def cases_for(name: str, target: str, scenario: str) -> list[Case]:
     """Fewer than `tracegen mutants` would try, so that it is noticed when a mutant gets harder to catch."""
-    if target == "incidents":
+    if target in ("incidents", "behaviours"):
         return cases_of(target, [scenario])
     if target == "cluster" and scenario:
         return simulated_cases(target, scenario)[: 9 if name in OF_STRIPES else 17]

@@ -1,28 +1,51 @@
-"""From spec to code: the server's own acceptors, proposer and storage follow behaviours that TLC generates."""
+"""From spec to code: the server's own code follows behaviours that TLC generates."""
+
+import re
+from collections.abc import Sequence
 
 import pytest
 
+from tracegen.core.errors import HarnessError
+from tracegen.mutants import catalogue
 from tracegen.mutants.process import call_with
-from tracegen.systems.amberio.targets.behaviours import WalkStep, mismatches, read, walk
+from tracegen.systems.amberio.targets.behaviours.run import ADAPTERS, BEHAVIOURS, REGISTER_BEHAVIOURS, mismatches
+from tracegen.systems.amberio.targets.behaviours.walks import Behaviour, WalkStep, module_of, read, step_names, walk
 
 pytestmark = pytest.mark.gate
 
+SERVICES = sorted(ADAPTERS.keys() - {"register"})
+
 
 @pytest.fixture(scope="module")
-def behaviours(is_small: bool) -> list[list[WalkStep]]:
-    return list(walk(30 if is_small else 300, 1))
+def behaviours(is_small: bool) -> Sequence[Behaviour]:
+    return walk("register", 30 if is_small else REGISTER_BEHAVIOURS, 1)
 
 
-def test_the_code_follows_every_behaviour_of_the_spec(behaviours: list[list[WalkStep]]) -> None:
-    assert mismatches(behaviours) == []
+def test_the_protocol_follows_every_behaviour_of_its_spec(behaviours: Sequence[Behaviour]) -> None:
+    assert mismatches("register", behaviours) == []
 
 
-def test_the_behaviours_take_every_step_that_the_spec_has(behaviours: list[list[WalkStep]]) -> None:
-    taken = {str(printed.step[0]) for behaviour in behaviours for printed in behaviour}
-    assert taken == {
-        *("Init", "Prepare", "Promise", "RefusePrepare", "Claim", "Propose", "Accept", "Adopt", "RefuseAccept"),
-        *("Acknowledge", "ReadBegins", "Report", "Read", "Restart"),
-    }
+@pytest.mark.parametrize("spec", SERVICES)
+def test_a_service_follows_every_behaviour_of_its_spec(spec: str) -> None:
+    assert mismatches(spec, walk(spec, BEHAVIOURS, 1)) == []
+
+
+@pytest.mark.parametrize("spec", SERVICES)
+def test_the_walks_have_a_step_for_every_action_of_their_spec(spec: str) -> None:
+    module = module_of(spec)
+    text = (module.parent.parent / module.name.replace("Walk", "")).read_text()
+    next_state = text.partition("\nNext ==")[2].partition("\n\n")[0]
+    actions = set(re.findall(r"(?:\\/|:)\s+([A-Z]\w+)", next_state))
+    assert len(actions) > 5 and actions <= step_names(spec)
+
+
+def test_each_service_has_a_mutant_that_its_behaviours_catch() -> None:
+    assert {catalogue.find(name).targets["behaviours"] for name in catalogue.names("behaviours")} >= set(SERVICES)
+
+
+def test_behaviours_that_leave_out_a_step_do_not_pass() -> None:
+    with pytest.raises(HarnessError, match="Acknowledge, Adopt"):
+        mismatches("register", [[WalkStep(("Init",), ())]])
 
 
 @pytest.mark.deep
@@ -39,8 +62,8 @@ def test_the_behaviours_take_every_step_that_the_spec_has(behaviours: list[list[
         "null-version-kept",
     ],
 )
-def test_broken_code_parts_from_the_spec(behaviours: list[list[WalkStep]], mutant: str) -> None:
-    assert call_with([mutant], mismatches, behaviours) != []
+def test_broken_code_parts_from_the_spec(behaviours: Sequence[Behaviour], mutant: str) -> None:
+    assert call_with([mutant], mismatches, "register", behaviours) != []
 
 
 def test_a_state_that_tlc_prints_twice_is_one_step() -> None:

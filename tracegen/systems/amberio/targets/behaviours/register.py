@@ -7,18 +7,14 @@ kept here, as in the spec's `reply`: the last one of each replica, lost at a res
 """
 
 import asyncio
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from checker.errors import CannotCheck
-from checker.resources import specs
-from checker.tla.tlc import Walks, locate, run
-from impl.model import Ballot, Head, Register, ReplicaSet
+from impl.model import Ballot, Head, Register
 from impl.protocol.acceptor import Step, on_accept, on_adopt, on_claim, on_prepare
 from impl.protocol.change import Change, Condition, apply
 from impl.protocol.events import Operation
@@ -30,146 +26,56 @@ from impl.storage.steps import Committed
 from impl.storage.store import Store
 from impl.trace import NoTrace
 from tracegen.backends.sim.vfs import SimDisk
-from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise
-from tracegen.systems.amberio.sim.simulation import simulation
-from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.sim.simulation import Simulation
+from tracegen.systems.amberio.targets.behaviours.adapter import (
+    REPLICAS,
+    Adapter,
+)
+from tracegen.systems.amberio.targets.behaviours.walks import Action
 
-SPEC: Final = specs() / "register"
-MODULE: Final = "RegisterWalk"
-LENGTH: Final = 60
-SHORT_COUNT_MAX: Final = 100
-"""This few walks finish before Java's full compiler has paid off."""
-BEHAVIOURS: Final = 300
-"""How many each seed generates."""
-_TRANSLATION: Final = str.maketrans({"{": "[", "}": "]"})
-_WORDS: Final = {"<<": "[", ">>": "]", "TRUE": "true", "FALSE": "false"}
-_WORD: Final = re.compile(r"<<|>>|TRUE|FALSE")
-
+PATH: Final = "walked"
+BASE: Final = 4
+"""BallotBase of RegisterWalk.cfg."""
 
 Flat = tuple[int, bool, int, tuple[int, ...], tuple[tuple[int, bool, int], ...]]
 """A head as the spec prints it: generation, deleted, etag, recent writes, and id, marker and etag of each version."""
 
 
-class WalkStep(msgspec.Struct, frozen=True, array_like=True):
-    """A line that TLC prints: an action with its arguments, and each replica's ballots and head after it."""
-
-    tag: str
-    level: int
-    step: tuple[object, ...]
-    after: tuple[tuple[int, int, Flat], ...]
-
-
-def walk(count: int, seed: int) -> Iterator[list[WalkStep]]:
-    """Generate `count` behaviours of up to LENGTH steps. Raises HarnessError if TLC cannot do it."""
-    try:
-        outcome = run(
-            locate(),
-            SPEC / "models" / f"{MODULE}.tla",
-            SPEC / "models" / f"{MODULE}.cfg",
-            workers=1,
-            libraries=[SPEC],
-            heap_mb=1024,
-            is_short=count <= SHORT_COUNT_MAX,
-            timeout_s=None,
-            walks=Walks(count, LENGTH, seed),
-        )
-    except CannotCheck as error:
-        raise HarnessError(str(error)) from None
-    if outcome.error is not None:
-        raise HarnessError(f"TLC could not walk: {outcome.error}")
-    yield from read(outcome.printed)
-
-
-def read(lines: list[str]) -> Iterator[list[WalkStep]]:
-    """Parse the behaviours in TLC's output. TLC repeats a state when it computes successors; repeats are skipped."""
-    decode = msgspec.json.Decoder(WalkStep).decode
-    behaviour: list[WalkStep] = []
-    last = ""
-    for line in lines:
-        if line == last or "step" not in line:
-            continue
-        last = line
-        printed = decode(_as_json(line))
-        if printed.level == 1 and behaviour:
-            yield behaviour
-            behaviour = []
-        behaviour.append(printed)
-    if behaviour:
-        yield behaviour
-
-
-def _as_json(line: str) -> str:
-    """Convert a printed string of tuples, sets, numbers and strings to JSON."""
-    text = line.strip().removeprefix('"').removesuffix('"').replace('\\"', '"')
-    return _WORD.sub(lambda match: _WORDS[match[0]], text.translate(_TRANSLATION))
-
-
-def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Generate behaviours with this seed, and drive the server's code through each."""
-    behaviours = list(walk(BEHAVIOURS, case.seed))
-    return RunResult.of(mismatches(behaviours), {"behaviours": len(behaviours), "steps": sum(map(len, behaviours))})
-
-
-# -- replay on the server's code
-
-PATH = "walked"
-BASE = 4
-"""BallotBase of RegisterWalk.cfg."""
-
-
-def mismatches(behaviours: Sequence[Sequence[WalkStep]]) -> list[str]:
-    """The first difference between code and spec in each behaviour that has one."""
-    group, found = ReplicaSet(("n1", "n2", "n3"), 2), list[str]()
-
-    async def follow(number: int, steps: Sequence[WalkStep]) -> None:
-        walk = _Walk(group, disks, Path(f"/walk{number}"))
-        try:
-            for line in steps:
-                await walk.take(str(line.step[0]), line.step[1:])
-                await walk.compare(line.after)
-        except BrokenPromise as mismatch:
-            found.append(f"behaviour {number}, step {line.level}, {line.step}: {mismatch}")
-        finally:
-            await walk.close()
-
-    with simulation(0) as sim:
-        disks = {node: SimDisk(f"drive-{node}-{id(sim):x}", sim.rng(node)) for node in group.nodes}
-        for disk in disks.values():
-            sim.at_exit(disk.close)
-        for number, steps in enumerate(behaviours, start=1):
-            sim.run(follow(number, steps))
-    return found
-
-
-class _Walk:
+class RegisterAdapter(Adapter):
     """The state of one behaviour: durable in the stores, volatile in `replies` and `reports`."""
 
-    def __init__(self, group: ReplicaSet, disks: Mapping[str, SimDisk], root: Path) -> None:
-        self._group = group
-        self._disks = disks
-        self._root = root
+    def __init__(self, sim: Simulation) -> None:
+        super().__init__(sim)
+        self._disks = {node: SimDisk(f"drive-{node}-{id(sim):x}", sim.rng(node)) for node in REPLICAS.nodes}
+        for disk in self._disks.values():
+            sim.at_exit(disk.close)
         self._dead: list[Store] = []
-        self._stores = {node: self._open(node) for node in group.nodes}
-        self._replies: dict[str, dict[str, State]] = {node: {} for node in group.nodes}
+        self._stores = {node: sim.run(self._open(node)) for node in REPLICAS.nodes}
+        self._replies: dict[str, dict[str, State]] = {node: {} for node in REPLICAS.nodes}
         self._proposed: dict[Ballot, tuple[Head | None, Ballot]] = {}
         self._reports: dict[int, dict[tuple[str, Ballot], State]] = {}
 
-    def _open(self, node: str) -> Store:
+    def take(self, action: Action) -> None:
+        self.sim.run(self._take(action[0], action[1:]))
+
+    def state(self) -> object:
+        registers = (self.sim.run(store.registers.read(PATH)) for store in self._stores.values())
+        return tuple((_ordinal(each.promised), _ordinal(each.accepted), _flat(each)) for each in registers)
+
+    def close(self) -> None:
+        for store in self._stores.values():
+            self.sim.run(store.close())
+
+    async def _open(self, node: str) -> Store:
         options = StoreOptions(node, 64 * 1024)
-        store = Store([DataDisk(Sqlite(self._root / node, vfs=self._disks[node].vfs), options)], options)
+        store = Store([DataDisk(Sqlite(Path("/walk", node), vfs=self._disks[node].vfs), options)], options)
         store.start(asyncio.get_running_loop(), NoTrace())
         return store
 
-    async def close(self) -> None:
-        for store in self._stores.values():
-            await store.close()
-
-    async def take(self, action: str, arguments: tuple[object, ...]) -> None:
-        """Execute one step. Raises BrokenPromise if the code does not do what the spec does."""
+    async def _take(self, action: str, arguments: tuple[object, ...]) -> None:
         match action, arguments:
-            case "Init" | "Prepare" | "ReadBegins", _:
+            case "Prepare" | "ReadBegins", _:
                 return
             case "Promise", (int(replica), int(number)):
                 await self._promise(_node(replica), _ballot(number), taken=True)
@@ -181,17 +87,17 @@ class _Walk:
                 await self._adopt(_node(replica), _ballot(number))
             case "RefuseAccept", (int(replica), int(number)):
                 await self._accept(_node(replica), _ballot(number), taken=False)
-            case "Claim", (int(coordinator), int(following), list(change)):
+            case "Claim", (int(coordinator), int(following), tuple(change)):
                 await self._claim(_node(coordinator), _ballot(following), _change(change))
-            case "Propose", (int(coordinator), int(number), int(following), list(counted), list(change)):
+            case "Propose", (int(coordinator), int(number), int(following), set(counted), tuple(change)):
                 self._propose(_node(coordinator), _ballot(number), _ballot(following), counted, _change(change))
-            case "Acknowledge", (int(coordinator), int(number), list(counted)):
+            case "Acknowledge", (int(coordinator), int(number), set(counted)):
                 self._acknowledge(_node(coordinator), _ballot(number), counted)
             case "Restart", (int(node),):
-                self._restart(_node(node))
+                await self._restart(_node(node))
             case "Report", (int(replica), int(read)):
                 await self._report(_node(replica), read)
-            case "Read", (int(read), list(counted), int(number)):
+            case "Read", (int(read), set(counted), int(number)):
                 self._read(read, counted, _ballot(number))
             case _:
                 raise BrokenPromise("no step of that name and shape is known here")
@@ -222,7 +128,7 @@ class _Walk:
         return committed
 
     async def _claim(self, node: str, following: Ballot, change: Change) -> None:
-        if not may_claim(node, self._group, await self._stores[node].registers.read(PATH)):
+        if not may_claim(node, REPLICAS, await self._stores[node].registers.read(PATH)):
             raise BrokenPromise("the spec claims, the proposer may not")
         ballot, result = Ballot(0, node), apply(change, None)
         decide = partial(
@@ -232,14 +138,14 @@ class _Walk:
             following=following,
             change=change,
             result=result,
-            group=self._group,
+            group=REPLICAS,
         )
         committed = await self._step(node, decide, taken=True)
         self._proposed[ballot] = (result.head, following)
         self._replies[node][node] = State(committed.register.promised, ballot, result.head)
 
-    def _propose(self, node: str, ballot: Ballot, following: Ballot, counted: Sequence[object], change: Change) -> None:
-        tally = Tally(self._group, ballot, self._group.read_quorum, "prepare")
+    def _propose(self, node: str, ballot: Ballot, following: Ballot, counted: set[int], change: Change) -> None:
+        tally = Tally(REPLICAS, ballot, REPLICAS.read_quorum, "prepare")
         verdict = None
         for replica in _nodes(counted):
             verdict = tally.add(replica, self._replies[node][replica])
@@ -248,19 +154,19 @@ class _Walk:
         proposal = propose(change, ballot, following, tally.taken)
         self._proposed[ballot] = (proposal.result.head, following)
 
-    def _acknowledge(self, node: str, ballot: Ballot, counted: Sequence[object]) -> None:
-        tally = Tally(self._group, ballot, self._group.write_quorum, "accept")
+    def _acknowledge(self, node: str, ballot: Ballot, counted: set[int]) -> None:
+        tally = Tally(REPLICAS, ballot, REPLICAS.write_quorum, "accept")
         verdict = None
         for replica in _nodes(counted):
             verdict = tally.add(replica, self._replies[node][replica])
         if verdict != "quorum":
             raise BrokenPromise("the spec acknowledges, the tally of acceptances has no quorum")
 
-    def _restart(self, node: str) -> None:
+    async def _restart(self, node: str) -> None:
         self._disks[node].cut_power()
         # kept alive: collecting it would close its files, and SQLite deletes the log when the last connection closes
         self._dead.append(self._stores[node])
-        self._stores[node] = self._open(node)
+        self._stores[node] = await self._open(node)
         self._replies[node] = {}
 
     async def _report(self, replica: str, read: int) -> None:
@@ -268,21 +174,16 @@ class _Walk:
         state = State(register.promised, register.accepted, register.head)
         self._reports.setdefault(read, {})[replica, register.accepted] = state
 
-    def _read(self, read: int, counted: Sequence[object], ballot: Ballot) -> None:
-        tally = ReadTally(self._group)
+    def _read(self, read: int, counted: set[int], ballot: Ballot) -> None:
+        tally = ReadTally(REPLICAS)
         for replica in _nodes(counted):
             tally.add(replica, self._reports[read][replica, ballot])
         if tally.decided is None or tally.decided[0] != ballot:
             raise BrokenPromise(f"the spec reads the head of {ballot}, the tally decides {tally.decided}")
 
-    async def compare(self, after: Sequence[tuple[int, int, Flat]]) -> None:
-        """Raises BrokenPromise unless the durable state of every replica equals the spec's."""
-        for node, (promised, accepted, flat) in zip(self._group.nodes, after, strict=True):
-            expected = (_ballot(promised), _ballot(accepted), flat)
-            register = await self._stores[node].registers.read(PATH)
-            seen = (register.promised, register.accepted, _flat(register))
-            if seen != expected:
-                raise BrokenPromise(f"{node} has {seen}, the spec says {expected}")
+
+def _ordinal(ballot: Ballot) -> int:
+    return ballot.round * BASE + int(ballot.node.removeprefix("n") or 0)
 
 
 def _ballot(number: int) -> Ballot:
@@ -293,8 +194,8 @@ def _node(number: int) -> str:
     return f"n{number}"
 
 
-def _nodes(counted: Sequence[object]) -> list[str]:
-    return [f"n{number}" for number in counted]
+def _nodes(counted: set[int]) -> list[str]:
+    return [f"n{number}" for number in sorted(counted)]
 
 
 def _flat(register: Register) -> Flat:

@@ -1,0 +1,185 @@
+"""What adapters share: registers in memory, and processes that wait before each operation until it is released."""
+
+import asyncio
+from abc import ABC, abstractmethod
+from collections.abc import Coroutine
+from contextvars import ContextVar, copy_context
+from typing import Any, Final
+
+from impl.config.limits import ADVANCED_DEFAULTS
+from impl.errors import NoQuorum
+from impl.model import Attributes, Head, ReplicaSet, Stored
+from impl.node.coordinator.reader import ChosenHead
+from impl.node.interface import BodySource, Listing, ObjectWriter, Written
+from impl.node.node import Node
+from impl.node.parts.uploads import inline
+from impl.protocol.change import NO_CONDITION, Change, apply
+from impl.protocol.retention import QuorumTime
+from tracegen.systems.amberio.scripting import BrokenPromise
+from tracegen.systems.amberio.sim.environment import EPOCH_MS, SimRandom
+from tracegen.systems.amberio.sim.simulation import Simulation
+from tracegen.systems.amberio.targets.behaviours.walks import Action
+
+REPLICAS: Final = ReplicaSet(("n1", "n2", "n3"), 2)
+OPERATIONS_MAX: Final = 100
+"""A process that needs more for one step of a spec is in a loop."""
+INSTANT_S: Final = 1e-6
+_PROCESS: Final[ContextVar["Process | None"]] = ContextVar("process", default=None)
+
+
+class Adapter(ABC):
+    """The code of one spec, for one behaviour. A subclass also takes the arguments of the walk's step Init."""
+
+    def __init__(self, sim: Simulation) -> None:
+        self.sim = sim
+        self.clock = SteppedClock()
+        self.random = SimRandom(sim.rng("tokens"))
+        self.heads: dict[str, Head] = {}
+        self.node = SteppedNode(self)
+
+    @abstractmethod
+    def take(self, action: Action) -> None:
+        """Have the code take one step. Raises BrokenPromise if it is about to do something else."""
+
+    @abstractmethod
+    def state(self) -> object:
+        """The state of the code, as the walk shows that of the spec."""
+
+    def close(self) -> None:
+        """End the processes that are left."""
+        for task in asyncio.all_tasks(self.sim.loop):
+            task.cancel()
+        self.sim.run(asyncio.sleep(INSTANT_S))
+
+
+class Process:
+    """A call into the server, with the tasks that it starts. One that is never released again has crashed."""
+
+    def __init__(self, sim: Simulation, call: Coroutine[Any, Any, object]) -> None:
+        self._sim = sim
+        self._operation = "waiting"
+        self._released: asyncio.Future[Listing | None] = sim.loop.create_future()
+        context = copy_context()
+        context.run(_PROCESS.set, self)
+        self.task = sim.loop.create_task(call, context=context)
+        self.wait()
+
+    @property
+    def status(self) -> str:
+        """Its next operation, such as "put PATH"; once it has ended, "done" or the class of its error."""
+        if not self.task.done():
+            return self._operation
+        return type(self.task.exception()).__name__ if self.task.exception() else "done"
+
+    def is_at(self, *statuses: str) -> bool:
+        """Is its status one of these? An operation without a path stands for all paths."""
+        return self.status in statuses or self.status.partition(" ")[0] in statuses
+
+    def require(self, *statuses: str) -> None:
+        """Raises BrokenPromise unless its status is one of these."""
+        if not self.is_at(*statuses):
+            raise BrokenPromise(f"the code is at {self.status!r}, the spec at {' or '.join(map(repr, statuses))}")
+
+    def step(self, operation: str, page: Listing | None = None) -> None:
+        """Release its next operation, which must be this one. A list returns `page`, if one is given."""
+        self.require(operation)
+        self._operation = "waiting"
+        self._released.set_result(page)
+        self.wait()
+
+    def run_to(self, *statuses: str) -> "Process":
+        """Release operations until it has one of these statuses. Raises BrokenPromise if it never does."""
+        for _ in range(OPERATIONS_MAX):
+            if self.task.done() or self.is_at("waiting", *statuses):
+                break
+            self.step(self.status)
+        self.require(*statuses)
+        return self
+
+    def wait(self, seconds: float = INSTANT_S) -> None:
+        """Let the event loop's time pass. Everything that is ready runs first."""
+        self._sim.run(asyncio.sleep(seconds))
+
+    @staticmethod
+    async def before(operation: str) -> Listing | None:
+        """Wait until this operation of the current process is released; outside a process, do not wait."""
+        if (process := _PROCESS.get()) is None:
+            return None
+        process._operation, process._released = operation, asyncio.Future()
+        return await process._released
+
+
+class SteppedClock:
+    """A clock that only adapters and released sleeps advance."""
+
+    def __init__(self) -> None:
+        self.wall_s = self.elapsed_s = 0.0
+
+    def now_ms(self) -> int:
+        return EPOCH_MS + int(self.wall_s * 1000)
+
+    def monotonic_s(self) -> float:
+        return self.elapsed_s
+
+    async def sleep(self, seconds: float) -> None:
+        await Process.before(f"sleep {seconds}")
+        self.elapsed_s += seconds
+
+
+class SteppedNode(Node):
+    """The server's node without replication: each operation is atomic, as LinearRegister.tla promises."""
+
+    def __init__(self, adapter: Adapter) -> None:
+        self.node_id, self.incarnation, self.advanced = adapter.random.token(), 1, ADVANCED_DEFAULTS
+        self.heads = adapter.heads
+        self._clock, self._random, self._tiering = adapter.clock, adapter.random, None
+        self._locate = lambda path: (0, REPLICAS)
+
+    def no_quorum(self) -> None:
+        return None
+
+    def quorum_time(self) -> QuorumTime:
+        return QuorumTime(self._clock.now_ms(), self._clock.now_ms())
+
+    async def store(self, path: str, body: BodySource, inline_bytes_max: int = 0) -> Stored:
+        return inline(await body.read())
+
+    async def head(self, path: str) -> Head | None:
+        await Process.before(f"read {path}")
+        return self.heads.get(path)
+
+    async def list(
+        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+    ) -> Listing:
+        """A list is no snapshot, so the behaviour decides what it finds; by default, nothing."""
+        return await Process.before(f"list {prefix}") or Listing([], None)
+
+    async def _change(self, path: str, change: Change) -> Written:
+        await Process.before(f"{change.operation} {path}")
+        result = apply(change, self.heads.get(path))
+        if result.head is not None:
+            self.heads[path] = result.head
+        return self._written(path, change, result, result.outcome, len(REPLICAS.nodes))
+
+
+async def put(writer: ObjectWriter, path: str, body: bytes = b"x", attributes: Attributes = ()) -> Written:
+    """Write an object unconditionally."""
+    stored = inline(body)
+    return await writer.write(
+        path, stored, condition=NO_CONDITION, write_id=None, content_type="", attributes=attributes
+    )
+
+
+async def cut_off(path: str) -> ChosenHead:
+    """The quorum read of a node that reaches no replica."""
+    raise NoQuorum(f"{path} cannot be read")
+
+
+def require_equal(name: str, code: object, spec: object) -> None:
+    """Raises BrokenPromise, with the first field that differs."""
+    if code == spec:
+        return
+    if isinstance(code, dict) and isinstance(spec, dict):
+        for field in spec:
+            require_equal(f"{name}.{field}", code.get(field), spec[field])
+    raise BrokenPromise(f"{name} is {code} in the code, and {spec} in the spec")

@@ -1,0 +1,69 @@
+"""The target `behaviours`, which has one scenario for each spec."""
+
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from typing import Final
+
+from impl.errors import AmberioError
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.scripting import BrokenPromise
+from tracegen.systems.amberio.sim.simulation import simulation
+from tracegen.systems.amberio.targets.behaviours import (
+    access,
+    bucket,
+    catalog,
+    keyrotation,
+    leases,
+    outbox,
+    quota,
+    register,
+)
+from tracegen.systems.amberio.targets.behaviours.adapter import Adapter, require_equal
+from tracegen.systems.amberio.targets.behaviours.walks import Behaviour, step_names, walk
+from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
+
+BEHAVIOURS: Final = 100
+REGISTER_BEHAVIOURS: Final = 300
+"""How many each seed generates."""
+ADAPTERS: Final[Mapping[str, type[Adapter]]] = {
+    "register": register.RegisterAdapter,
+    "access": access.AccessAdapter,
+    "bucket": bucket.BucketAdapter,
+    "catalog": catalog.CatalogAdapter,
+    "keyrotation": keyrotation.KeyRotationAdapter,
+    "leases": leases.LeasesAdapter,
+    "outbox": outbox.OutboxAdapter,
+    "quota": quota.QuotaAdapter,
+}
+SCENARIOS: Final = {spec: TargetScenario(f"the code follows spec/{spec}", range(1, 4)) for spec in ADAPTERS}
+
+
+def simulate(case: Case, run_paths: RunPaths) -> RunResult:
+    """Generate behaviours with this seed, and drive the server's code through each. Raises HarnessError."""
+    spec = str(case.scenario)
+    behaviours = walk(spec, REGISTER_BEHAVIOURS if spec == "register" else BEHAVIOURS, case.seed)
+    return RunResult.of(
+        mismatches(spec, behaviours), {"behaviours": len(behaviours), "steps": sum(map(len, behaviours))}
+    )
+
+
+def mismatches(spec: str, behaviours: Sequence[Behaviour]) -> list[str]:
+    """The first difference between code and spec in each behaviour. Raises HarnessError if a step is never taken."""
+    if missing := step_names(spec) - {step.action[0] for steps in behaviours for step in steps}:
+        raise HarnessError(f"no behaviour of spec/{spec} takes these steps: {', '.join(sorted(missing))}")
+    return [found for number, steps in enumerate(behaviours, start=1) if (found := _follow(spec, number, steps))]
+
+
+def _follow(spec: str, number: int, steps: Behaviour) -> str:
+    with simulation(number) as sim, closing(ADAPTERS[spec](sim, *steps[0].action[1:])) as adapter:
+        for level, (action, after) in enumerate(steps):
+            try:
+                if level:
+                    adapter.take(action)
+                require_equal("state", adapter.state(), after)
+                require_equal("uncaught errors", sim.loop.errors, [])
+            except (BrokenPromise, AmberioError) as mismatch:
+                before = ", ".join(str(step.action) for step in steps[1:level])
+                return f"behaviour {number}, step {level}, {action}: {mismatch}\nafter {before}"
+    return ""
