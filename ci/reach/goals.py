@@ -21,9 +21,14 @@ TABLES: Final = {
     "admin endpoints": [f"admin:{name}" for name in ENDPOINTS],
 }
 """The server's own tables of operations."""
+OPERATOR_ACTIONS: Final = [
+    f"operator:{name}" for name in (*ACTIONS, *SCRIPTS) if not name.startswith(("Check", "Create"))
+]
+"""Without the steps that only check something, or prepare a feature."""
 SUCCEEDS, DENIED = "succeeds", "is denied"
-FAVOURED_MAX: Final = 8
-FEATURES_MAX: Final = 22
+CLUSTER_EVERY: Final = 10
+FAVOURED_MAX: Final = 16
+FEATURES_MAX: Final = 30
 """With more in one run, each gets too few steps."""
 
 
@@ -36,6 +41,8 @@ class Goal(NamedTuple):
 
 EXCEPTIONS: Final[Mapping[str, list[Goal]]] = {
     "the report is made by a process that runs TLC": [Goal("admin:GetVerificationReport", SUCCEEDS)],
+    "a directory has no outage": [Goal("operator:PutDuringOutage", "directory_archive")],
+    "the model rebuilds only a cluster with its first members": [Goal("operator:Rebuild", "membership")],
     "no user has a password": [Goal(f"iam:{verb}LoginProfile", SUCCEEDS) for verb in ("Get", "Delete")],
     "no bucket can have such a configuration": [
         Goal(f"s3:{verb}Bucket{name}", SUCCEEDS) for verb in ("Get", "Delete") for name in NEVER_SET
@@ -48,7 +55,7 @@ def all_goals() -> dict[str, list[Goal]]:
     """By the line of the report."""
     pairs = {
         "feature × feature": combinations(sorted(FEATURES), 2),
-        "feature × operator action": product((f"operator:{name}" for name in (*ACTIONS, *SCRIPTS)), FEATURES),
+        "feature × operator action": product(OPERATOR_ACTIONS, FEATURES),
     }
     return {
         **{title: list(map(Goal._make, product(names, (SUCCEEDS, DENIED)))) for title, names in TABLES.items()},
@@ -84,7 +91,12 @@ def directed_setup(missing: Iterable[Goal], seed: int) -> Setup:
             and len(wider.favoured) <= FAVOURED_MAX
         ):
             chosen, best = [*chosen, goal], wider
-    return replace(best, seed=seed)
+    best = replace(best, seed=seed, nodes=best.nodes if seed % CLUSTER_EVERY else 3)
+    drawn = Setup.draw(seed, best.nodes).features
+    for name in random.Random(seed).sample(drawn, len(drawn)):  # an operation may need more than its own feature
+        wider = replace(best, features=(*best.features, name)).permitted()
+        best = wider if set(best.features) < set(wider.features) and len(wider.features) <= FEATURES_MAX else best
+    return best
 
 
 def _setup_for(goals: Iterable[Goal]) -> Setup | None:

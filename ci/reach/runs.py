@@ -17,15 +17,15 @@ from ci.reach.goals import EXCEPTIONS, Goal, all_goals, directed_setup, reached_
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import run_sequence
+from tracegen.systems.amberio.sequences.workload import STEPS
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.model import setup_of
 
 OUTPUT: Final = Path("build/reach").absolute()
-MEASURED: Final = {"model": 40, "model-cluster": 8, "cluster": 4, "store": 5, "log-tier": 1, "volumes": 1}
+MEASURED: Final = {"model": 30, "model-cluster": 5, "cluster": 4, "store": 5, "log-tier": 1, "volumes": 1}
 """The seeds of each target whose statements are counted. That makes them three times slower."""
 ON_PROCESSES: Final = Case(1, "model-cluster", backend="process")
-BATCH: Final = 8
-CPU_S_MAX: Final = 20 * 60
+DIRECTED_STEPS: Final = 350
 SHARE_MIN: Final = 0.8
 PACKAGE_SHARE_MIN: Final = 0.6
 SHOWN_MAX: Final = 30
@@ -42,7 +42,7 @@ class Tally(NamedTuple):
         return Tally(self.reached | other.reached, self.failures + other.failures, self.cpu_s + other.cpu_s)
 
 
-def main(jobs: int = 2) -> None:
+def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
     """Print what the harness reaches. Exits with 1 if that is less than required, or if a run fails."""
     shutil.rmtree(OUTPUT, ignore_errors=True)
     OUTPUT.mkdir(parents=True)
@@ -62,8 +62,8 @@ def main(jobs: int = 2) -> None:
         with statements.measuring(OUTPUT), ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
             run_all(pool, [ON_PROCESSES, *(setup_of(each) if "model" in each.target else each for each in cases)])
         with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
-            while (missing := wanted - tally.reached) and tally.cpu_s < CPU_S_MAX:
-                run_all(pool, [directed_setup(missing, runs + at) for at in range(BATCH)])
+            while (missing := wanted - tally.reached) and tally.cpu_s < 60 * cpu_minutes:
+                run_all(pool, [directed_setup(missing, runs + at) for at in range(2 * jobs)])
     are_met = [_report_goals(tally.reached), _report_statements(), not tally.failures]
     print(*tally.failures, f"{runs} runs in {tally.cpu_s / 60:.1f} CPU-minutes; {len(tally.failures)} failed", sep="\n")
     raise typer.Exit(0 if all(are_met) else 1)
@@ -74,7 +74,7 @@ def run(work: Case | Setup) -> Tally:
     if isinstance(work, Case):
         ended = run_case(work, OUTPUT)
         return Tally(failures=tuple(f"{work.name}: {text}" for text in ended.found[:1]), cpu_s=ended.cpu_s)
-    began_s, result = time.process_time(), run_sequence(work)
+    began_s, result = time.process_time(), run_sequence(work, DIRECTED_STEPS if work.favoured else STEPS)
     gc.collect(1)
     if not result.failure:
         return Tally(frozenset(reached_by(result)), (), time.process_time() - began_s)

@@ -62,7 +62,7 @@ LOG: Final[Sections] = {
 class Feature(NamedTuple):
     """`share` of the seeds have it. One that `is_configured` applies to all requests, and the others to some.
 
-    It `needs` and `excludes` features before it in the table, where the server permits nothing else.
+    It `needs` and `excludes` features before it in the table.
     """
 
     share: float = 0.4
@@ -163,7 +163,7 @@ class Setup:
     nodes: int = 1
     features: tuple[str, ...] = ()
     favoured: tuple[str, ...] = field(default=(), repr=False)
-    """Operations that the generator draws more often."""
+    """Operations that the generator draws more often, late in a long run."""
 
     @classmethod
     def draw(cls, seed: int, nodes: int) -> "Setup":

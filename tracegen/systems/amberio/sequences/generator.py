@@ -10,7 +10,7 @@ from typing import Any, Final
 from tracegen.systems.amberio.model.oracle import predict
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Step
+from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Step
 from tracegen.systems.amberio.sequences import draws
 from tracegen.systems.amberio.sequences.clients.s3 import operation_model
 from tracegen.systems.amberio.sequences.clients.signatures import CHUNKED
@@ -27,7 +27,9 @@ ATOMIC: Final = (
     re.compile("iceberg:(AppendRows|CommitTransaction|LoadTable)"),
 )
 """Sets of operations that are linearizable among each other: each takes effect in one register or transaction."""
-FAVOURED_WEIGHT: Final = 3.0
+FAVOURED_FROM: Final = 250
+FAVOURED_SHARE: Final = 0.4
+"""Of the steps from that one on, by which the features of a run have been used."""
 CONCURRENT_SHARE: Final = 0.3
 KEPT_SHARE: Final = 0.5
 """Of the steps that the model refuses."""
@@ -43,7 +45,7 @@ class Generator:
         self.used: dict[int, set[str]] = {}
         self._postponed: list[str] = []
         factors = {name: random.Random(f"{setup.seed}/{name}").choice((0.4, 1, 1, 2.5)) for name in self.operations}
-        factors |= {name: max(FAVOURED_WEIGHT / DRAWS[name].weight, 2) for name in setup.favoured}
+        self._favoured = list(setup.favoured)
         self._weights = list(accumulate(DRAWS[name].weight * factor for name, factor in factors.items()))
 
     def steps(self, state: State, rng: random.Random) -> list[Step]:
@@ -56,6 +58,8 @@ class Generator:
     def _next(self, state: State, rng: random.Random, rival: Step | None = None) -> Step:
         while True:
             (operation,) = rng.choices(self.operations, cum_weights=self._weights)
+            if self._is_favouring and rng.random() < FAVOURED_SHARE:
+                operation = rng.choice(self._favoured)
             if self._postponed and not rival:
                 operation = self._postponed.pop()
             if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
@@ -69,8 +73,14 @@ class Generator:
             if rival and draw.uses("concurrency", 1.0):
                 step = step.but(is_concurrent=True)
             if (not rival or _may_race(step)) and _is_kept(draw, step):
+                if step.api == "operator" and self._is_favouring and operation in self._favoured:
+                    self._favoured.remove(operation)  # actions take long
                 self.used[step.number] = draw.used
                 return step
+
+    @property
+    def _is_favouring(self) -> bool:
+        return bool(self._favoured) and len(self.used) >= FAVOURED_FROM
 
     def _step(self, draw: Draw, operation: str) -> Step:
         drawn, (api, name) = DRAWS[operation], operation.split(":")
@@ -84,6 +94,8 @@ class Generator:
             arguments |= _of_any_s3_request(draw, name)
         if not is_read(name) and draw.uses("retries", 0.25):
             arguments["is_repeated"] = True
+        if operation in self._favoured and draw.maybe(0.4):
+            draw.account = draw.pick(*ACCOUNTS, ANONYMOUS)
         return Step(len(self.used) + 1, caller(draw), operation, **arguments)
 
 
