@@ -8,6 +8,7 @@ from typing import Final, NamedTuple
 
 from impl.api.iam.api import SERVICES
 from impl.api.s3.operations import OPERATIONS
+from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.model.rules.buckets import NEVER_SET
 from tracegen.systems.amberio.sequences.actions.table import ACTIONS, SCRIPTS
 from tracegen.systems.amberio.sequences.clients.admin import ENDPOINTS
@@ -104,8 +105,8 @@ def _setup_for(goals: Iterable[Goal]) -> Setup | None:
     names = {name for goal in goals for name in goal}
     favoured = sorted(names & DRAWS.keys())
     features = (names | {DRAWS[name].feature for name in favoured}) & FEATURES.keys()
-    for name in reversed(list(FEATURES)):
-        features.update(FEATURES[name].needs if name in features else ())
     nodes = max((FEATURES[name].nodes_min for name in features), default=1)
-    setup = Setup(0, nodes, tuple(features), tuple(favoured)).permitted()
-    return setup if len(setup.features) == len(features) else None
+    try:
+        return replace(Setup.named(0, nodes, ",".join(features)), favoured=tuple(favoured))
+    except HarnessError:
+        return None

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
+from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.model.identities import ISSUERS
 from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
@@ -170,6 +171,23 @@ class Setup:
         """Each feature has a generator of its own, so that adding one does not change the others."""
         wanted = (name for name, each in FEATURES.items() if random.Random(f"{seed}/{name}").random() < each.share)
         return cls(seed, nodes, tuple(wanted)).permitted()
+
+    @classmethod
+    def named(cls, seed: int, nodes: int, names: str) -> "Setup":
+        """With these features, separated by commas, and those that they need. Raises HarnessError."""
+        wanted = set(filter(None, names.split(",")))
+        if unknown := wanted - FEATURES.keys():
+            raise HarnessError(f"there is no feature {min(unknown)!r}; use some of {', '.join(FEATURES)}")
+        for name in reversed(list(FEATURES)):
+            wanted.update(FEATURES[name].needs if name in wanted else ())
+        setup = cls(seed, nodes, tuple(wanted)).permitted()
+        for name in sorted(wanted.difference(setup.features)):
+            others = " or ".join(FEATURES[name].excludes)
+            why = (
+                f"needs {FEATURES[name].nodes_min} nodes" if nodes < FEATURES[name].nodes_min else f"excludes {others}"
+            )
+            raise HarnessError(f"the feature {name} {why}; leave it out")
+        return setup
 
     def permitted(self) -> "Setup":
         """Without the features that cannot be had with the others."""

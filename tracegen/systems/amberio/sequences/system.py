@@ -23,7 +23,7 @@ from tracegen.runner.report import RunReport, read_report
 from tracegen.runner.run import execute
 from tracegen.systems.amberio.archive.s3 import ProxiedArchive
 from tracegen.systems.amberio.model.steps import Step
-from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, FEATURES, Setup, merged
+from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Setup, merged
 from tracegen.systems.amberio.sequences.real import RealDeployment
 from tracegen.systems.amberio.sequences.simulated import SimDeployment
 from tracegen.systems.amberio.sequences.workload import STEPS, SequenceWorkload
@@ -62,8 +62,6 @@ class SequenceSystem(Amberio):
         super().__init__(name, folder, options)
         if not self.options["steps"].isdecimal() or not int(self.options["steps"]):
             raise HarnessError(f"steps is {self.options['steps']!r}; use a number above 0")
-        if unknown := set(self.options["features"].split(",")) - {*FEATURES, DRAWN, ""}:
-            raise HarnessError(f"there is no feature {min(unknown)!r}; use some of {', '.join(FEATURES)}")
 
     @classmethod
     def of(cls, setup: Setup) -> Self:
@@ -74,9 +72,7 @@ class SequenceSystem(Amberio):
     def setup(self, seed: int) -> Setup:
         """The setup of the run with this seed."""
         nodes, features = int(self.options["nodes"]), self.options["features"]
-        return (
-            Setup.draw(seed, nodes) if features == DRAWN else Setup(seed, nodes, tuple(features.split(","))).permitted()
-        )
+        return Setup.draw(seed, nodes) if features == DRAWN else Setup.named(seed, nodes, features)
 
     def read_scenario(self, reader: TableReader, scenario: Scenario) -> Scenario:
         return self.bound(scenario)
@@ -129,6 +125,7 @@ class SequenceSystem(Amberio):
             report = await execute(self, scenario, deployment.cluster, workloads, run_paths, backend="sim", clock=clock)
             problems.extend(report.problems)
 
+        run_paths.make()
         with simulation(setup.seed, DURATION_S_MAX) as sim:
             deployment = SimDeployment(setup, sim, run_paths)
             errors = sim.errors_of(main())

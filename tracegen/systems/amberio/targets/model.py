@@ -15,8 +15,9 @@ from tracegen.systems.amberio.watch.check import check_run
 
 
 def setup_of(case: Case) -> Setup:
-    """Every fourth cluster has more nodes than replicas."""
-    return Setup.draw(case.seed, 1 if case.target == "model" else 3 if case.seed % 4 else 4)
+    """Every fourth cluster has more nodes than replicas. A scenario lists features. Raises HarnessError."""
+    nodes = 1 if case.target == "model" else 3 if case.seed % 4 else 4
+    return Setup.named(case.seed, nodes, str(case.scenario)) if case.scenario else Setup.draw(case.seed, nodes)
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:

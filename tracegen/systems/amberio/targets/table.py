@@ -79,6 +79,8 @@ def cases_of(name: str, chosen: Sequence[str] = (), seeds: Sequence[int] = ()) -
     target = find_target(name)
     if target.generator:
         defaults: dict[str, Sequence[int]] = {each: [scenarios.find(each).seed] for each in chosen}
+    elif target.module == "model":  # a scenario is a list of features
+        defaults = dict.fromkeys(chosen, range(1, target.seeds + 1))
     else:
         known = target.scenarios()
         if unknown := [each for each in chosen if each not in known]:

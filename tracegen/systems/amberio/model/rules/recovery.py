@@ -1,6 +1,7 @@
 """Backups of the configuration, and the rebuild of a lost cluster from its archive (docs/operate/backup.md)."""
 
 from dataclasses import replace
+from itertools import accumulate
 from typing import Final
 
 from tracegen.systems.amberio.model.access import CANNED
@@ -118,12 +119,19 @@ def _imported(request: Request, bucket: Bucket, key: str) -> Version:
         etag=version.etag if version.encryption else request.chosen(f"ETag of {path}"),
         modified=Moment(0, request.chosen(f"Time of {path}")),
         checksum=version.checksum if version.is_opaque and not version.parts else None,  # encrypted with the body
-        headers=version.headers,
+        headers={**version.headers, "Metadata": archived_metadata(version)},
         tags=version.tags,
         encryption=version.encryption,
         grants=_public("") if is_public(bucket, version) else None,
         is_imported=True,
     )
+
+
+def archived_metadata(version: Version) -> dict[str, str]:
+    """As much of its user metadata as an archive has space for (docs/operate/archive.md)."""
+    pairs = sorted(version.headers.get("Metadata", {}).items())
+    sizes = accumulate(len(name) + len(value) for name, value in pairs)
+    return dict(pair for pair, size_bytes in zip(pairs, sizes, strict=True) if size_bytes <= 1700)
 
 
 def is_public(bucket: Bucket, version: Version) -> bool:

@@ -156,8 +156,9 @@ def etag_of_parts(request: Request, parts: tuple[Part, ...]) -> str | Chosen:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """The parts of all uploads."""
+    """The parts of all uploads, one on each page."""
     for bucket in state.buckets.values():
         for upload_id, upload in bucket.uploads.items():
-            key = customer_key(upload.version)
-            yield read("s3:ListParts", Bucket=bucket.name, Key=upload.key, UploadId=upload_id, SSECustomerKey=key)
+            named = {"Bucket": bucket.name, "Key": upload.key, "SSECustomerKey": customer_key(upload.version)}
+            for after in [0, *sorted(upload.parts)[:-1]]:
+                yield read("s3:ListParts", **named, UploadId=upload_id, PartNumberMarker=after, MaxParts=1)

@@ -9,7 +9,7 @@ from urllib.parse import parse_qsl
 
 from tracegen.core.cluster import ArchiveEntry, RouteFaults
 from tracegen.systems.amberio.archive.metadata import ACL, ENCRYPTED, TAGS
-from tracegen.systems.amberio.model.rules.recovery import is_public
+from tracegen.systems.amberio.model.rules.recovery import archived_metadata, is_public
 from tracegen.systems.amberio.model.state import Bucket
 from tracegen.systems.amberio.model.steps import ROOT, Step
 from tracegen.systems.amberio.scenario import KEY_PREFIX
@@ -137,7 +137,7 @@ def _check_copy(bucket: Bucket, key: str, entry: ArchiveEntry | None) -> None:
     expect(
         f"plaintext, ciphertext {what}", (is_plain, ENCRYPTED in entry.metadata), (not version.encryption, not is_plain)
     )
-    own = {name: value for name, value in version.headers.get("Metadata", {}).items() if not value.startswith("=?")}
+    own = {name: value for name, value in archived_metadata(version).items() if not value.startswith("=?")}
     expect(f"the metadata {what}", {name: entry.metadata.get(name) for name in own}, own)
     if ACL in entry.metadata or not version.is_imported:  # of an imported object, only withdrawals are shipped
         expect(f"whether the ACL is public {what}", ACL in entry.metadata, is_public(bucket, version))

@@ -27,7 +27,7 @@ METADATA: Final = (
     {"colour": "amber"},
     {"a": "1", "b_c": "x,  y"},
     {"encoded": "=?UTF-8?B?YQ==?="},
-    {"long": "x" * 1000},
+    {"long": "x" * 1000, "longer": "y" * 1010},
 )
 ENCRYPTIONS: Final[tuple[Document, ...]] = (
     *2 * [{"ServerSideEncryption": "AES256"}],
@@ -226,7 +226,7 @@ def _upload(draw: Draw) -> tuple[dict[str, Any], Upload, Bucket]:
 
 def _part(draw: Draw) -> tuple[dict[str, Any], Upload]:
     named, upload, _ = _upload(draw)
-    number = len(upload.parts) + 1 if draw.maybe(0.75) else draw.pick(1, 10, 10_000)
+    number = len(upload.parts) + 1 if draw.maybe(0.6) else draw.pick(1, 9, 10, 10_000)
     return named | {"PartNumber": number, "SSECustomerKey": _customer_key(draw, upload.version)}, upload
 
 

@@ -33,6 +33,19 @@ async def imports_are_evicted(site: IncidentSite) -> None:
     await until("all caches are empty", lambda: not site.holders("old/large"))
 
 
+async def import_is_read_in_ranges(site: IncidentSite) -> None:
+    """Concurrent readers of an imported object get their own ranges."""
+    await site.put("a", size_bytes=3 * LARGE)
+    await site.lose_cluster()
+    await site.start("n1")
+
+    async def read(first: int) -> None:
+        response = await site.must(206, "GET", "a", range=f"bytes={first}-")
+        expect(f"the bytes from {first} on", response.body, (site.bodies["a"] or b"")[first:])
+
+    await asyncio.gather(*map(read, range(0, 3 * LARGE, LARGE)))
+
+
 async def older_version_is_lost(site: IncidentSite) -> None:
     """The archive has only the current version, so a node that loses an older one fetches it from a replica."""
     await site.create("bucket", versioning=versioning("Enabled"))
@@ -80,5 +93,6 @@ INCIDENTS: Final = {
     ),
     "older-version-is-lost": Incident(older_version_is_lost, THREE, EVICTING),
     "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),
+    "import-is-read-in-ranges": Incident(import_is_read_in_ranges, ONE, IMPORTING, seeds=range(1, 7)),
     "import-is-corrupt": Incident(import_is_corrupt, ONE, IMPORTING),
 }

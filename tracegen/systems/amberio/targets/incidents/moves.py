@@ -61,6 +61,15 @@ async def move_is_paused(site: IncidentSite) -> None:
     expect("the generation of the tombstone on n4", site.rows("n4").get("deleted"), 2)
 
 
+async def source_dies_during_a_move(site: IncidentSite) -> None:
+    """The receiver turns to the other replicas."""
+    await site.put(*PATHS)
+    await site.change(f"limit 50000; replace {(old := site.rng.choice(('n1', 'n2', 'n3')))} n4; sleep 1.5")
+    await site.cluster.kill(old)
+    await site.cluster.lose_disk(old)
+    await site.change("limit 100000000; finalize")
+
+
 async def leaving_holder_is_down(site: IncidentSite) -> None:
     """A node that holds shards is not removed while it is down: it may have the last ones of some stripe."""
     await site.put(*PATHS)
@@ -209,6 +218,7 @@ INCIDENTS: Final = {
     "lost-body-stops-a-move": Incident(lost_body_stops_a_move, UNHEALED),
     "lost-stripe-stops-a-move": Incident(lost_body_stops_a_move, replace(UNHEALED, code="rs 2+1")),
     "copied-body-is-lost": Incident(copied_body_is_lost, UNHEALED),
+    "source-dies-during-a-move": Incident(source_dies_during_a_move, WITH_A_SPARE, seeds=range(1, 7)),
     "move-is-paused": Incident(move_is_paused, UNHEALED),
     "leaving-holder-is-down": Incident(leaving_holder_is_down, replace(UNHEALED, spares=0, code="rs 2+1")),
     "disk-fails-before-a-move": Incident(disk_fails_before_a_move, TWO_DISKS),

@@ -1,13 +1,11 @@
-"""Requests that no load sends: late retries in each kind of bucket, odd keys, limits, and forgeries.
+"""Requests that no load sends: late retries in each kind of bucket, limits, and forgeries.
 
 See docs/reference/s3.md.
 """
 
-from email.utils import parsedate_to_datetime
 from functools import partial
-from itertools import count, pairwise
+from itertools import count
 from typing import Final
-from urllib.parse import quote
 
 import msgspec
 
@@ -17,14 +15,13 @@ from tracegen.systems.amberio.features.roles import AS_GUEST, AS_HOST
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import default_encryption, expect, texts, versioning, xml
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
-from tracegen.systems.amberio.targets.incidents.version import ENCRYPTION, LONG_AGO, begin_upload
+from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import OUTCOME, header
 from tracegen.systems.amberio.workload.native import WRITE_ID
 
 VERSIONED: Final = versioning("Enabled")
 ENCRYPTED: Final = default_encryption("AES256")
-ODD_KEYS: Final = ("A", "a", "a b", "a%2Fb", "a&b", "a+b", "a-b", "a.b", "a/b", "a/b/c", "a0", "é", "\uff5e", "😀")
-"""In the order of their UTF-8 bytes, which is not that of their segments, nor that of UTF-16."""
+ENCRYPTION: Final = "x-amz-server-side-encryption"
 
 
 async def retry_comes_late(site: IncidentSite) -> None:
@@ -81,25 +78,6 @@ async def invocation_id_is_reused(site: IncidentSite) -> None:
         expect(name, header(await site.must(200, "HEAD", "/bucket/a"), name.encode()), value)
 
 
-async def copy_has_conditions(site: IncidentSite) -> None:
-    """A copy, or that of a part, is made if and only if the conditions on its source hold."""
-    await site.create("bucket")
-    await site.put("bucket/source", size_bytes=9)
-    source, upload = await site.must(200, "HEAD", "/bucket/source"), await begin_upload(site, "bucket/copy")
-    etag, modified = header(source, b"etag"), header(source, b"last-modified")
-    for condition, fails, holds in (
-        ("match", '"other"', etag),
-        ("none-match", etag, '"other"'),
-        ("modified-since", modified, LONG_AGO),
-        ("unmodified-since", LONG_AGO, modified),
-    ):
-        for status, value in ((412, fails), (200, holds)):
-            headers = {"x-amz-copy-source": "/bucket/source", f"x-amz-copy-source-if-{condition}": value}
-            await site.must(status, "PUT", "/bucket/copy", **headers)
-            await site.must(status, "PUT", f"{upload}&partNumber=1", **headers)
-    site.bodies["bucket/copy"] = site.bodies["bucket/source"]
-
-
 async def limits_are_reached(site: IncidentSite) -> None:
     """What is just within one of S3's limits is taken, and what is just beyond is refused."""
     await site.create("bucket")
@@ -114,34 +92,6 @@ async def limits_are_reached(site: IncidentSite) -> None:
     expect("the parts", texts(await site.must(200, "GET", upload), "PartNumber"), ["1", "10000"])
     for target in (upload, "/bucket/a", f"/bucket/{'k' * 1024}"):
         await site.must(204, "DELETE", target)
-
-
-async def keys_are_odd(site: IncidentSite) -> None:
-    """Every kind of list has keys in the order of their bytes, and continues right after any of them."""
-    await site.create("bucket")
-    for key in site.rng.sample(ODD_KEYS, len(ODD_KEYS)):
-        await site.must(200, "PUT", f"/bucket/{quote(key)}", key.encode())
-    for query in ("list-type=2&start-after", "marker", "versions&key-marker"):
-        expect(f"the keys by {query}", texts(await site.must(200, "GET", f"/bucket?{query}="), "Key"), [*ODD_KEYS])
-        for key, following in pairwise(ODD_KEYS):
-            page = await site.must(200, "GET", f"/bucket?max-keys=1&{query}={quote(key)}")
-            expect(f"the key after {key} by {query}", texts(page, "Key"), [following])
-    expect("the native list", await site.listed(), [f"bucket/{key}" for key in ODD_KEYS])
-    for key in ODD_KEYS:
-        expect("the body", (await site.must(200, "GET", f"bucket/{quote(key)}")).body, key.encode())
-        await site.must(204, "DELETE", f"/bucket/{quote(key)}")
-
-
-async def expiry_is_announced(site: IncidentSite) -> None:
-    """Writes and reads say when a lifecycle rule will expire the object: at the midnight after its last day."""
-    rule = xml(ID="soon", Status="Enabled", Filter=xml(Prefix=""), Expiration=xml(Days=3))
-    await site.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
-    site.bodies["bucket/a"] = b"a"
-    written, read = await site.must(200, "PUT", "/bucket/a", b"a"), await site.must(200, "GET", "/bucket/a")
-    for response in (written, read):
-        expires = parsedate_to_datetime(header(response, b"x-amz-expiration").split('"')[1])
-        lifetime = expires - parsedate_to_datetime(header(read, b"last-modified"))
-        expect("the days until it expires, and the hour", (lifetime.days, expires.hour), (3, 0))
 
 
 async def replica_is_forged(site: IncidentSite) -> None:
@@ -163,9 +113,6 @@ INCIDENTS: Final = {
     "retry-comes-late": Incident(retry_comes_late, SHAPE),
     "attempt-is-overtaken": Incident(attempt_is_overtaken, SHAPE),
     "invocation-id-is-reused": Incident(invocation_id_is_reused, SHAPE),
-    "copy-has-conditions": Incident(copy_has_conditions, SHAPE),
     "limits-are-reached": Incident(limits_are_reached, SHAPE),
-    "keys-are-odd": Incident(keys_are_odd, ClusterShape(slots=4)),
-    "expiry-is-announced": Incident(expiry_is_announced, SHAPE),
     "replica-is-forged": Incident(replica_is_forged, ClusterShape(1, 1, 1, slots=1)),
 }

@@ -17,17 +17,17 @@ from tracegen.systems.amberio.targets.incidents import (
     evictions,
     leaks,
     losses,
-    mixed,
     moves,
     requests,
     restores,
     stale,
+    uploads,
 )
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
 INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
-    for subject in (losses, stale, moves, restores, clocks, archive, evictions, requests, leaks, mixed)
+    for subject in (losses, stale, moves, restores, clocks, archive, evictions, requests, leaks, uploads)
     for name, incident in subject.INCIDENTS.items()
 }
 SCENARIOS: Final = {name: TargetScenario(each.script.__doc__ or "", each.seeds) for name, each in INCIDENTS.items()}

@@ -1,0 +1,49 @@
+"""Incidents in which the parts of open uploads must stay on the disks."""
+
+import asyncio
+from typing import Final
+
+from tracegen.systems.amberio.scenario import ClusterShape
+from tracegen.systems.amberio.scripting import expect, texts
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
+
+NAME: Final = "bucket"
+KEYS: Final = ("a", "a/b", "c")
+
+
+async def begin_upload(site: IncidentSite, path: str) -> str:
+    """The target of a new multipart upload."""
+    return f"/{path}?uploadId={texts(await site.must(200, 'POST', f'/{path}?uploads'), 'UploadId')[0]}"
+
+
+async def upload_is_left_open(site: IncidentSite) -> None:
+    """All replicas keep the part of an open upload, also those that hold no record of any upload."""
+    await site.must(200, "PUT", f"/{NAME}")
+    for path in (f"{NAME}/{key}" for key in KEYS):
+        upload = await begin_upload(site, path)
+        site.bodies[path] = body = site.rng.randbytes(LARGE)
+        await site.must(200, "PUT", f"{upload}&partNumber=1", body)
+        await asyncio.sleep(2 * A_WHILE_S)
+        expect("the copies of the part", len(site.holders(path)), 3)
+        await site.must(204, "DELETE", upload)
+        site.bodies[path] = None
+
+
+async def uploads_outlive_a_disk(site: IncidentSite) -> None:
+    """A new disk gets the parts of all open uploads, in however many slots."""
+    await site.create(NAME)
+    for path in (f"{NAME}/{number}" for number in range(8)):
+        site.bodies[path] = body = site.rng.randbytes(LARGE)
+        await site.must(200, "PUT", f"{await begin_upload(site, path)}&partNumber=1", body)
+    await site.stop("n1")
+    await site.cluster.lose_disk("n1")
+    await site.start("n1")
+    expect("the uploads whose part n1 lacks", [path for path in site.bodies if "n1" not in site.holders(path)], [])
+    site.bodies.clear()
+
+
+SIX: Final = ClusterShape(nodes=6, slots=16, heal_every_s=3.0, parts_grace_s=4.0, tombstone_grace_s=6.0)
+INCIDENTS: Final = {
+    "upload-is-left-open": Incident(upload_is_left_open, SIX),
+    "uploads-outlive-a-disk": Incident(uploads_outlive_a_disk, ClusterShape(slots=256)),
+}
