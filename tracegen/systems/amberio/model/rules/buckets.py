@@ -122,7 +122,7 @@ def _tags(bucket: Bucket) -> Document:
 def _resource(request: Request) -> Bucket:
     bucket = access.bucket_of(request, request["ResourceArn"].removeprefix(S3_ARN))
     request.require(is_allowed(request, request.step.operation, bucket), DENIED)
-    request.require(request["AccountId"] == account_id(bucket.owner), DENIED)
+    request.require(request["AccountId"] in map(account_id, (bucket.owner, principal_of(request).account)), DENIED)
     return bucket
 
 

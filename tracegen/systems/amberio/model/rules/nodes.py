@@ -7,8 +7,9 @@ from collections.abc import Mapping
 from typing import Final
 
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf, Satisfying
-from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, iam_arn, principal_of
+from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, principal_of
 from tracegen.systems.amberio.model.request import Request, rule
+from tracegen.systems.amberio.model.rules.iam.sessions import identity_of
 from tracegen.systems.amberio.model.state import MASTER_KEYS
 from tracegen.systems.amberio.model.steps import ANONYMOUS, ROOT, Chosen, Document
 
@@ -84,7 +85,7 @@ def get_identity(request: Request) -> Document:
     caller = principal_of(request)
     request.require(caller.account != ANONYMOUS, DENIED)
     allowed = [action for action in request["actions"].split(",") if caller.may(action, "*", ROOT)]
-    arn = OneOf(caller.arns or (iam_arn(caller.account),))
+    arn = identity_of(request, caller)["Arn"]
     return {"arn": arn, "account": caller.account, "allowed": allowed, "node": PRESENT, "time_ms": PRESENT}
 
 

@@ -246,8 +246,11 @@ def list_providers(request: Request) -> Document:
 @rule(f"iam:AddClientIDTo{PROVIDER}", f"iam:RemoveClientIDFrom{PROVIDER}")
 def change_clients(request: Request) -> None:
     provider = target(request)
-    had, named = set(provider.fields.get("ClientIDList", ())), {request["ClientID"]}
-    _with_fields(request, provider, ClientIDList=sorted(had | named if "Add" in request.step.name else had - named))
+    had, named = provider.fields.get("ClientIDList", ()), request["ClientID"]
+    if "Add" in request.step.name and named not in had:
+        _with_fields(request, provider, ClientIDList=[*had, named])
+    elif "Remove" in request.step.name and named in had:
+        _with_fields(request, provider, ClientIDList=[each for each in had if each != named])
 
 
 # -- all at once

@@ -32,7 +32,12 @@ _BAD_TOKEN: Final = "400 InvalidIdentityToken"
 
 @rule("sts:GetCallerIdentity")
 def get_caller_identity(request: Request) -> Document:
-    caller, session = calls.caller_of(request), request.state.sessions.get(request.step.caller)
+    return identity_of(request, calls.caller_of(request))
+
+
+def identity_of(request: Request, caller: Principal) -> Document:
+    """The account, ARN and unique id of a request's caller."""
+    session = request.state.sessions.get(request.step.caller)
     arn, user_id = caller.keys["aws:PrincipalArn"], [caller.keys["aws:userid"]]
     if session and session.name:
         arn, user_id = _names(request.state, session)
