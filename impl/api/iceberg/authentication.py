@@ -15,7 +15,7 @@ from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Request, Response, json_response
 from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
 from impl.api.native.guard import check_body
-from impl.errors import BadSeal
+from impl.errors import BadSeal, KeyUnavailable
 from impl.request_scope import parsed
 from impl.s3_errors import S3Error
 from impl.services.catalog.errors import NotAuthorized
@@ -70,7 +70,10 @@ class Authentication:
         scheme, _, proof = (request.header(b"authorization") or "").partition(" ")
         sent = request.method, request.path, request.query, request.headers
         if scheme.lower() == "bearer" and proof.startswith(f"{_MARK}amk"):
-            key_id, token = self._directory.keys.open(proof.removeprefix(_MARK), _PURPOSE).decode().split()
+            try:
+                key_id, token = self._directory.keys.open(proof.removeprefix(_MARK), _PURPOSE).decode().split()
+            except KeyUnavailable:
+                raise BadSeal("the token's master key has been removed; get a new token") from None
             return Verified((await self._directory.credential(key_id, token)).identity, AuthKind.BEARER, _UNSIGNED)
         if signs_body(request):
             assert isinstance(request.body, bytes)

@@ -19,7 +19,7 @@ from impl.api.http.arguments import matched
 from impl.api.http.conditions import byte_range
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.sharing.queries import CAPABILITIES, Query, Question, SharedFiles, SharingJob
-from impl.errors import AmberioError, BadSeal, NeverWritten, NoSuchRoute, RangeNotSatisfiable
+from impl.errors import AmberioError, BadSeal, KeyUnavailable, NeverWritten, NoSuchRoute, RangeNotSatisfiable
 from impl.request_scope import reserve_decoded
 from impl.s3_errors import AccessDenied
 from impl.services.catalog.errors import CatalogError, Forbidden
@@ -194,6 +194,8 @@ class SharingApi:
             content = self._catalog.directory.keys.open(str(call.given.get(argument)), call.purpose(kind))
         except BadSeal:
             raise Forbidden(f"{argument} was not issued for this table") from None
+        except KeyUnavailable:
+            raise Forbidden(f"{argument} has expired with its master key; query the table again") from None
         if (value := msgspec.msgpack.decode(content, type=kind)).expires_ms <= self._catalog.clock.now_ms():
             raise Forbidden(f"{argument} has expired; query the table again")
         return value

@@ -81,6 +81,7 @@ class FileUrl(NamedTuple):
     day: int
     uuid: Chosen | None
     rows: tuple[int, ...]
+    has_retired_key: bool = False
 
 
 def row(id_: int, columns: tuple[str, ...] = COLUMNS) -> Document:

@@ -39,11 +39,13 @@ def maintain(request: Request) -> None:
 
 @rule("operator:RotateKey")
 def rotate_key(request: Request) -> None:
-    """What needs the old key is not used again."""
+    """Backups and sessions that need the old key are not used again."""
     maintain(request)
     request.state.backups.clear()
     if "default" in request["names"]:
         request.state.sessions.clear()
+        lake = request.state.lake
+        lake.urls = {url: each._replace(has_retired_key=True) for url, each in lake.urls.items()}
 
 
 @rule("operator:Recode")

@@ -178,6 +178,8 @@ def get_changes(request: Request) -> Document:
 def get_file(request: Request) -> Unordered:
     url = request.require(request.state.lake.urls.get(request["url"]), FORBIDDEN)
     request.require(url.day == request.state.day, FORBIDDEN)
+    if url.has_retired_key:
+        request.may_fail(FORBIDDEN)  # once that key is removed
     request.require((table := _table(request, url.query)).uuid == url.uuid, FORBIDDEN)
     if not any(url.rows in each.files for each in table.snapshots):
         request.may_fail(ABSENT)  # it is an orphan

@@ -68,4 +68,5 @@ def awaits_action(step: Step) -> bool:
     is_about_nodes = "node" in step.parameters or step.name.endswith(
         ("Membership", "MasterKeys", "Traces", "Configuration")
     )
-    return step.api == "sts" or (step.api == "admin" and is_about_nodes)
+    has_sealed_result = step.api == "sts" or step.operation == "sharing:Query"
+    return has_sealed_result or (step.api == "admin" and is_about_nodes)

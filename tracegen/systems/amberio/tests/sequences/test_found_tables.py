@@ -1,6 +1,6 @@
 """Bugs in the catalog that the reference model has found."""
 
-from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.model.steps import Chosen, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
@@ -14,4 +14,17 @@ def test_a_retry_gets_the_id_of_the_data_filter_that_was_created() -> None:
         Step(3, "alice", "iceberg:CreateTable", name="sales.orders"),
         Step(4, "alice", "iceberg:CreateDataFilter", name="sales.orders", body=body, is_repeated=True),
         Step(5, "alice", "iceberg:ListDataFilters", name="sales.orders"),
+    )
+
+
+def test_the_url_of_a_shared_file_is_refused_once_its_master_key_is_removed() -> None:
+    replay(
+        Setup(1, features=("key_rotation",)),
+        Step(1, "root", "operator:CreateWarehouse"),
+        Step(2, "root", "admin:CreateShare", name="partners"),
+        Step(3, "root", "admin:AddSharedTable", share="partners", schema="a", name="x", source="s3://lake/clicks"),
+        Step(4, "root", "admin:CreateRecipient", name="initech", shares=["partners"], lifetime_s=3600),
+        Step(5, "anonymous", "sharing:Query", token=Chosen(4, "token"), share="partners", schema="a", name="x"),
+        Step(6, "root", "operator:RotateKey", names=["default"], version=2),
+        Step(7, "anonymous", "sharing:GetFile", url=Chosen(5, "url")),
     )
