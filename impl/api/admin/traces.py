@@ -56,6 +56,7 @@ class TracesAdmin(Job):
     @endpoint("GET", "/traces", "ListTraces")
     async def sizes(self) -> Sizes:
         """The trace files of all nodes, with their sizes in bytes. All nodes must be up."""
+        self._directory("this node")  # with tracing off, a retry would not help
         found, failures = await self._relay.call_all(self.of_node, OfNode)
         if failures:
             raise PeerError(f"the traces of all nodes are needed, but {failures[min(failures)]}")
@@ -66,7 +67,7 @@ class TracesAdmin(Job):
         """The trace files of one node, with their sizes in bytes."""
         self._flush()
         # not in a thread: the event loop writes the trace, so here a file never ends within a line
-        sizes = {file.name: file.stat().st_size for file in self._directory(params).glob(f"{params.node}.*.ndjson")}
+        sizes = {file.name: file.stat().st_size for file in self._directory(params.node).glob(f"{params.node}.*.ndjson")}
         if not sizes:
             raise NeverWritten(f"the trace files of {params.node} were deleted")
         return sizes
@@ -74,7 +75,7 @@ class TracesAdmin(Job):
     @endpoint("GET", "/nodes/{node}/traces/{name}", "ReadTrace")
     async def piece(self, params: OfTrace) -> bytes:
         """Up to 2 MiB of a trace file, in base64. Traces name objects, but never have their contents."""
-        return await asyncio.to_thread(read_piece, self._directory(params) / params.name, params.offset)
+        return await asyncio.to_thread(read_piece, self._directory(params.node) / params.name, params.offset)
 
     @endpoint("POST", "/nodes/{node}/verification", "StartVerification")
     async def start_verification(self, params: NewVerification) -> Verification:
@@ -105,9 +106,9 @@ class TracesAdmin(Job):
         if self._task is not None:
             self._task.cancel()
 
-    def _directory(self, params: OfNode) -> Path:
+    def _directory(self, node: str) -> Path:
         if not self._settings.enabled or self._settings.directory is None:
-            raise InvalidArgument(f"{params.node} writes no trace; set trace.enabled before a cluster's first start")
+            raise InvalidArgument(f"{node} writes no trace; set trace.enabled before a cluster's first start")
         return self._settings.directory
 
     async def _verify(self, since_ms: int) -> None:

@@ -74,9 +74,8 @@ _ACTIONS: Final[Mapping[str, tuple[float, Callable[[Draw], Document]]]] = {
     "Drain": (0.4, _node),
 }
 _ENDPOINTS: Final[Mapping[str, Callable[[Draw], Document]]] = {
-    **dict.fromkeys(("GetOpenApi", "GetCluster", "GetMembership"), nothing),
+    **dict.fromkeys(("GetOpenApi", "GetCluster", "GetMembership", "ListTraces"), nothing),
     "WatchCluster": _refused,  # it would take half a minute; the action Drain has a short one
-    "ListTraces": lambda draw: {} if draw.state.nodes[1:] else _refused(draw),  # 503 without traces
     **dict.fromkeys(("ListMasterKeys", "RotateMasterKeys"), nothing),
     **dict.fromkeys(("GetNode", "HealNode", "ReloadNode", "ReadDiagnostics", "GetDurability"), _node),
     **dict.fromkeys(("ListNodeMasterKeys", "ListNodeTraces", "GetVerification", "GetVerificationReport"), _node),

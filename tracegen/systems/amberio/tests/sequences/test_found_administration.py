@@ -1,4 +1,4 @@
-"""Sequences that showed bugs in quotas and volumes."""
+"""Sequences that showed bugs in quotas, volumes and the admin API."""
 
 from tracegen.systems.amberio.model.steps import Content, Step
 from tracegen.systems.amberio.sequences.features import Setup
@@ -42,3 +42,7 @@ def test_a_volume_does_not_inherit_the_statistics_of_a_deleted_one() -> None:
 
 def test_a_missing_volume_is_not_found_through_any_node() -> None:
     replay(Setup(1, 3), *(Step(number, "root", "admin:AttachVolume", volume="data", node="n1") for number in (1, 2, 3)))
+
+
+def test_a_list_of_traces_is_refused_and_not_unavailable_if_tracing_is_off() -> None:
+    replay(Setup(1), Step(1, "root", "admin:ListTraces"))
