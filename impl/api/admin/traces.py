@@ -67,7 +67,9 @@ class TracesAdmin(Job):
         """The trace files of one node, with their sizes in bytes."""
         self._flush()
         # not in a thread: the event loop writes the trace, so here a file never ends within a line
-        sizes = {file.name: file.stat().st_size for file in self._directory(params.node).glob(f"{params.node}.*.ndjson")}
+        sizes = {
+            file.name: file.stat().st_size for file in self._directory(params.node).glob(f"{params.node}.*.ndjson")
+        }
         if not sizes:
             raise NeverWritten(f"the trace files of {params.node} were deleted")
         return sizes

@@ -5,12 +5,11 @@ Later responses rule states out. When none is left, the server has done what the
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import is_dataclass
 from typing import Any, NamedTuple
 
 from tracegen.systems.amberio.model.patterns import Learned, difference
-from tracegen.systems.amberio.model.request import RULES, Refusal, Request
+from tracegen.systems.amberio.model.request import RULES, Request
 from tracegen.systems.amberio.model.rules.table import JOBS, READ_BACKS
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Chosen, Reply, Step
@@ -44,11 +43,10 @@ def predict(state: State, step: Step, attempt: str = "") -> Prediction:
     """Apply the rule of a step. `state` is not changed."""
     rule = RULES[step.operation]
     request = Request(state if rule.is_read else state.copy(), step, attempt)
-    with suppress(Refusal):
-        document = rule.apply(request)
-        if not request.errors:
-            return Prediction(request.optional_errors, request.state, document)
-    return Prediction(request.errors + request.optional_errors)
+    document = request.try_apply()
+    if request.errors:
+        return Prediction(request.errors + request.optional_errors)
+    return Prediction(request.optional_errors, request.state, document)
 
 
 class Oracle:

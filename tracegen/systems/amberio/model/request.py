@@ -12,10 +12,14 @@ denied must not get the errors after it.
 """
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, Final, NamedTuple, NoReturn, TypeVar
 
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ROOT, Chosen, Moment, Step
+
+INVALID: Final = "400 InvalidArgument"
+NOT_FOUND: Final = "404 NotFound"
 
 Value = TypeVar("Value")
 
@@ -53,6 +57,12 @@ class Request:
     def apply(self) -> Any:
         """The response by the rule of its operation."""
         return RULES[self.step.operation].apply(self)
+
+    def try_apply(self) -> Any:
+        """The same, or None if it has `errors`."""
+        with suppress(Refusal):
+            response = self.apply()
+        return None if self.errors else response
 
     def chosen(self, name: str) -> Chosen:
         """A value that the server chooses for this request."""

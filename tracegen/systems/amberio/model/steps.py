@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
+DAY_S: Final = 86_400
+
 Document = Mapping[str, Any]
 """Parameters or a response: in boto3's form for AWS's APIs, else as in the API's JSON. Never changed in place."""
 

@@ -5,17 +5,15 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from tracegen.core.cluster import ArchiveEntry, Cluster
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.model.steps import Moment
+from tracegen.systems.amberio.model.steps import DAY_S, Moment
 from tracegen.systems.amberio.sequences.features import Sections, Setup
 from tracegen.systems.amberio.sequences.targets import Targets
-
-DAY_S: Final = 86_400
 
 
 class GrpcResult(NamedTuple):

@@ -13,7 +13,7 @@ from tracegen.systems.amberio.model.identities import ISSUERS
 from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
 from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, archive_mode
-from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT
+from tracegen.systems.amberio.model.steps import ACCOUNTS, DAY_S, ROOT
 from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S
 from tracegen.systems.amberio.scenario import NO_ARCHIVE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.small_limits import draw_small
@@ -53,7 +53,7 @@ ARCHIVE_REQUEST_S: Final = 2.0
 LOG: Final[Sections] = {
     "log": {
         **{"backend": "server", "address": "127.0.0.1:7400", "directory": "log", "buckets": list(LOGGED)},
-        **{"retention_s": HISTORY_DAYS * 86_400, "lease_s": 2, "ship_every_s": 0.5, "trim_after_s": 0.5},
+        **{"retention_s": HISTORY_DAYS * DAY_S, "lease_s": 2, "ship_every_s": 0.5, "trim_after_s": 0.5},
         **{"fanout": 3, "hot_bytes": 20_000, "pool_bytes": 100_000, "drill_every_s": 10},
     },
     "storage": {"wal": {"segment_bytes": 100_000}},

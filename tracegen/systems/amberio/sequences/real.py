@@ -15,8 +15,9 @@ from tracegen.core.errors import Lost
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node
+from tracegen.systems.amberio.model.steps import DAY_S
 from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_S, Sender
-from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment, GrpcResult
+from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
 from tracegen.systems.amberio.sequences.real_log import ServedLog
 from tracegen.systems.amberio.workload import mixed

@@ -83,7 +83,7 @@ class Requests:
 
     def _key(self, caller: Caller, learned: Learned) -> AccessKey | None:
         if isinstance(caller, str):
-            return None if caller == ANONYMOUS else AccessKey(caller, f"secret-of-{caller}")
+            return None if caller == ANONYMOUS else AccessKey.of(caller)
         key_id, secret = self._resolved([caller, Chosen(caller.step, "SecretAccessKey")], learned)
         return AccessKey(key_id, secret, learned.get(Chosen(caller.step, "SessionToken")))
 

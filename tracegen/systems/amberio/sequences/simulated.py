@@ -18,10 +18,11 @@ from tracegen.core.cluster import ArchiveEntry, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.steps import DAY_S
 from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
 from tracegen.systems.amberio.scripting import expect, send_once
 from tracegen.systems.amberio.sequences.clients.internal import send_proved
-from tracegen.systems.amberio.sequences.deployment import DAY_S, Deployment, GrpcResult
+from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Sections, Setup, merged
 from tracegen.systems.amberio.sequences.simulated_tiers import SimTiers
 from tracegen.systems.amberio.sim.audits.copies import short_of_copies

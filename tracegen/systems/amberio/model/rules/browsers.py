@@ -1,14 +1,13 @@
 """What browsers use: forms, CORS and websites (docs/operate/website.md). And the access logs that record visits."""
 
 from collections.abc import Sequence
-from contextlib import suppress
 from typing import Final
 from urllib.parse import quote
 
 from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.policies import is_like
 from tracegen.systems.amberio.model.principals import DENIED
-from tracegen.systems.amberio.model.request import Refusal, Request, rule
+from tracegen.systems.amberio.model.request import Request, rule
 from tracegen.systems.amberio.model.rules.buckets import Setting
 from tracegen.systems.amberio.model.rules.objects import put_object
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, Document, Step
@@ -102,10 +101,8 @@ def _instead(request: Request, site: Document, error: str) -> Document:
 
 def _public(request: Request, key: str) -> tuple[Document, list[str]]:
     """The response to an anonymous GetObject, or its errors."""
-    get, response = Request(request.state, Step(0, ANONYMOUS, "s3:GetObject", Bucket=request["Bucket"], Key=key)), {}
-    with suppress(Refusal):
-        response = get.apply()
-    return {} if get.errors else response, get.errors
+    get = Request(request.state, Step(0, ANONYMOUS, "s3:GetObject", Bucket=request["Bucket"], Key=key))
+    return get.try_apply() or {}, get.errors
 
 
 def _redirect(request: Request, site: Document, status: str | None) -> Document:

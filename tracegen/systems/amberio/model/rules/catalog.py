@@ -8,12 +8,12 @@ from tracegen.systems.amberio.model.lakehouse import OWNER, ROW_FILTERS, WAREHOU
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf
 from tracegen.systems.amberio.model.policies import EXISTING_TAG
 from tracegen.systems.amberio.model.principals import Principal, bind, bound, principal_of
-from tracegen.systems.amberio.model.request import Refusal, Request, rule
+from tracegen.systems.amberio.model.request import NOT_FOUND, Refusal, Request, rule
 from tracegen.systems.amberio.model.steps import Caller, Document, Step
 
 ICEBERG_ARN: Final = f"arn:aws:iceberg:::{WAREHOUSE}"
 FORBIDDEN: Final = "403 Forbidden"
-INVALID: Final = "400 BadRequest"
+BAD_REQUEST: Final = "400 BadRequest"
 ACTIONS: Final = {
     action: (role, f"s3:{right}")
     for role, right, actions in (
@@ -166,14 +166,14 @@ def put_setting(request: Request) -> None:
         lasting_key(request)
     body = request["body"] or {}
     if policy := body.get("policy"):
-        body = {"policy": bound(policy, bind(request, policy, INVALID))}
+        body = {"policy": bound(policy, bind(request, policy, BAD_REQUEST))}
     level.change(settings={**level.entry.settings, setting: body})
 
 
 @rule("iceberg:PutRoleBinding")
 def put_role_binding(request: Request) -> None:
     level, body = named(request).authorized("PutPolicy"), request["body"]
-    request.check(body["role"] in ROLES, INVALID)
+    request.check(body["role"] in ROLES, BAD_REQUEST)
     level.change(
         roles={role: who for role, who in {**level.entry.roles, body["role"]: body["principals"]}.items() if who}
     )
@@ -195,8 +195,8 @@ def get_effective_policy(request: Request) -> Document:
 @rule("iceberg:SimulatePolicy")
 def simulate_policy(request: Request) -> Document:
     replace(named(request), name="").authorized("GetPolicy")
-    request.require(request["action"] in ACTIONS, INVALID)
-    other = replace(named(request), principal=holder_of(request, request["principal"], INVALID))
+    request.require(request["action"] in ACTIONS, BAD_REQUEST)
+    other = replace(named(request), principal=holder_of(request, request["principal"], BAD_REQUEST))
     decision = "allowed" if other.may(request["action"]) else OneOf(("implicitDeny", "explicitDeny"))
     return {"decision": decision, "reason": ANY, "data-filters": [each["id"] for each in other.filters]}
 
@@ -223,7 +223,7 @@ def create_data_filter(request: Request) -> Including:
     table, shown = named(request).authorized("PutDataFilter"), dict(request["body"])
     table.use_files("LoadTable", "s3:GetObject")
     hidden = shown.pop("excluded-columns")
-    request.check(set(hidden) < set(table.entry.columns) and shown["row-filter"] in ROW_FILTERS, INVALID)
+    request.check(set(hidden) < set(table.entry.columns) and shown["row-filter"] in ROW_FILTERS, BAD_REQUEST)
     shown |= {"id": request.chosen("id"), "columns": [each for each in table.entry.columns if each not in hidden]}
     table.change(filters=(*table.entry.filters, shown))
     return Including(shown)
@@ -237,5 +237,5 @@ def list_data_filters(request: Request) -> Document:
 @rule("iceberg:DeleteDataFilter", is_idempotent=True)
 def delete_data_filter(request: Request) -> None:
     table = named(request).authorized("PutDataFilter")
-    request.require(any(each["id"] == request["id"] for each in table.entry.filters), "404 NotFound")
+    request.require(any(each["id"] == request["id"] for each in table.entry.filters), NOT_FOUND)
     table.change(filters=tuple(each for each in table.entry.filters if each["id"] != request["id"]))

@@ -1,9 +1,8 @@
 """gRPC (docs/operate/grpc.md). Each call is an S3 request, so steps have its parameters, and responses its names."""
 
-from contextlib import suppress
 from typing import Any
 
-from tracegen.systems.amberio.model.request import Refusal, Request, rule
+from tracegen.systems.amberio.model.request import INVALID, Request, rule
 from tracegen.systems.amberio.model.steps import Document, Step
 
 
@@ -23,7 +22,7 @@ def delete_bucket(request: Request) -> Document:
 @rule("grpc:PutObject", "grpc:PutObjectStream", is_idempotent=True)
 def put_object(request: Request) -> Document:
     request.check(request["Size"] is None, "400 IncompleteBody")
-    request.check(request["Size"] is None, "400 InvalidArgument")
+    request.check(request["Size"] is None, INVALID)
     size_bytes = len(bytes(request["Body"] or b""))
     return {**_by_s3(request), **request.given("Metadata"), "LastModified": request.now(), "Size": size_bytes or None}
 
@@ -56,9 +55,8 @@ def _listed(request: Request, entry: Document) -> Document:
     head = Request(
         request.state, Step(0, request.step.caller, "s3:HeadObject", Bucket=request["Bucket"], Key=entry["Key"])
     )
-    with suppress(Refusal):
-        if not request["Brief"] and (response := head.apply()) and not head.errors:
-            listed |= {name: response.get(name) for name in ("ContentType", "Metadata")}
+    if not request["Brief"] and (response := head.try_apply()):
+        listed |= {name: response.get(name) for name in ("ContentType", "Metadata")}
     return listed
 
 

@@ -9,8 +9,8 @@ from typing import Any, Final
 
 from tracegen.systems.amberio.model.lakehouse import OWNER, ROW_FILTERS, WAREHOUSE, WAREHOUSE_URL, Entry, Snapshot, row
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, Unordered
-from tracegen.systems.amberio.model.request import Request, read, rule
-from tracegen.systems.amberio.model.rules.catalog import FORBIDDEN, INVALID, Named, named
+from tracegen.systems.amberio.model.request import NOT_FOUND, Request, read, rule
+from tracegen.systems.amberio.model.rules.catalog import BAD_REQUEST, FORBIDDEN, Named, named
 from tracegen.systems.amberio.model.state import Bucket, State
 from tracegen.systems.amberio.model.steps import Document, Step
 
@@ -112,9 +112,9 @@ def register(request: Request) -> Document:
     if not new.is_owner and isinstance(request["file"], str):
         request.fail(FORBIDDEN)
     old = next((each for each in request.state.lake.dropped.values() if each.metadata_file == request["file"]), None)
-    old = request.require(old, "404 NotFound")
+    old = request.require(old, NOT_FOUND)
     request.check(new.is_owner or old.directory.startswith(f"{_directory(new.parent)}/"), FORBIDDEN)
-    request.check(old.kind == new.kind, INVALID)
+    request.check(old.kind == new.kind, BAD_REQUEST)
     _add(new, replace(old, added=request.chosen("added"), may_be_lent=new.is_owner, settings={}, roles={}, filters=()))
     return _shown(old)
 
@@ -137,14 +137,14 @@ def drop(request: Request) -> None:
     lake.dropped[member.entry.uuid] = member.entry
     if request["purge"]:
         member.use_files("Drop{}", GET, DELETE)
-        request.check(lake.dropped.pop(member.entry.uuid).properties.get("gc.enabled") != "false", INVALID)
+        request.check(lake.dropped.pop(member.entry.uuid).properties.get("gc.enabled") != "false", BAD_REQUEST)
     del lake.entries[member.name]
 
 
 def _add(new: Named, entry: Entry) -> None:
     request, entries = new.request, new.request.state.lake.entries
     request.check(new.name not in entries, EXISTS)
-    request.check(all(map(entry.directory.startswith, _prefixes(new))), INVALID)
+    request.check(all(map(entry.directory.startswith, _prefixes(new))), BAD_REQUEST)
     quota = new.parent.entry.settings.get("quota", {}).get("max-tables")
     request.check(quota is None or len(new.parent.members) < quota, FORBIDDEN)
     entries[new.name] = entry
@@ -170,7 +170,7 @@ def update(request: Request) -> object:
 
 @rule("iceberg:CommitTransaction", is_idempotent=True)
 def commit_transaction(request: Request) -> None:
-    request.check(len({each["name"] for each in request["changes"]}) == len(request["changes"]), INVALID)
+    request.check(len({each["name"] for each in request["changes"]}) == len(request["changes"]), BAD_REQUEST)
     tables = [named(request, each["name"]).authorized("UpdateTable") for each in request["changes"]]
     for table, change in zip(tables, request["changes"], strict=True):
         _commit(table, change)
@@ -200,7 +200,7 @@ def maintain(request: Request) -> Document:
     table.use_files("LoadTable", GET)
     old, count = table.entry, 0
     if "compact-below-bytes" not in plan or old.tip.files[1:]:
-        request.check(old.properties.get("gc.enabled") != "false", INVALID)
+        request.check(old.properties.get("gc.enabled") != "false", BAD_REQUEST)
     if "orphans-after-s" in plan:
         table.use_files("MaintainTable", GET, DELETE)
         return {"removed-orphans": PRESENT}
@@ -228,7 +228,7 @@ def _properties(old: Document, change: Document) -> Document:
 
 
 def _check_properties(request: Request, properties: Document) -> None:
-    request.check(properties.get("write.metadata.compression-codec", "none") == "none", INVALID)
+    request.check(properties.get("write.metadata.compression-codec", "none") == "none", BAD_REQUEST)
 
 
 def _written(member: Named) -> Document:

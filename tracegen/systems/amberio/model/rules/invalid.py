@@ -4,19 +4,13 @@ The step `invalid:S3` has the `name` of an operation, `valid` parameters, and `w
 """
 
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any, Final
 
 from tracegen.systems.amberio.model.principals import DENIED, principal_of
-from tracegen.systems.amberio.model.request import RULES, Refusal, Request, rule
+from tracegen.systems.amberio.model.request import INVALID, Request, rule
 from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Moment, Step
 
-_ARGUMENT, _REQUEST, _XML, _REFUSED = (
-    "400 InvalidArgument",
-    "400 InvalidRequest",
-    "400 MalformedXML",
-    "501 NotImplemented",
-)
+_REQUEST, _XML, _REFUSED = "400 InvalidRequest", "400 MalformedXML", "501 NotImplemented"
 _CRC: Final = "AAAAAA=="
 _OTHER_CRCS: Final[list[Document]] = [{"ChecksumCRC32": "AQAAAA=="}, {"ChecksumCRC64NVME": "AQAAAAAAAAA="}]
 """Their error depends on the algorithm of the upload."""
@@ -52,7 +46,7 @@ _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
     "CreateBucket": {
         "400 InvalidBucketName": _each("Bucket", "ab", "Photos", "a..b", "192.168.0.1", 64 * "a"),
         "400 IllegalLocationConstraintException": _each("CreateBucketConfiguration/LocationConstraint", "eu-west-1"),
-        _ARGUMENT: [{"ObjectOwnership": "Nobody"}, {"BucketNamespace": "local"}, {"ACL": "open"}],
+        INVALID: [{"ObjectOwnership": "Nobody"}, {"BucketNamespace": "local"}, {"ACL": "open"}],
         _REFUSED: _each("CreateBucketConfiguration/Bucket/Type", "Directory"),
     },
     "PutObject GetObject DeleteObject CopyObject CreateMultipartUpload": {"400 KeyTooLongError": [{"Key": 513 * "é"}]},
@@ -60,14 +54,14 @@ _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
         "400 MetadataTooLarge": _each("Metadata/a", 2048 * "x"),
         "400 InvalidTag": _each("Tagging", "a=1&a=2", "aws:a=1", "a=%3C", 129 * "k"),
         "400 BadRequest": _each("Tagging", "&".join("abcdefghijk")),
-        _ARGUMENT: _each("Tagging", "a=%", "a=%FF"),
+        INVALID: _each("Tagging", "a=%", "a=%FF"),
     },
     "PutObject CopyObject CreateMultipartUpload": {
         "400 InvalidStorageClass": [{"StorageClass": "COLD"}],
         "400 UnresolvableGrantByEmailAddress": [{"GrantRead": 'emailAddress="a@example.com"'}],
         _REQUEST: [{"ACL": "private", "GrantRead": f'id="{64 * "0"}"'}],
         _REFUSED: [{"ServerSideEncryption": "aws:kms:dsse"}],
-        _ARGUMENT: [
+        INVALID: [
             *_each("GrantRead", "alice", 'id="alice"'),
             *({"ServerSideEncryption": "ROT13"}, {"SSEKMSKeyId": "payroll"}, {"SSECustomerKey": "short"}),
             *({"SSECustomerAlgorithm": "AES256"}, {"SSECustomerKeyMD5": _CRC}, {"ACL": "open"}),
@@ -86,16 +80,16 @@ _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
         ],
     },
     "PutObject": {_REFUSED: [{"WriteOffsetBytes": 1}, {"IfNoneMatch": '"a"'}]},
-    "CopyObject": {_ARGUMENT: [{"MetadataDirective": "MOVE"}, {"TaggingDirective": "MOVE"}]},
-    "CopyObject UploadPartCopy": {_ARGUMENT: _each("CopySource", {"Bucket": "photos", "Key": ""})},
-    "GetObject HeadObject": {_ARGUMENT: [{"PartNumber": 0}, {"VersionId": "?"}, {"ResponseContentType": "a\nb"}]},
-    "GetObjectAttributes": {_ARGUMENT: [{"ObjectAttributes": ["Colour"]}]},
+    "CopyObject": {INVALID: [{"MetadataDirective": "MOVE"}, {"TaggingDirective": "MOVE"}]},
+    "CopyObject UploadPartCopy": {INVALID: _each("CopySource", {"Bucket": "photos", "Key": ""})},
+    "GetObject HeadObject": {INVALID: [{"PartNumber": 0}, {"VersionId": "?"}, {"ResponseContentType": "a\nb"}]},
+    "GetObjectAttributes": {INVALID: [{"ObjectAttributes": ["Colour"]}]},
     "DeleteObjects": {_XML: _each("Delete/Objects", [], [{"Key": ""}], [{"Key": "a"}, {"Key": "b", "Size": -1}])},
-    "ListObjects ListObjectsV2 ListObjectVersions": {_ARGUMENT: [{"MaxKeys": -1}, {"EncodingType": "hex"}]},
-    "ListBuckets ListObjectsV2": {_ARGUMENT: [{"ContinuationToken": "?"}]},
+    "ListObjects ListObjectsV2 ListObjectVersions": {INVALID: [{"MaxKeys": -1}, {"EncodingType": "hex"}]},
+    "ListBuckets ListObjectsV2": {INVALID: [{"ContinuationToken": "?"}]},
     "CreateMultipartUpload": {_REQUEST: [{"ChecksumType": "COMPOSITE"}, {"ChecksumAlgorithm": "CRC8"}]},
-    "UploadPart UploadPartCopy": {_ARGUMENT: _each("PartNumber", 0, 10_001)},
-    "UploadPartCopy": {_ARGUMENT: _each("CopySourceRange", "bytes=0-", "0-1")},
+    "UploadPart UploadPartCopy": {INVALID: _each("PartNumber", 0, 10_001)},
+    "UploadPartCopy": {INVALID: _each("CopySourceRange", "bytes=0-", "0-1")},
     "CompleteMultipartUpload": {
         _REQUEST: [{"ChecksumType": "HALF"}, {"ChecksumCRC32": _CRC, "ChecksumCRC32C": _CRC}, *_OTHER_CRCS],
         "400 BadDigest": _OTHER_CRCS,
@@ -109,7 +103,7 @@ _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
         _REFUSED: _each("VersioningConfiguration", {"Status": "Enabled", "MFADelete": "Enabled"}),
     },
     "PutBucketEncryption": {
-        _ARGUMENT: _encryption(SSEAlgorithm="AES256", KMSMasterKeyID="payroll"),
+        INVALID: _encryption(SSEAlgorithm="AES256", KMSMasterKeyID="payroll"),
         _REFUSED: _encryption(SSEAlgorithm="aws:kms:dsse"),
     },
     "PutBucketCors": {
@@ -122,19 +116,19 @@ _BY_OPERATIONS: Final[Mapping[str, Mapping[str, list[Document]]]] = {
         )
     },
     "PutBucketWebsite": {
-        _ARGUMENT: _each("WebsiteConfiguration", {"IndexDocument": {"Suffix": "a/b"}}, {"ErrorDocument": {"Key": "a"}})
+        INVALID: _each("WebsiteConfiguration", {"IndexDocument": {"Suffix": "a/b"}}, {"ErrorDocument": {"Key": "a"}})
     },
     "PutBucketLogging": {
         "400 InvalidTargetBucketForLogging": _each("BucketLoggingStatus/LoggingEnabled/TargetBucket", "absent")
     },
     "PutBucketNotificationConfiguration": {
         _XML: _queue("webhook"),
-        _ARGUMENT: _queue("webhook", "s3:Nothing") + _queue("store", "s3:ObjectCreated:*"),
+        INVALID: _queue("webhook", "s3:Nothing") + _queue("store", "s3:ObjectCreated:*"),
     },
     "PutBucketReplication": {_XML: _each("ReplicationConfiguration/Role", "store")},
     "PutBucketLifecycleConfiguration": {
         _XML: _lifecycle("Prefix", "a") + _lifecycle("Expiration", {}, {"Days": 1, "Date": Moment(1)}),
-        _ARGUMENT: _lifecycle("ID", 256 * "a") + _lifecycle("Expiration", {"Days": 0}, {"Date": Moment(1, 60)}),
+        INVALID: _lifecycle("ID", 256 * "a") + _lifecycle("Expiration", {"Days": 0}, {"Date": Moment(1, 60)}),
         _REQUEST: _lifecycle("Filter", {"Tag": _TAG}, {"And": {"Tags": 2 * [_TAG]}}),
         _REFUSED: _lifecycle("NoncurrentVersionTransitions", [{"NoncurrentDays": 1, "StorageClass": "GLACIER"}]),
     },
@@ -154,8 +148,7 @@ def refuse(request: Request) -> None:
     name, step = request["name"], request.step
     request.errors += [error for *case, error in INVALID_INPUTS if case == [name, request["wrong"]]]
     valid = Request(request.state, Step(step.number, step.caller, f"s3:{name}", **request["valid"]))
-    with suppress(Refusal):
-        RULES[valid.step.operation].apply(valid)
+    valid.try_apply()
     request.errors += valid.errors + valid.optional_errors
     request.check(step.caller != ANONYMOUS or "ResponseContentType" not in request["wrong"], _REQUEST)
     request.check(principal_of(request).is_root, DENIED)

@@ -7,7 +7,7 @@ from typing import Final
 from tracegen.systems.amberio.model.access import is_allowed
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Satisfying
 from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, principal_of
-from tracegen.systems.amberio.model.request import Request, read, rule
+from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, read, rule
 from tracegen.systems.amberio.model.state import NULL, Bucket, State, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Document, Step
 
@@ -45,7 +45,7 @@ def check_quota_for(request: Request, bucket: Bucket, key: str, version: Version
     check_quota(request, bucket, size_bytes, replaced is None or replaced.is_marker)
 
 
-def administered_bucket(request: Request, *actions: str, if_absent: str = "404 NotFound") -> Bucket:
+def administered_bucket(request: Request, *actions: str, if_absent: str = NOT_FOUND) -> Bucket:
     """The bucket of an admin request that needs these rights of S3."""
     error = if_absent if principal_of(request).is_root or not actions else DENIED
     bucket = request.require(request.state.buckets.get(request["bucket"]), error)
@@ -81,8 +81,8 @@ def put_rate_limit(request: Request) -> Document:
     """A limit changes no response, since clients retry."""
     authorize_admin(request)
     if limit := request.given("requests_per_s", "bytes_per_s"):
-        request.check(min(limit.values()) > 0, "400 InvalidArgument")
-        request.check(request["subject"] in ACCOUNTS, "404 NotFound")
+        request.check(min(limit.values()) > 0, INVALID)
+        request.check(request["subject"] in ACCOUNTS, NOT_FOUND)
     changed = {**(request.state.rate_limits or {}), request["subject"]: limit}
     request.state.rate_limits = {subject: each for subject, each in changed.items() if each}
     return request.state.rate_limits
@@ -91,7 +91,7 @@ def put_rate_limit(request: Request) -> Document:
 @rule("admin:ListRateLimits", "admin:ListNodeRateLimits")
 def list_rate_limits(request: Request) -> Document:
     authorize_admin(request, "admin:ListRateLimits")
-    request.check(request["node"] in (None, *request.state.nodes), "404 NotFound")
+    request.check(request["node"] in (None, *request.state.nodes), NOT_FOUND)
     return request.state.rate_limits or {}
 
 
@@ -99,7 +99,7 @@ def list_rate_limits(request: Request) -> Document:
 def list_audit_events(request: Request) -> object:
     """The state has no events: the action CheckAuditLog compares them with the steps."""
     authorize_admin(request, "admin:ListAuditEvents")
-    request.check(request["node"] in (None, *request.state.nodes), "404 NotFound")
+    request.check(request["node"] in (None, *request.state.nodes), NOT_FOUND)
 
     def is_page(events: Sequence[Document]) -> bool:
         times = [each["time_ms"] for each in events]

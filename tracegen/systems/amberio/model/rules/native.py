@@ -9,7 +9,7 @@ from dataclasses import replace
 from tracegen.systems.amberio.model.access import is_allowed
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, Satisfying, Unordered
 from tracegen.systems.amberio.model.principals import DENIED, canonical_id, principal_of
-from tracegen.systems.amberio.model.request import Request, read, rule
+from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, read, rule
 from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.rules.versions import FAILED
 from tracegen.systems.amberio.model.state import NULL, Bucket, Grants, State, Version
@@ -38,9 +38,9 @@ def delete_blob(request: Request) -> Document:
     version = bucket.find(key, named := request["VersionId"])
     _begin_write(request, bucket, key, None if version and version.is_marker else version)
     if key not in bucket.objects and (named or not bucket.versioning):  # it may have a tombstone, or not
-        request.may_fail(versions.absence(request, bucket, key, "404 NotFound"))
+        request.may_fail(versions.absence(request, bucket, key, NOT_FOUND))
     if named:
-        request.check(not request["Versioned"], "400 InvalidArgument")
+        request.check(not request["Versioned"], INVALID)
         request.require(not (version and versions.is_locked(version, request.state.day)), "403 ObjectLocked")
         versions.remove(request, bucket, key, named)
     elif bucket.versioning or bucket.name in request.state.buckets:
@@ -57,7 +57,7 @@ def delete_blob(request: Request) -> Document:
 def get_blob(request: Request) -> Document:
     bucket, key = _addressed(request, "s3:GetObject")
     version = bucket.find(key, request["VersionId"])
-    request.check(version, versions.absence(request, bucket, key, "404 NotFound"))
+    request.check(version, versions.absence(request, bucket, key, NOT_FOUND))
     if version is None or version.is_marker:
         request.fail(versions.absence(request, bucket, key, "410 Deleted"))
     versions.check_conditions(request, version)
@@ -126,7 +126,7 @@ def list_owners(request: Request) -> list[Document]:
 @rule("native:GetOwner", "native:PutOwner")
 def owner(request: Request) -> Document:
     request.require(principal_of(request).is_root, DENIED)
-    request.check(request["Owner"] in (None, *ACCOUNTS), "400 InvalidArgument")
+    request.check(request["Owner"] in (None, *ACCOUNTS), INVALID)
     bucket = request.require(request.state.buckets.get(request["Bucket"]), "404 NoSuchBucket")
     if request["Owner"]:
         _give(bucket, request["Owner"])
@@ -166,7 +166,7 @@ def _normalised(path: str) -> str:
 def _begin_write(request: Request, bucket: Bucket, key: str, found: Version | None) -> None:
     if bucket.name not in request.state.buckets:
         request.state.outside[bucket.name], bucket.versioning = bucket, "Enabled" if request["Versioned"] else ""
-    request.check(not request["Versioned"] or bucket.versioning == "Enabled", "400 InvalidArgument")
+    request.check(not request["Versioned"] or bucket.versioning == "Enabled", INVALID)
     matching = ("*", found.etag) if found else ()
     request.check(request["IfMatch"] in (None, *matching) and request["IfNoneMatch"] not in matching, FAILED)
     request.check(request["IfGeneration"] in (None, bucket.generations.get(key)), "409 GenerationConflict")

@@ -8,12 +8,12 @@ from typing import Final
 
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf, Satisfying
 from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, principal_of
-from tracegen.systems.amberio.model.request import Request, rule
+from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, rule
 from tracegen.systems.amberio.model.rules.iam.sessions import identity_of
 from tracegen.systems.amberio.model.state import MASTER_KEYS
 from tracegen.systems.amberio.model.steps import ANONYMOUS, ROOT, Chosen, Document
 
-INVALID, NOT_FOUND, CONFLICT = "400 InvalidArgument", "404 NotFound", "409 MembershipConflict"
+CONFLICT: Final = "409 MembershipConflict"
 _REPORT: Final = Including({"is_draining": ANY, "incarnation": PRESENT, "disks": PRESENT})
 _KEYS: Final = {"keys": PRESENT, "missing": [], "resealed": ANY, "obstacles": ANY}
 _NO_SECRETS: Final = Satisfying("free of secrets", lambda found: found and "secret-of-" not in str(found))

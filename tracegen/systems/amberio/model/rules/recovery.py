@@ -7,7 +7,7 @@ from typing import Final
 from tracegen.systems.amberio.model.access import CANNED
 from tracegen.systems.amberio.model.patterns import Including, OneOf, Unordered
 from tracegen.systems.amberio.model.principals import DENIED, account_id, canonical_id, principal_of
-from tracegen.systems.amberio.model.request import Request, rule
+from tracegen.systems.amberio.model.request import INVALID, Request, rule
 from tracegen.systems.amberio.model.rules.iam import accounts
 from tracegen.systems.amberio.model.state import Bucket, Grants, Snapshot, State, Version
 from tracegen.systems.amberio.model.steps import ROOT, Document, Moment
@@ -45,8 +45,8 @@ def export_configuration(request: Request) -> Document:
 @rule("admin:ImportConfiguration")
 def import_configuration(request: Request) -> object:
     request.require(principal_of(request).is_root, DENIED)
-    request.require(not isinstance(registers := request["backup"]["registers"], dict), "400 InvalidArgument")
-    saved = request.require(request.state.backups.get(registers), "400 InvalidArgument").state
+    request.require(not isinstance(registers := request["backup"]["registers"], dict), INVALID)
+    saved = request.require(request.state.backups.get(registers), INVALID).state
     state = request.state.copy() if request["dry_run"] else request.state
     if saved.rate_limits is not None and (state.rate_limits is None or request["replace"]):
         state.rate_limits = saved.rate_limits

@@ -14,7 +14,7 @@ from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.steps import Content, Document
 
 ROWS: Final = (("amber", 12, "2024-02-29"), ("Bé, b", -7, "2025-12-31"), (" 50% ", 0, "2026-01-01"))
-_INVALID: Final = "400 InvalidQuery"
+_BAD_QUERY: Final = "400 InvalidQuery"
 _CSV: Final = "".join(f'"{word}",{n},{day},{300 * "x"}\n' for word, n, day in ROWS).encode()
 _DOCUMENTS: Final = [{"word": word, "a": {"n": [n]}, "day": day} for word, n, day in ROWS]
 _LINES: Final = "".join(json.dumps(each) + 300 * " " + "\n" for each in _DOCUMENTS).encode()
@@ -89,14 +89,14 @@ def select(request: Request) -> object:
     versions.check_customer_key(request, version)
     (given,) = (each for each in FORMATS if each.serialization == request["InputSerialization"])
     if not (rows := list(given.repeats(version.body) * ROWS)):
-        request.may_fail(_INVALID)
+        request.may_fail(_BAD_QUERY)
         return ANY
     if scanned := request["ScanRange"]:
-        request.require(given in PLAIN_LINES, _INVALID)
+        request.require(given in PLAIN_LINES, _BAD_QUERY)
         starts = accumulate(map(len, version.body.splitlines(keepends=True)), initial=0)
         rows = [row for row, at in zip(rows, starts, strict=False) if scanned["Start"] <= at <= scanned["End"]]
     meanings = {given.sql(query): meaning for query, meaning in QUERIES.items()}
-    meaning = request.require(meanings.get(request["Expression"]), _INVALID)
+    meaning = request.require(meanings.get(request["Expression"]), _BAD_QUERY)
     line = _csv_line if "CSV" in request["OutputSerialization"] else _json_line
     records = "".join(line(row) + "\n" for row in meaning(rows)).encode()
     scanned_bytes = PRESENT if scanned or "LIMIT" in request["Expression"] else len(version.body)

@@ -2,7 +2,6 @@
 
 import math
 from collections.abc import Iterator, Mapping
-from typing import Final
 
 from tracegen.systems.amberio.model.lakehouse import (
     COLUMNS,
@@ -16,13 +15,12 @@ from tracegen.systems.amberio.model.lakehouse import (
 )
 from tracegen.systems.amberio.model.patterns import PRESENT, Unordered
 from tracegen.systems.amberio.model.principals import DENIED, authorize_admin
-from tracegen.systems.amberio.model.request import Request, read, rule
-from tracegen.systems.amberio.model.rules.catalog import FORBIDDEN, INVALID, Named, holder_of, lasting_key
+from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, read, rule
+from tracegen.systems.amberio.model.rules.catalog import BAD_REQUEST, FORBIDDEN, Named, holder_of, lasting_key
 from tracegen.systems.amberio.model.rules.iceberg import EXISTS, GET, rows_of
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.model.steps import Caller, Document, Step
+from tracegen.systems.amberio.model.steps import DAY_S, Caller, Document, Step
 
-ABSENT: Final = "404 NotFound"
 ANYWHERE, ELSEWHERE = "0.0.0.0/0", "203.0.113.0/24"
 
 
@@ -55,14 +53,14 @@ def delete_share(request: Request) -> Document:
 def change_share(request: Request) -> Document:
     authorize_admin(request)
     shares, share, key = request.state.lake.shares, request["share"], (request["schema"], request["name"])
-    request.check(share in shares, ABSENT)
+    request.check(share in shares, NOT_FOUND)
     shares[share] = tables = dict(shares.get(share, {}))
     if request["source"]:
         request.check(key not in tables, EXISTS)
         added = _source(request, request["source"], lasting_key(request)).added
         tables[key] = SharedTable({"history": False, **request.step.parameters}, added, request.step.caller)
     else:
-        request.check(tables.pop(key, None), ABSENT)
+        request.check(tables.pop(key, None), NOT_FOUND)
     return _share(request, share)
 
 
@@ -76,18 +74,18 @@ def list_recipients(request: Request) -> list[Document]:
 def put_recipient(request: Request) -> Document:
     authorize_admin(request)
     lake, name, is_new = request.state.lake, request["name"], request.step.name == "CreateRecipient"
-    request.check((name in lake.recipients) != is_new, EXISTS if is_new else ABSENT)
+    request.check((name in lake.recipients) != is_new, EXISTS if is_new else NOT_FOUND)
     recipient = lake.recipients.get(name, Recipient())
     if request["shares"] is not None:
-        request.check(set(request["shares"]) <= lake.shares.keys(), ABSENT)
+        request.check(set(request["shares"]) <= lake.shares.keys(), NOT_FOUND)
         recipient = recipient._replace(shares=dict.fromkeys(request["shares"], True))
     if request["networks"] is not None:
-        request.check(set(request["networks"]) <= {ANYWHERE, ELSEWHERE}, "400 InvalidArgument")
+        request.check(set(request["networks"]) <= {ANYWHERE, ELSEWHERE}, INVALID)
         recipient = recipient._replace(networks=tuple(request["networks"]))
     lake.recipients[name] = recipient
     if request.step.name == "UpdateRecipient":
         return _recipient(name, recipient)
-    grace, end = (request.state.day + math.ceil((request[each] or 0) / 86_400) for each in ("grace_s", "lifetime_s"))
+    grace, end = (request.state.day + math.ceil((request[each] or 0) / DAY_S) for each in ("grace_s", "lifetime_s"))
     earlier = {
         each: min(day, grace if each == [*recipient.tokens][-1] else request.state.day)
         for each, day in recipient.tokens.items()
@@ -101,12 +99,12 @@ def put_recipient(request: Request) -> Document:
 def delete_recipient(request: Request) -> Document:
     authorize_admin(request)
     return _recipient(
-        request["name"], request.require(request.state.lake.recipients.pop(request["name"], None), ABSENT)
+        request["name"], request.require(request.state.lake.recipients.pop(request["name"], None), NOT_FOUND)
     )
 
 
 def _share(request: Request, name: str) -> Document:
-    request.require(name in request.state.lake.shares, ABSENT)
+    request.require(name in request.state.lake.shares, NOT_FOUND)
     return {"name": name, "tables": [each.shown for _, each in sorted(request.state.lake.shares[name].items())]}
 
 
@@ -143,7 +141,7 @@ def list_contents(request: Request) -> object:
         case "ListSchemas":
             return [{"name": schema, **share} for schema in dict(keys)]
         case "ListTables":
-            keys = request.require([each for each in keys if each[0] == request["schema"]], ABSENT)
+            keys = request.require([each for each in keys if each[0] == request["schema"]], NOT_FOUND)
     return [{"name": name, "schema": schema, "shareId": PRESENT, **share} for schema, name in keys]
 
 
@@ -182,7 +180,7 @@ def get_file(request: Request) -> Unordered:
         request.may_fail(FORBIDDEN)  # once that key is removed
     request.require((table := _table(request, url.query)).uuid == url.uuid, FORBIDDEN)
     if not any(url.rows in each.files for each in table.snapshots):
-        request.may_fail(ABSENT)  # it is an orphan
+        request.may_fail(NOT_FOUND)  # it is an orphan
     return rows_of((url.rows,), COLUMNS)
 
 
@@ -196,12 +194,12 @@ def _granted(request: Request, asked: Document) -> list[str]:
 
 
 def _tables(request: Request, asked: Document) -> Mapping[tuple[str, str], SharedTable]:
-    request.require(asked["share"] in _granted(request, asked), ABSENT)
+    request.require(asked["share"] in _granted(request, asked), NOT_FOUND)
     return request.state.lake.shares[asked["share"]]
 
 
 def _table(request: Request, asked: Document) -> Entry:
-    shared = request.require(_tables(request, asked).get((asked["schema"], asked["name"])), ABSENT)
+    shared = request.require(_tables(request, asked).get((asked["schema"], asked["name"])), NOT_FOUND)
     request.require(shared.shown["history"] or not request.given("version", "startingVersion"), FORBIDDEN)
     table = _source(request, shared.shown["source"], shared.provider)
     request.require(table.added == shared.added, FORBIDDEN)
@@ -211,7 +209,7 @@ def _table(request: Request, asked: Document) -> Entry:
 def _version(request: Request, table: Entry, number: int) -> Snapshot:
     """Version 0 is the empty table. It expires with the first snapshot."""
     kept = (Snapshot(), *table.snapshots) if len(table.snapshots) == table.tip.number else table.snapshots
-    return request.require(next((each for each in kept if each.number == number), None), INVALID)
+    return request.require(next((each for each in kept if each.number == number), None), BAD_REQUEST)
 
 
 def read_back(state: State) -> Iterator[Step]:

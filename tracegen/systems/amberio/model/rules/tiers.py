@@ -6,13 +6,11 @@ from typing import Final
 from tracegen.systems.amberio.model.access import bucket_of, is_allowed
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf, Satisfying
 from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, principal_of
-from tracegen.systems.amberio.model.request import RULES, Request, rule
+from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, RULES, Request, rule
 from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.state import HISTORY_DAYS, Bucket, Snapshot, State
 from tracegen.systems.amberio.model.steps import Document, Step
 
-INVALID: Final = "400 InvalidArgument"
-NOT_FOUND: Final = "404 NotFound"
 PAST_READS: Final = {
     **dict.fromkeys(("GetObject", "HeadObject"), "s3:GetObjectVersion"),
     **dict.fromkeys(("ListObjects", "ListObjectsV2", "ListObjectVersions"), "s3:ListBucketVersions"),

@@ -13,7 +13,7 @@ from tracegen.systems.amberio.model import access
 from tracegen.systems.amberio.model.access import is_allowed
 from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.principals import DENIED, principal_of
-from tracegen.systems.amberio.model.request import Request
+from tracegen.systems.amberio.model.request import INVALID, Request
 from tracegen.systems.amberio.model.rules import events
 from tracegen.systems.amberio.model.rules.limits import check_quota_for
 from tracegen.systems.amberio.model.state import MASTER_KEYS, NULL, Bucket, Checksum, Retention, Version
@@ -160,7 +160,7 @@ def remove(request: Request, bucket: Bucket, key: str, version_id: str | Chosen,
 def check_lock(request: Request, bucket: Bucket, retention: Retention | None = None) -> None:
     """Only a bucket with object lock has retentions and legal holds."""
     request.check("object-lock" in bucket.settings, "400 InvalidRequest")
-    request.check(not retention or retention.until.day > request.state.day, "400 InvalidArgument")
+    request.check(not retention or retention.until.day > request.state.day, INVALID)
 
 
 def is_retained(version: Version, day: int, *, bypasses: bool = False) -> bool:

@@ -8,13 +8,13 @@ from typing import Any, Final
 
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, OneOf, Satisfying
 from tracegen.systems.amberio.model.principals import authorize_admin
-from tracegen.systems.amberio.model.request import Request, read, rule
+from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, read, rule
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Document, Step
 from tracegen.systems.amberio.model.volumes import SECTOR_BYTES, BlockVolume, Image, VolumeSnapshot
 
 VOLUME_BYTES_MAX: Final = 64 * 2**40
-_INVALID, _ABSENT, _CONFLICT = "400 InvalidArgument", "404 NotFound", "409 VolumeConflict"
+_CONFLICT: Final = "409 VolumeConflict"
 _NAME: Final = re.compile("[a-z0-9][a-z0-9.-]{0,62}")
 _DEFAULTS: Final = {"qos": {"iops": 0, "bytes_per_s": 0, "burst_s": 1}, "write_through": False, "resizable": False}
 
@@ -54,7 +54,7 @@ def list_volumes(request: Request) -> object:
 @rule("admin:AttachVolume", "admin:DetachVolume")
 def attach(request: Request) -> Document:
     _volume(request)
-    request.check(request["node"] in (None, *request.state.nodes), _ABSENT)
+    request.check(request["node"] in (None, *request.state.nodes), NOT_FOUND)
     return {**_change(request, may_be_attached=bool(request["node"])), "node": request["node"]}
 
 
@@ -63,7 +63,7 @@ def write(request: Request) -> Document:
     volume = _taken(request)
     pieces = [(each["start"], each["end"], bytes(each.get("content", b""))) for each in request["pieces"]]
     for start, end, content in pieces:
-        request.check(start % SECTOR_BYTES == end % SECTOR_BYTES == 0 and len(content) in (0, end - start), _INVALID)
+        request.check(start % SECTOR_BYTES == end % SECTOR_BYTES == 0 and len(content) in (0, end - start), INVALID)
         request.check(start <= end <= volume.fields["size_bytes"], "416 InvalidRange")
     shared = frozenset(at for at in volume.shared if not any(start <= at < end for start, end, _ in pieces))
     image = _overlaid(volume.image, pieces)
@@ -98,7 +98,7 @@ def get_statistics(request: Request) -> Document:
     """A node counts since its start, and may not answer."""
     nodes = request.state.nodes
     of_node = {"operations": ANY, "throttled_s": PRESENT} if _volume(request).was_written else {"throttled_s": 0}
-    request.check(request["node"] in (None, *nodes), _ABSENT)
+    request.check(request["node"] in (None, *nodes), NOT_FOUND)
     return of_node if request["node"] else dict.fromkeys(nodes, OneOf((of_node, None)) if nodes[1:] else of_node)
 
 
@@ -108,7 +108,7 @@ def get_statistics(request: Request) -> Document:
 @rule("admin:CreateSnapshot")
 def create_snapshot(request: Request) -> Document:
     name = request["snapshot"]
-    request.check(_NAME.fullmatch(name) and name != "live", _INVALID)
+    request.check(_NAME.fullmatch(name) and name != "live", INVALID)
     volume = _volume(request)
     request.check(name not in volume.snapshots, _CONFLICT)
     fields = {
@@ -182,7 +182,7 @@ def read_back(state: State) -> Iterator[Step]:
 
 def _volume(request: Request) -> BlockVolume:
     authorize_admin(request)
-    return request.require(request.state.volumes.get(request["volume"]), _ABSENT)
+    return request.require(request.state.volumes.get(request["volume"]), NOT_FOUND)
 
 
 def _taken(request: Request) -> BlockVolume:
@@ -193,16 +193,16 @@ def _taken(request: Request) -> BlockVolume:
 
 
 def _snapshot(request: Request, parameter: str = "snapshot") -> VolumeSnapshot:
-    return request.require(_volume(request).snapshots.get(request[parameter]), _ABSENT)
+    return request.require(_volume(request).snapshots.get(request[parameter]), NOT_FOUND)
 
 
 def _check_size(request: Request, least_bytes: int) -> None:
     size_bytes = request["size_bytes"] or least_bytes
-    request.check(size_bytes in range(least_bytes, VOLUME_BYTES_MAX + 1, SECTOR_BYTES), _INVALID)
+    request.check(size_bytes in range(least_bytes, VOLUME_BYTES_MAX + 1, SECTOR_BYTES), INVALID)
 
 
 def _add(request: Request, name: str, image: Image, **fields: Any) -> Document:
-    request.check(_NAME.fullmatch(name), _INVALID)
+    request.check(_NAME.fullmatch(name), INVALID)
     request.check(name not in request.state.volumes, _CONFLICT)
     fields |= {"name": name, "id": request.chosen("id"), "created_ms": request.chosen("created_ms"), **_DEFAULTS}
     request.state.volumes[name] = BlockVolume(fields, image, frozenset(image))

@@ -176,6 +176,5 @@ async def _of_all(operator: Operator, operation: str, **parameters: Any) -> list
 
 
 async def _start_with(operator: Operator, sections: Sections) -> None:
-    for node in operator.deployment.cluster.nodes:
-        operator.deployment.configure(node, sections)
+    operator.configure(sections)
     await operator.start(operator.state.nodes)

@@ -10,7 +10,7 @@ from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws, s3
-from tracegen.systems.amberio.sequences.clients.sender import Sender, Unavailable
+from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender, Unavailable
 
 PIECE_BYTES: Final = 50_000
 _FIELDS: Final = {
@@ -37,7 +37,7 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     metadata = aws.encode(operation, others)[2] | sender.plain_credentials()
     sent = [GetMessageClass(method.input_type)(**each) for each in _messages(sender, name, parameters)]
     whole, body = GetMessageClass(method.output_type)(), b""
-    for _ in range(s3.PAGES_MAX):
+    for _ in range(PAGES_MAX):
         try:
             result = await sender.deployment.call_grpc(
                 sender.node, name, metadata, [each.SerializeToString() for each in sent]

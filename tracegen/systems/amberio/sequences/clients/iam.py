@@ -4,17 +4,15 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Final
+from typing import Any
 from urllib.parse import unquote, urlencode
 
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws
-from tracegen.systems.amberio.sequences.clients.sender import AccessKey, Sender
+from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, AccessKey, Sender
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sim import issuer
-
-PAGES_MAX: Final = 100
 
 
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
@@ -38,7 +36,7 @@ async def call_sts(sender: Sender, name: str, parameters: dict[str, Any]) -> Rep
     if claims := parameters.pop("Claims", None):
         parameters["WebIdentityToken"] = issuer.token(claims, **parameters.pop("Forgery", {}))
     if account := parameters.pop("DeniedTo", None):
-        denial = await _send(replace(sender, key=AccessKey(account, f"secret-of-{account}")), "iam", "ListTenants", {})
+        denial = await _send(replace(sender, key=AccessKey.of(account)), "iam", "ListTenants", {})
         parameters["EncodedMessage"] = denial.headers[b"x-amberio-denial"].decode()
     reply = await _request(sender, "sts", name, parameters)
     if name == "GetCallerIdentity" and not reply.error:

@@ -13,10 +13,9 @@ from urllib.parse import quote, urlencode
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.lakehouse import DELTA_URL, WAREHOUSE, kind_of, parent_of
 from tracegen.systems.amberio.model.request import RULES
-from tracegen.systems.amberio.model.steps import ROOT, Document, Reply
+from tracegen.systems.amberio.model.steps import DAY_S, Document, Reply
 from tracegen.systems.amberio.sequences.clients import table_files
-from tracegen.systems.amberio.sequences.clients.sender import AccessKey, Sender, Unavailable
-from tracegen.systems.amberio.sequences.deployment import DAY_S
+from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, AccessKey, Sender, Unavailable
 
 _ROUTES: Final = {
     "CreateNamespace": "POST /namespaces",
@@ -316,7 +315,7 @@ def _path(location: str) -> str:
 
 
 def _as_root(sender: Sender) -> Sender:
-    return replace(sender, key=AccessKey(ROOT, f"secret-of-{ROOT}"), via="")
+    return replace(sender, key=ROOT_KEY, via="")
 
 
 def _unique(sender: Sender) -> int:

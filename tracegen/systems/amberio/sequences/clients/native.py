@@ -9,8 +9,7 @@ from urllib.parse import quote, urlencode
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients.admin import json_reply
-from tracegen.systems.amberio.sequences.clients.s3 import PAGES_MAX
-from tracegen.systems.amberio.sequences.clients.sender import Sender
+from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
 
 _ROUTES: Final = {
     **{f"{verb}Blob": (verb.upper(), "blobs/{Bucket}/{Key}") for verb in ("Put", "Get", "Head", "Delete")},

@@ -12,10 +12,9 @@ from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.rules.versions import digest
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws, forms
-from tracegen.systems.amberio.sequences.clients.sender import Sender, Unavailable
+from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender, Unavailable
 from tracegen.systems.amberio.sequences.features import DOMAIN
 
-PAGES_MAX: Final = 500
 _PAGED: Final = {
     "ListBuckets": ("MaxBuckets", {"ContinuationToken": "ContinuationToken"}),
     "ListObjects": ("MaxKeys", {"Marker": "NextMarker"}),

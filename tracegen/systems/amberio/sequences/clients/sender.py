@@ -22,6 +22,7 @@ from tracegen.systems.amberio.sequences.deployment import Deployment
 TIMEOUT_S: Final = 20.0
 """Longer than any fault, so that a node is done with an attempt before the next one begins."""
 SLOW_DOWN_S: Final = 0.2
+PAGES_MAX: Final = 500
 UNSIGNED: Final = "UNSIGNED-PAYLOAD"
 
 
@@ -32,8 +33,13 @@ class AccessKey(NamedTuple):
     secret: str
     session_token: str | None = None
 
+    @classmethod
+    def of(cls, account: str) -> "AccessKey":
+        """That of an account in the keys file."""
+        return cls(account, f"secret-of-{account}")
 
-ROOT_KEY: Final = AccessKey(ROOT, f"secret-of-{ROOT}")
+
+ROOT_KEY: Final = AccessKey.of(ROOT)
 
 
 class Unavailable(Exception):
@@ -71,7 +77,7 @@ class Sender:
 
     def plain_credentials(self) -> dict[str, str]:
         """Headers with the secret itself. Only the keys in the keys file have bearer tokens."""
-        if self.key and self.via == "bearer" and self.key.secret == f"secret-of-{self.key.id}":
+        if self.key and self.via == "bearer" and self.key == AccessKey.of(self.key.id):
             return {"authorization": f"Bearer the-bearer-token-of-{self.key.id}"}
         names = ("x-access-key", "x-secret-key", "x-amz-security-token")
         return {name: value for name, value in zip(names, self.key or (), strict=False) if value}

@@ -9,7 +9,7 @@ from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.clients import s3
 from tracegen.systems.amberio.sequences.clients.admin import json_reply
-from tracegen.systems.amberio.sequences.clients.sender import Sender
+from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
 
 ARCHIVE: Final = "/_/api/v1/archive"
 _ROUTES: Final = {"Ship": "blobs", "Retry": "retry", "Drop": "drop", "Restore": "restore"}
@@ -23,13 +23,13 @@ async def call_archive(sender: Sender, name: str, parameters: dict[str, Any]) ->
     if name in _ROUTES:
         return json_reply(await sender.send("POST", f"{ARCHIVE}/{_ROUTES[name]}/{path}", {}))
     items, cursor, target = [], "", f"{ARCHIVE}/index?prefix={path}&limit={parameters['limit']}"
-    for _ in range(s3.PAGES_MAX):
+    for _ in range(PAGES_MAX):
         if (reply := json_reply(await sender.send("GET", target + (cursor and f"&cursor={quote(cursor)}"), {}))).error:
             return reply
         items += [each for each in reply.document["items"] if not each["deleted"]]
         if not (cursor := reply.document["next_cursor"]):
             return Reply(items)
-    return Reply(error=f"more than {s3.PAGES_MAX} pages")
+    return Reply(error=f"more than {PAGES_MAX} pages")
 
 
 async def call_past(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:

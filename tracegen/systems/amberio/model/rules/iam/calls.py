@@ -25,7 +25,7 @@ ABSENT: Final = "404 NoSuchEntity"
 EXISTS: Final = "409 EntityAlreadyExists"
 IN_USE: Final = "409 DeleteConflict"
 OVER_QUOTA: Final = "409 LimitExceeded"
-INVALID: Final = "400 ValidationError"
+VALIDATION: Final = "400 ValidationError"
 UNUSABLE: Final = "400 InvalidInput"
 MALFORMED: Final = "400 MalformedPolicyDocument"
 TRUST: Final = "AssumeRolePolicyDocument"
@@ -61,7 +61,9 @@ def kind_of(operation: str) -> str:
 
 def check_parameters(request: Request) -> None:
     """Steps give a valid policy as a document, and a malformed one as a text."""
-    request.check(all(re.fullmatch(_FORMS[name], str(each)) for name, each in request.given(*_FORMS).items()), INVALID)
+    request.check(
+        all(re.fullmatch(_FORMS[name], str(each)) for name, each in request.given(*_FORMS).items()), VALIDATION
+    )
     request.check(len({name.lower() for name in tags_of(request)}) == len(request["Tags"] or ()), UNUSABLE)
     request.check(not any(isinstance(request[name], str) for name in ("Policy", "PolicyDocument", TRUST)), MALFORMED)
 
@@ -121,7 +123,7 @@ def user_or_self(request: Request) -> tuple[str, Entity | None]:
     if not (request["UserName"] or caller.arns):
         return authorize(request, iam_arn(caller.account)), None
     return caller.account, target(
-        request, request.require(request["UserName"] or caller.keys.get("aws:username"), INVALID)
+        request, request.require(request["UserName"] or caller.keys.get("aws:username"), VALIDATION)
     )
 
 

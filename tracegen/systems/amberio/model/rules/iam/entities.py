@@ -278,7 +278,7 @@ def get_details(request: Request) -> Document:
 
 
 def _with_fields(request: Request, entity: Entity, **more: object) -> Entity:
-    request.check(3600 <= (request["MaxSessionDuration"] or 3600) <= 12 * 3600, calls.INVALID)
+    request.check(3600 <= (request["MaxSessionDuration"] or 3600) <= 12 * 3600, calls.VALIDATION)
     defaults = {"MaxSessionDuration": 3600} if entity.kind == "Role" else {}
     return change(request, entity, fields={**defaults, **entity.fields, **request.given(*_FIELDS), **more})
 

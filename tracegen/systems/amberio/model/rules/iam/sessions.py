@@ -48,7 +48,7 @@ def identity_of(request: Request, caller: Principal) -> Document:
 def get_key_info(request: Request) -> Document:
     authorize(request)
     accounts = issued_keys(request.state) | {name: name for name in (ROOT, *ACCOUNTS)}
-    return {"Account": account_id(request.require(accounts.get(request["AccessKeyId"]), calls.INVALID))}
+    return {"Account": account_id(request.require(accounts.get(request["AccessKeyId"]), calls.VALIDATION))}
 
 
 @rule("sts:DecodeAuthorizationMessage")
@@ -83,7 +83,7 @@ def assume_role(request: Request) -> Document:
     earlier = request.state.sessions.get(request.step.caller, Session(request.step.caller))
     source = earlier.keys.get("aws:SourceIdentity") or request["SourceIdentity"]
     inherited = {name: earlier.tags[name] for name in earlier.transitive}
-    request.check(request["SourceIdentity"] in (None, source), calls.INVALID)
+    request.check(request["SourceIdentity"] in (None, source), calls.VALIDATION)
     request.check(set(transitive) <= tags.keys(), calls.UNUSABLE)
     request.check(set(map(str.lower, tags)).isdisjoint(map(str.lower, inherited)), calls.UNUSABLE)
     session = replace(earlier, tags=inherited | tags, transitive=(*inherited, *transitive))
@@ -140,7 +140,7 @@ def _actions(request: Request, session: Session) -> list[str]:
 
 def _duration_s(request: Request, default_s: int, longest_s: int) -> int:
     duration_s: int = request["DurationSeconds"] or default_s
-    request.check(900 <= duration_s <= longest_s, calls.INVALID)
+    request.check(900 <= duration_s <= longest_s, calls.VALIDATION)
     return duration_s
 
 
