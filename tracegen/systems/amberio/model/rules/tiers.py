@@ -6,10 +6,10 @@ from typing import Final
 from tracegen.systems.amberio.model.access import bucket_of, is_allowed
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, OneOf, Satisfying
 from tracegen.systems.amberio.model.principals import DENIED, authorize_admin, principal_of
-from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, RULES, Request, rule
+from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, rule
 from tracegen.systems.amberio.model.rules import versions
-from tracegen.systems.amberio.model.state import HISTORY_DAYS, Bucket, Snapshot, State
-from tracegen.systems.amberio.model.steps import Document, Step
+from tracegen.systems.amberio.model.state import HISTORY_DAYS, Bucket, Snapshot
+from tracegen.systems.amberio.model.steps import Document
 
 PAST_READS: Final = {
     **dict.fromkeys(("GetObject", "HeadObject"), "s3:GetObjectVersion"),
@@ -27,7 +27,8 @@ def restore_object(request: Request) -> Document:
     if version.restored_until is None:
         request.fail("403 InvalidObjectState")
     versions.amend(request, bucket, "ObjectRestore:Completed", replace(version, restored_until=today + days + 1))
-    return {} if version.restored_until > today else {"HTTPStatus": 202}
+    may_be_retry = request.step.is_repeated or request.state.nodes[1:]  # which finds it restored, and gets 200
+    return {} if version.restored_until > today else {"HTTPStatus": OneOf((202, None)) if may_be_retry else 202}
 
 
 # -- the archive's routes of the native API
@@ -86,15 +87,7 @@ def put_during_outage(request: Request) -> None:
     state = request.state
     request.require(state.is_shipped(request["Bucket"]) and "directory_archive" not in state.features, "no route")
     request.require("lifecycle" not in bucket_of(request).settings, "it might expire before it is shipped")
-    RULES["s3:PutObject"].apply(_as_s3(request, "PutObject", state))
-
-
-def _as_s3(request: Request, name: str, state: State) -> Request:
-    """A request to S3 with the same arguments, whose errors are those of this one."""
-    step = request.step
-    inner = Request(state, Step(step.number, step.caller, f"s3:{name}", **step.arguments))
-    inner.errors, inner.optional_errors = request.errors, request.optional_errors
-    return inner
+    request.inner("s3:PutObject", **request.step.arguments).apply()
 
 
 # -- the log
@@ -126,13 +119,15 @@ def forget_log(request: Request) -> None:
 def read_the_past(request: Request) -> object:
     """S3 with the header `x-amberio-at-seq`: the objects of then, under the settings of today."""
     name, state = request.step.name, request.state.copy()
-    bucket = bucket_of(inner := _as_s3(request, name, state))
+    inner = request.inner(f"s3:{name}", **request.step.arguments)
+    inner.state = state
+    bucket = bucket_of(inner)
     request.check(state.is_logged(bucket.name), "400 InvalidRequest")
     request.check(is_allowed(inner, PAST_READS[name], bucket, request["Key"]), DENIED)
     then = _bucket_then(request, bucket.name, INVALID)
     request.check(then and then.identity == bucket.identity, "404 NoSuchBucket")
     bucket.objects = then.objects if then else {}
-    return RULES[inner.step.operation].apply(inner)
+    return inner.apply()
 
 
 @rule("admin:RehydrateBucket")

@@ -9,13 +9,26 @@ from impl.api.admin.api import SECTIONS
 from impl.api.admin.endpoints import PREFIX, endpoints_of
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.steps import Reply
-from tracegen.systems.amberio.sequences.clients.sender import Sender
+from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
 
 ENDPOINTS: Final = {each.name: each for section in SECTIONS for each in endpoints_of(section)}
 
 
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`."""
+    """See `Client`. A response with `next_after` is the sum of all its pages."""
+    whole: dict[str, Any] = {}
+    for _ in range(PAGES_MAX):
+        reply = await _request(sender, name, dict(parameters))
+        if not isinstance(page := reply.document, dict) or "next_after" not in page:
+            return reply
+        parameters["after"] = page.pop("next_after")
+        whole = {field: whole[field] + each if field in whole else each for field, each in page.items()}
+        if parameters["after"] is None:
+            return Reply(whole)
+    return Reply(error=f"more than {PAGES_MAX} pages")
+
+
+async def _request(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     endpoint = ENDPOINTS[name]
     target = PREFIX + endpoint.path.format(**{each: quote(parameters.pop(each), "") for each in endpoint.parameters})
     if endpoint.method in ("PUT", "POST"):
