@@ -34,7 +34,6 @@ class RealDeployment(Deployment):
         self._skew_s = 0
         self.log = ServedLog(run_paths.root / "ordered-log")
         super().__init__(setup, cluster)
-        self._targets_url = self.targets.listen()
 
     def now_s(self) -> float:
         return time.time() + self._skew_s
@@ -75,7 +74,7 @@ class RealDeployment(Deployment):
 
     def sections_of(self, node: Node) -> Sections:
         """A node's `sections`, with real addresses and paths."""
-        targets = [each | {"url": self._targets_url} for each in TARGETS if "targets" in self.setup.features]
+        targets = [each | {"url": self.targets.url} for each in TARGETS if "targets" in self.setup.features]
         return merged(
             self.sections[node.name],
             {"s3": {"rules": {"targets": targets}}},

@@ -102,8 +102,9 @@ class SequenceSystem(Amberio):
     async def running_archive(
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
     ) -> AsyncIterator[ProxiedArchive | None]:
-        log = self._deployment.log.running(self._deployment.cluster.gateway, self._secret)
-        async with log, super().running_archive(cluster, existing) as archive:
+        host = self._deployment.cluster.gateway
+        log, targets = self._deployment.log.running(host, self._secret), self._deployment.targets.serving(host)
+        async with log, targets, super().running_archive(cluster, existing) as archive:
             yield archive
 
     def config_of(self, node: Node) -> dict[str, object]:

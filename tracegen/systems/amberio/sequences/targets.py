@@ -1,8 +1,8 @@
 """The targets of deliveries: a webhook, and a store that passes its requests on to the cluster itself."""
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
 from itertools import cycle
-from socket import socket
 from typing import Final
 
 from tornado.httpserver import HTTPServer
@@ -25,26 +25,20 @@ class Targets:
         self.is_down = False
         self.is_paused = False
         self.messages: list[bytes] = []
-        self._listener: HTTPServer | None = None
-        self._sockets: list[socket] = []
+        self.url = ""
         self._cluster = cluster
         self._nodes = cycle(cluster.nodes)
 
-    def listen(self) -> str:
-        """The URL of both for real nodes on this machine. It needs no event loop."""
-        self._sockets = self._sockets or bind_sockets(0, "127.0.0.1")
-        return f"http://127.0.0.1:{self._sockets[0].getsockname()[1]}"
-
-    def serve(self) -> None:
-        """Serve that URL, if there is one, on the running loop until `close`."""
-        if self._sockets:
-            routes = Application([(".*", _Handler, {"targets": self})], log_function=lambda _: None)
-            self._listener = HTTPServer(routes)
-            self._listener.add_sockets(self._sockets)
-
-    def close(self) -> None:
-        if self._listener is not None:
-            self._listener.stop()
+    @asynccontextmanager
+    async def serving(self, host: str) -> AsyncIterator[None]:
+        """Serve both to real nodes, at `url`."""
+        listener = HTTPServer(Application([(".*", _Handler, {"targets": self})], log_function=lambda _: None))
+        listener.add_sockets(sockets := bind_sockets(0, host))
+        self.url = f"http://{host}:{sockets[0].getsockname()[1]}"
+        try:
+            yield
+        finally:
+            listener.stop()
 
     def notified(self, message: bytes) -> None:
         """The webhook has got this message."""

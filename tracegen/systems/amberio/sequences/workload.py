@@ -37,7 +37,6 @@ class SequenceWorkload(Workload):
         self._paths = context.paths
 
     async def run(self, phase: LoadPhase) -> None:
-        self.driver.deployment.targets.serve()
         try:
             for concurrent in self._generated(self._steps) if isinstance(self._steps, int) else _grouped(self._steps):
                 await self.driver.take(concurrent)
@@ -50,7 +49,6 @@ class SequenceWorkload(Workload):
             await self.driver.abandon()
 
     async def stop(self) -> list[str]:
-        self.driver.deployment.targets.close()
         (self._paths.root / TEST_FILE).write_text(as_test(self.setup, self.driver.taken), encoding="utf-8")
         return [self.failure] if self.failure else []
 
