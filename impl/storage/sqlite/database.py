@@ -69,6 +69,7 @@ def open_database(
             connection.pragma("locking_mode", "exclusive")
         connection.set_busy_timeout(BUSY_MS)
         connection.pragma("cache_size", -CACHE_KIB)
+        connection.config(apsw.SQLITE_DBCONFIG_ENABLE_QPSG, 1)  # or each query with `LIMIT ?` is compiled anew
         if read_only:
             return connection
         seen = format_of(connection, file, may_migrate)
