@@ -22,6 +22,8 @@ Sections = Mapping[str, Any]
 """A part of a node's configuration, as its YAML file has it."""
 
 JOBS_EVERY_S: Final = 0.5
+CLUSTER_LIFECYCLE: Final[Sections] = {"s3": {"rules": {"lifecycle_every_s": 2 * JOBS_EVERY_S}}}
+"""Each pass of each node scans all nodes, which takes much of a simulation's time."""
 DURABLE: Final = {"engine": "sqlite"}
 """The `shape` of a feature that restarts nodes: a single one otherwise keeps everything in memory."""
 MACHINES: Final = ("n1", "n2", "n3", "n4")
@@ -221,7 +223,8 @@ class Setup:
     def sections(self) -> Sections:
         """What the nodes' configuration has beyond `shape` and `archive`."""
         limits = {"advanced": draw_small(self.seed)} if "small_limits" in self.features else NO_SECTIONS
-        return merged(COMMON, limits, *(FEATURES[name].sections for name in self.features))
+        pace = CLUSTER_LIFECYCLE if self.nodes > 1 and "lifecycle" in self.features else NO_SECTIONS
+        return merged(COMMON, limits, *(FEATURES[name].sections for name in self.features), pace)
 
 
 def merged(*trees: Sections) -> dict[str, Any]:

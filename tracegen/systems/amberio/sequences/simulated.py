@@ -34,6 +34,8 @@ from tracegen.systems.amberio.sim.simulation import Simulation
 
 CORRUPT_FILES: Final = 3
 RELAY_S: Final = 5.0
+LATE_S_MAX: Final = 1.0
+"""Most late deliveries still arrive after their retry. The next step waits for them."""
 
 
 class SimDeployment(Deployment):
@@ -55,7 +57,9 @@ class SimDeployment(Deployment):
         self.tiers = SimTiers(cluster, setup.seed, directory)
         sim.at_exit(self.tiers.close)
         super().__init__(setup, cluster)
-        self._deliveries = SimDeliveryClient(self.targets, str(setup.seed), is_lossy=setup.nodes > 1)
+        self._deliveries = SimDeliveryClient(
+            self.targets, str(setup.seed), is_lossy=setup.nodes > 1, late_s_max=LATE_S_MAX
+        )
         for node in map(cluster.sim_node, cluster.nodes):
             node.delivery_client = self._deliveries
             node.relay = partial(self._relay, node.name)

@@ -32,11 +32,12 @@ class Receiver(Protocol):
 class SimDeliveryClient:
     """See `DeliveryClient`. If it `is_lossy`, some deliveries are lost, and some arrive long after their timeout."""
 
-    def __init__(self, receiver: Receiver, seed: str, *, is_lossy: bool = True) -> None:
+    def __init__(self, receiver: Receiver, seed: str, *, is_lossy: bool = True, late_s_max: float = LATE_S_MAX) -> None:
         self.under_way: list[asyncio.Task[object]] = []
         self._receiver = receiver
         self._rng = random.Random(f"{seed}/deliveries")
         self._is_lossy = is_lossy
+        self._late_s_max = late_s_max
 
     async def notify(self, target: TargetSettings, message: bytes) -> None:
         """Hand the message to the receiver."""
@@ -62,7 +63,7 @@ class SimDeliveryClient:
         """A delivery in flight belongs to no node, so it outlives its sender."""
         if (is_lossy and self._rng.random() < LOST_SHARE) or self._receiver.is_down:
             raise TargetUnavailable("lost")
-        late_s = self._rng.uniform(0, LATE_S_MAX) if is_lossy and self._rng.random() < LATE_SHARE else 0.0
+        late_s = self._rng.uniform(0, self._late_s_max) if is_lossy and self._rng.random() < LATE_SHARE else 0.0
 
         async def travel() -> T:
             await asyncio.sleep(late_s)
