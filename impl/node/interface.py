@@ -41,7 +41,7 @@ class Written(msgspec.Struct, frozen=True):
 
     `version` is the one that was created, removed or amended, and `marker` says whether that is a delete marker. If
     `is_id_taken`, another write already used the write id: all fields describe that write, and nothing was done.
-    `updated_at_ms` is that of the path's head now, which for a retry may be a later write's.
+    `updated_at_ms` is that of the version that was created, for a retry too.
     `applied_at_ms` is the write's own `Applied.at_ms`.
     """
 

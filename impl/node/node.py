@@ -12,6 +12,7 @@ from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
     SYSTEM_START,
+    Applied,
     Attributes,
     DiskStatus,
     Head,
@@ -458,7 +459,7 @@ class Node:
             version=reported.version if reported else NULL_VERSION,
             marker=reported.marker if reported else False,
             is_id_taken=self._is_id_taken(change, result),
-            updated_at_ms=head.updated_at_ms if head else 0,
+            updated_at_ms=_time_written_ms(head, applied),
             applied_at_ms=applied.at_ms if applied else 0,
         )
 
@@ -494,3 +495,11 @@ def _attempt(write_id: str | None, etag: str = "") -> Attempt | None:
 def _check_limit(limit: int) -> None:
     if not 1 <= limit <= LIST_LIMIT_MAX:
         raise InvalidArgument(f"limit is {limit}; use 1 to {LIST_LIMIT_MAX}")
+
+
+def _time_written_ms(head: Head | None, applied: Applied | None) -> int:
+    """A retry may find that later writes have hidden, replaced or removed its version."""
+    if head is None or applied is None or applied.generation == head.generation:
+        return head.updated_at_ms if head else 0
+    version = head.at(applied.version)
+    return min(version.updated_at_ms, applied.at_ms) if version else applied.at_ms

@@ -98,8 +98,9 @@ def test_pages_have_each_key_and_common_prefix_once(alice: Client, bucket: str) 
 def test_conditions_are_exact_and_a_retry_takes_effect_once(alice: Client, bucket: str) -> None:
     path, create = f"{bucket}/a", {"data": b"one", "if_none_match": "*"}
     first = alice.call("PutObject", path, write_id="w", **create)
+    time.sleep(1)  # so that the two differ in `last_modified`
     second = alice.call("PutObject", path, data=b"two", if_match=first.etag)
-    assert alice.call("PutObject", path, write_id="w", **create).generation == first.generation
+    assert alice.call("PutObject", path, write_id="w", **create) == first
     with status("FAILED_PRECONDITION"):
         alice.call("PutObject", path, **create)
     for method in ("PutObject", "GetObject", "DeleteObject"):

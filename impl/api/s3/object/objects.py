@@ -254,10 +254,9 @@ async def copy(call: S3Call) -> Response:
     requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
     write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
     written = await write(call, stored, content_type, attributes, condition, write_id)
-    with once_written("copied, but the modification time is unknown"):
+    with once_written("copied, but the copy cannot be read"):
         now = await call.head(call.path)
     copy = now.at(written.version) if now is not None else None
-    modified_ms = copy.updated_at_ms if copy is not None else head.updated_at_ms
     if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
         is_there = copy is not None and copy.etag == written.etag
         checksum = None
@@ -266,7 +265,7 @@ async def copy(call: S3Call) -> Response:
     about = versions.headers_of_source(head) + versions.headers_of_write(call.found, written)
     about += encryption_headers(call, call.data_key) + state_headers.of_write(call, stored.size_bytes, attributes)
     return xml_response(
-        CopyObjectResult(modified_ms, written.etag or "", checksum.type if checksum else None, checksum), about
+        CopyObjectResult(written.updated_at_ms, written.etag or "", checksum.type if checksum else None, checksum), about
     )
 
 
