@@ -144,17 +144,21 @@ def _run_jobs(state: State, after: Step) -> Iterator[Step]:
 def _distinct(states: Iterable[State]) -> list[State]:
     kept: list[State] = []
     for state in states:
-        if not any(_is_same(state, each, state.learned, each.learned) for each in kept):
+        own = state.learned
+        if not any(_is_same(state, each, own, own if each.learned == own else each.learned) for each in kept):
             kept.append(state)
     return kept
 
 
 def _is_same(one: Any, other: Any, of_one: Learned, of_other: Learned) -> bool:
-    """Are these parts of two states equal, given what each has learned? Which attempt chose a value does not count."""
-    if one == other or one is of_one:
+    """Are these parts of two states equal, given what each has learned? Which attempt chose a value does not count.
+
+    Even the same `Chosen` may differ: one response can have shown it in one state, and another value in the other.
+    """
+    if one is of_one or (of_one is of_other and one == other):
         return True
     if type(one) is not type(other):
-        return False
+        return bool(one == other)
     if isinstance(one, Chosen):
         return bool(of_one.get(one) == of_other.get(other))
     if is_dataclass(one):
@@ -163,5 +167,5 @@ def _is_same(one: Any, other: Any, of_one: Learned, of_other: Learned) -> bool:
         is_aligned = one.keys() == other.keys()
         one, other = list(one.items()), [(name, other[name]) for name in (one if is_aligned else other)]
     if not isinstance(one, list | tuple) or len(one) != len(other):
-        return False
+        return bool(one == other)
     return all(_is_same(*pair, of_one, of_other) for pair in zip(one, other, strict=True))

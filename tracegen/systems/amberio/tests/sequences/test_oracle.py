@@ -82,3 +82,10 @@ def test_a_caller_who_may_not_list_must_not_learn_that_a_key_is_missing(oracle: 
         oracle.observe(
             [Observation(Step(2, "bob", "s3:GetObject", Bucket="photos", Key="a"), Reply(error="404 NoSuchKey"))]
         )
+
+
+@pytest.mark.parametrize("second", [1, 2])
+def test_a_read_during_a_write_of_the_same_bytes_may_show_the_time_of_either(oracle: Oracle, second: int) -> None:
+    oracle.observe([first := put(2)])
+    oracle.observe([first._replace(step=Step(3, "alice", "s3:PutObject", **first.step.parameters)), size_is(2)])
+    oracle.observe([size_is(2)._replace(reply=Reply({"LastModified": Moment(0, second), "ObjectSize": 2}))])
