@@ -265,7 +265,8 @@ async def copy(call: S3Call) -> Response:
     about = versions.headers_of_source(head) + versions.headers_of_write(call.found, written)
     about += encryption_headers(call, call.data_key) + state_headers.of_write(call, stored.size_bytes, attributes)
     return xml_response(
-        CopyObjectResult(written.updated_at_ms, written.etag or "", checksum.type if checksum else None, checksum), about
+        CopyObjectResult(written.updated_at_ms, written.etag or "", checksum.type if checksum else None, checksum),
+        about,
     )
 
 

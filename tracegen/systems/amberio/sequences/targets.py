@@ -1,9 +1,11 @@
 """The targets of deliveries: a webhook, and a store that passes its requests on to the cluster itself."""
 
+import re
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from itertools import cycle
 from typing import Final
+from urllib.parse import quote
 
 from tornado.httpserver import HTTPServer
 from tornado.netutil import bind_sockets
@@ -26,6 +28,7 @@ class Targets:
         self.is_paused = False
         self.messages: list[bytes] = []
         self.url = ""
+        self._uploads: list[str] = []
         self._cluster = cluster
         self._nodes = cycle(cluster.nodes)
 
@@ -48,6 +51,17 @@ class Targets:
         """The response of the store, which signs for the root key itself."""
         if self.is_down or (self.is_paused and "?uploadId" not in url):
             return _UNAVAILABLE
+        response = await self._forward(method, url, headers, body)
+        if "?uploads" in url and (begun := re.search(b"<UploadId>(.+)</UploadId>", response.body)):
+            self._uploads.append(f"{url.partition('?')[0]}?uploadId={quote(begun[1])}")
+        return response
+
+    async def abort_uploads(self) -> None:
+        """Abort those that killed senders have left, as the lifecycle rule would that the manual asks for."""
+        while self._uploads and await self._forward("DELETE", self._uploads[0], {}, b"") is not _UNAVAILABLE:
+            del self._uploads[0]
+
+    async def _forward(self, method: str, url: str, headers: Mapping[str, str], body: bytes) -> Response:
         headers = {**headers, "authorization": f"Bearer the-bearer-token-of-{ROOT}"}
         for _ in range(TRIES_MAX):
             response = await send_once(self._cluster, next(self._nodes), method, url, body, headers, TIMEOUT_S)

@@ -12,7 +12,10 @@ from tracegen.systems.amberio.sequences.clients.sender import Sender
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     """See `Client`. An event that arrives out of order is taken for a duplicate, and so is missing."""
     if name == "GetBacklog":
-        return Reply(await sender.deployment.backlog(sender.node))
+        backlog = await sender.deployment.backlog(sender.node)
+        if backlog == 0 and sender.deployment.setup.nodes > 1:  # a single node is not stopped while it sends
+            await sender.deployment.targets.abort_uploads()
+        return Reply(backlog)
     streams: dict[str, dict[str, Document]] = {}
     for message in sender.deployment.targets.messages:
         (record,) = msgspec.json.decode(message)["Records"]
