@@ -20,7 +20,7 @@ from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS, ONLINE, SCRIPTS, awaits_action
+from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS, EXTERNAL, ONLINE, SCRIPTS, awaits_action
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sequences.requests import NotLearned, Requests
 
@@ -130,6 +130,8 @@ class Driver:
         self._background[ACTION] = asyncio.ensure_future(action)
         if not is_online:
             await self._background[ACTION]
+        if step.name in EXTERNAL and self.state.nodes[1:]:
+            del self._background[ACTION]
         self.requests.observed.append(done := Observation(step, Reply()))
         self._oracle.observe([done])
         await self._await_jobs(step)

@@ -52,6 +52,9 @@ async def check_codes(operator: Operator) -> None:
 
 async def check_durability(operator: Operator) -> None:
     """`amberio durability`. Repairs go on meanwhile, so its count must be between the truth before and after it."""
+    if (nodes := operator.state.nodes)[1:] and set(nodes) <= set(operator.running):
+        # copies count only once the counting node has connected to theirs, which may just have started
+        await operator.poll("node:GetReadiness", {"status": "healthy"}, nodes[0])
     before = operator.deployment.short_of_copies(operator.state)
     count = await count_until(operator, {"trouble": ""})
     expect("the objects that are lost", count["lost"] and count["examples"], 0)

@@ -51,6 +51,9 @@ ONLINE: Final[tuple[str, ...]] = (
 )
 """The actions during which a cluster keeps serving."""
 
+EXTERNAL: Final = ("SwitchTargets",)
+"""The actions that change nothing in a cluster, which is therefore not read back after them."""
+
 SCRIPTS: Final = {"RecreateBucket": steps_of_recreation}
 """The actions that consist of ordinary steps."""
 
