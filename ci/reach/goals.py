@@ -68,10 +68,15 @@ def reached_by(result: SequenceResult) -> Iterator[Goal]:
     """A feature counts if it is configured, or once a step that uses it has succeeded."""
     used = {name for name in result.setup.features if FEATURES[name].is_configured}
     for step, reply, _ in result.observed:
-        if not reply.error:
+        if not reply.error or step.api == "invalid":  # which is meant to fail
             used |= result.used.get(step.number, set())
+        if not reply.error:
             yield Goal(step.operation, SUCCEEDS)
-        elif reply.error in ("403", "403 AccessDenied"):
+        elif reply.error in (
+            "403",
+            "403 AccessDenied",
+            "403 MissingAuthenticationToken",
+        ):  # IAM has the last for anonymous
             yield Goal(step.operation, DENIED)
         if step.api == "operator":
             yield from (Goal(step.operation, feature) for feature in used)

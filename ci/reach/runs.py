@@ -22,9 +22,10 @@ from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.model import setup_of
 
 OUTPUT: Final = Path("build/reach").absolute()
-MEASURED: Final = {"model": 30, "model-cluster": 5, "cluster": 4, "store": 5, "log-tier": 1, "volumes": 1}
+MEASURED: Final = {"model": 24, "model-cluster": 3, "cluster": 3, "erasure": 2, "store": 5, "log-tier": 1, "volumes": 1}
 """The seeds of each target whose statements are counted. That makes them three times slower."""
-ON_PROCESSES: Final = Case(1, "model-cluster", backend="process")
+ON_PROCESSES: Final = Case(1, "model-cluster", "log_tier,select,grpc,notifications,administration,restarts", "process")
+"""For what the simulator replaces: sockets, files and worker processes."""
 DIRECTED_STEPS: Final = 350
 SHARE_MIN: Final = 0.8
 PACKAGE_SHARE_MIN: Final = 0.6

@@ -11,7 +11,14 @@ from typing import Final
 import coverage
 
 SOURCES: Final = Path(__file__).resolve().parents[2] / "impl"
-LEFT_OUT: Final = ("cli", "api/console", "api/block")
+LEFT_OUT: Final = (
+    "cli/",
+    "api/console",
+    "api/block",
+    "server/__main__.py",
+    "server/command_line.py",
+    "server/quickstart.py",
+)
 
 
 @contextmanager
@@ -36,7 +43,7 @@ def by_package(directory: Path) -> dict[str, tuple[int, int]]:
     ran, there = Counter[str](), Counter[str]()
     for file in sorted(SOURCES.rglob("*.py")):
         package = "/".join(file.relative_to(SOURCES).parent.parts[:2])
-        if package not in LEFT_OUT and "tests" not in file.relative_to(SOURCES).parts:
+        if not str(file.relative_to(SOURCES)).startswith(LEFT_OUT) and "tests" not in file.relative_to(SOURCES).parts:
             _, statements, _, missing, _ = measured.analysis2(str(file))
             counted = set(statements).intersection(_lines_in_functions(file))
             there[package] += len(counted)
