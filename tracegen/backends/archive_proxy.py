@@ -131,12 +131,16 @@ class ArchiveProxy:
         self._working.add(task)
         task.add_done_callback(self._working.discard)
 
+    async def _delay(self, *, is_response: bool) -> None:
+        faults = self.way.faults
+        if faults.slow_s and faults.slows_responses == is_response:
+            self.way.done["slow"] += 1
+            await asyncio.sleep(faults.slow_s + self._draw.uniform(0, faults.slow_jitter_s))
+
     async def _execute(self, request: Request, client: "_Client") -> None:
         faults = self.way.faults
         fate, is_half = self._draw_fate(request), self._draw.random() < 0.5
-        if faults.slow_s:
-            self.way.done["slow"] += 1
-            await asyncio.sleep(faults.slow_s + self._draw.uniform(0, faults.slow_jitter_s))
+        await self._delay(is_response=False)
         if self._is_kept_away(client):
             return
         if faults.refuses(request.key):
@@ -157,6 +161,7 @@ class ArchiveProxy:
                     client.end()
                 await self._hold_back(self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s)
         response = await self._ask(request)
+        await self._delay(is_response=True)
         if self._is_kept_away(client):
             return
         if fate == "cut response":

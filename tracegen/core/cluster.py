@@ -87,7 +87,8 @@ class RouteFaults:
     """The current faults on one node's route to the archive. Shares are probabilities, drawn for each request.
 
     - `outage`: no request arrives, and responses to earlier requests are lost.
-    - `slow_s`, `slow_jitter_s`: each request is delayed by `slow_s`, plus up to `slow_jitter_s`.
+    - `slow_s`, `slow_jitter_s`: each request is delayed by `slow_s`, plus up to `slow_jitter_s`. With
+      `slows_responses`, its response is delayed instead.
     - `throttle`: the request is refused with 503 SlowDown, and has no effect.
     - `lose`: the request is executed, but its response is lost. Half of these connections break, the others stay
       silent.
@@ -101,6 +102,7 @@ class RouteFaults:
     outage: Outage | None = None
     slow_s: float = 0.0
     slow_jitter_s: float = 0.0
+    slows_responses: bool = False
     throttle: float = 0.0
     lose: float = 0.0
     cut: float = 0.0

@@ -57,15 +57,16 @@ class ArchiveDown(_ArchiveFault):
 
 
 class ArchiveSlow(_ArchiveFault):
-    """Each request is delayed."""
+    """Each request is delayed; in the direction "in", each response."""
 
     name = "archive_slow"
     predicate = "has a slow archive"
-    parameters = ("delay_ms", "delay_jitter_ms")
+    parameters = ("delay_ms", "delay_jitter_ms", "direction")
 
     async def inject(self) -> None:
         for route in self.routes:
             route.slow_s, route.slow_jitter_s = self.spec.delay_ms / 1000, self.spec.delay_jitter_ms / 1000
+            route.slows_responses = self.spec.direction == "in"
 
     async def hold(self) -> Effect:
         spec = self.spec

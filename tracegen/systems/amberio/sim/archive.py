@@ -216,9 +216,8 @@ class SimBucket:
             if asked.operation in WRITES:
                 self.on_change()
         size_bytes = response["ContentLength"] if "Body" in response else 0
-        self._later(
-            asked.held_s("late_response"), size_bytes, lambda: self._leave(asked, error or response, fate.is_silent)
-        )
+        slow_s = self._slow_s_of_way(asked.name, is_response=True) + asked.held_s("late_response")
+        self._later(slow_s, size_bytes, lambda: self._leave(asked, error or response, fate.is_silent))
 
     def _leave(self, asked: "_Asked", reply: Fields | BucketFailure, is_silent: bool) -> None:
         self.in_flight -= 1
@@ -247,9 +246,9 @@ class SimBucket:
             self._leave_in_silence(asked)
         return True
 
-    def _slow_s_of_way(self, name: str) -> float:
+    def _slow_s_of_way(self, name: str, *, is_response: bool = False) -> float:
         way = self._ways.get(name)
-        if way is None or not way.faults.slow_s:
+        if way is None or not way.faults.slow_s or way.faults.slows_responses != is_response:
             return 0.0
         way.done["slow"] += 1
         return way.faults.slow_s + self._draw.uniform(0, way.faults.slow_jitter_s)

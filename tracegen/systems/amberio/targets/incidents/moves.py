@@ -108,12 +108,12 @@ async def operators_race(site: IncidentSite) -> None:
 
     async def raise_weight(node: str) -> None:
         for weight in range(2, 31):
-            await asyncio.sleep(site.rng.uniform(0, 0.2))
+            await asyncio.sleep(site.rng.uniform(0, 0.3))
             await site.change(f"weight {node} {weight}")
 
     await site.change("pause")
     for node in ("n2", "n3"):  # the others know that a change is chosen before n1, which made it
-        site.cluster.wire(node, "n1").delay(0.01, 0.02, "")
+        site.cluster.wire(node, "n1").delay(0.03, 0.02, "")
     await asyncio.gather(*map(raise_weight, site.cluster.nodes))
     await asyncio.sleep(A_WHILE_S)
     now = site.running("n1").node.membership()
