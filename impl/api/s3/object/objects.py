@@ -262,7 +262,9 @@ async def copy(call: S3Call) -> Response:
         checksum = None
         if copy is not None and is_there:
             checksum = metadata.checksum_in(revealed(copy, await object_keys.of(call, copy)).attributes)
-    about = versions.headers_of_source(head) + versions.headers_of_write(call.found, written)
+    is_source_known = written.outcome != "replayed" or source.version_id is not None
+    about = versions.headers_of_source(head) if is_source_known else ()
+    about += versions.headers_of_write(call.found, written)
     about += encryption_headers(call, call.data_key) + state_headers.of_write(call, stored.size_bytes, attributes)
     return xml_response(
         CopyObjectResult(written.updated_at_ms, written.etag or "", checksum.type if checksum else None, checksum),

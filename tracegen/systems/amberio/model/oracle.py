@@ -92,7 +92,8 @@ class Oracle:
     def _orders(self, state: State, pending: Mapping[int, Observation]) -> Iterator[State]:
         for at, (step, reply, unknown) in pending.items():
             others = {other: each for other, each in pending.items() if other != at}
-            if (after := self._after(state, step, reply)) is not None:
+            last = step.but(is_repeated=True) if unknown else step  # rules see that it may be a retry
+            if (after := self._after(state, last, reply)) is not None:
                 yield from self._continued(after, step, others)
             if unknown and _is_applied_anew(step, reply):
                 lost = predict(state, step, f" of attempt {unknown}").state

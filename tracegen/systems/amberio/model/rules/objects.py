@@ -52,9 +52,10 @@ def copy_object(request: Request) -> Document:
         version = replace(version, checksum=Checksum(source.checksum.algorithm))
     version = replace(version, body=source.body, etag=versions.etag_of(request, version, source.body))
     version = versions.write(request, bucket, key, version)
+    may_lack_source = request.step.is_repeated and "VersionId" not in request["CopySource"]
     return {
         "CopyObjectResult": {"ETag": version.etag, "LastModified": version.modified, **checksum_fields(version)},
-        "CopySourceVersionId": shown_id(source),
+        "CopySourceVersionId": OneOf((shown_id(source), None)) if may_lack_source else shown_id(source),
         **written_fields(bucket, key, version),
     }
 

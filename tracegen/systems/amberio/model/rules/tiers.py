@@ -27,8 +27,8 @@ def restore_object(request: Request) -> Document:
     if version.restored_until is None:
         request.fail("403 InvalidObjectState")
     versions.amend(request, bucket, "ObjectRestore:Completed", replace(version, restored_until=today + days + 1))
-    may_be_retry = request.step.is_repeated or request.state.nodes[1:]  # which finds it restored, and gets 200
-    return {} if version.restored_until > today else {"HTTPStatus": OneOf((202, None)) if may_be_retry else 202}
+    status = OneOf((202, None)) if request.step.is_repeated else 202  # a retry finds it restored, and gets 200
+    return {} if version.restored_until > today else {"HTTPStatus": status}
 
 
 # -- the archive's routes of the native API

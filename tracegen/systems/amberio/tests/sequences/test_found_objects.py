@@ -69,3 +69,15 @@ def test_the_retry_of_an_encrypted_copy_reports_its_checksum() -> None:
             is_repeated=True,
         ),
     )
+
+
+def test_a_retried_copy_does_not_name_a_later_version_as_its_source() -> None:
+    source = {"Bucket": "photos", "Key": "a"}
+    copy = Step(4, "alice", "s3:CopyObject", Bucket="photos", Key="a", CopySource=source, MetadataDirective="REPLACE")
+    replay(
+        Setup(1),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
+        Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a"),
+        copy.but(is_repeated=True),
+    )
