@@ -79,7 +79,7 @@ def get_blob(request: Request) -> Document:
 
 @rule("native:ListBlobs")
 def list_blobs(request: Request) -> list[Document]:
-    prefix = request["Prefix"] if request["Exact"] else _normalised(request["Prefix"])
+    prefix = request["Prefix"] if request["Exact"] else normalised(request["Prefix"])
     (name, slash, start), state = prefix.partition("/"), request.state
     if not principal_of(request).is_root:
         bucket = request.require(slash and state.buckets.get(name), DENIED)
@@ -143,7 +143,7 @@ def read_back(state: State) -> Iterator[Step]:
 
 def _addressed(request: Request, *actions: str) -> tuple[Bucket, str]:
     """The ACLs and tags of objects do not count here."""
-    name, key = request["Bucket"], _normalised(request["Key"])
+    name, key = request["Bucket"], normalised(request["Key"])
     request.check({".", ".."}.isdisjoint(key.split("/")), "400 InvalidPath")
     bucket = request.state.buckets.get(name)
     request.require(principal_of(request).is_root or bucket, DENIED)
@@ -159,7 +159,8 @@ def _has_query(request: Request) -> bool:
     return is_presigned or bool(request.given("VersionId", "Start", "End"))
 
 
-def _normalised(path: str) -> str:
+def normalised(path: str) -> str:
+    """The key that a path stands for in this API."""
     return re.sub("/+", "/", unicodedata.normalize("NFC", path)).lstrip("/")
 
 

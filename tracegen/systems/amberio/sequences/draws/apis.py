@@ -3,6 +3,7 @@
 from typing import Any
 
 from tracegen.systems.amberio.model.rules.forgeries import FORGERIES
+from tracegen.systems.amberio.model.rules.native import normalised
 from tracegen.systems.amberio.model.state import Bucket, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Document, Moment
 from tracegen.systems.amberio.sequences.draws import objects
@@ -71,7 +72,7 @@ def _blob(draw: Draw, share: float = 0.9) -> tuple[dict[str, Any], Bucket, Versi
         "ExpectedBucketOwner": draw.sometimes(*ACCOUNTS, share=0.05),
         "via": draw.pick("", "bearer", "sigv4", "presigned"),
     }
-    return named, bucket, bucket.find(key, named["VersionId"]) or Version(modified=Moment(-1))
+    return named, bucket, bucket.find(normalised(key), named["VersionId"]) or Version(modified=Moment(-1))
 
 
 @draws("native:DeleteBlob", weight=3, feature="native")
