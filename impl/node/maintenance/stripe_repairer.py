@@ -162,6 +162,8 @@ class Repairer:
         ]
         denials, _ = await self._garbage.among([StripeQuery(*named) for named in worst_first])
         needed = [named for named, denied in zip(worst_first, denials, strict=True) if denied is None]
+        if found > len(worst_first):  # garbage that stayed damaged would fill the batch of each later pass
+            needed += [named for named, denied in zip(worst_first, denials, strict=True) if denied is not None]
         lost = await self._count_lost(unreadable)
         self._totals.damaged = lost + waiting + found - len(worst_first) + len(needed)
         failed = await self._repair_all(needed) + found - len(worst_first)

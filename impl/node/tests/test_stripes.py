@@ -179,3 +179,11 @@ def test_a_node_that_is_undrained_goes_through_the_slots_that_the_others_leave_t
         liveness.draining = is_draining
         asyncio.run(schedule.run_if_due(one_pass))
     assert passes == [True, False]
+
+
+def test_a_full_batch_of_garbage_does_not_keep_other_stripes_from_repair() -> None:
+    cluster = Cluster(RS)
+    cluster.garbage = {cluster.holding(b"deleted", without=(4, 5))}
+    needed = cluster.holding(b"body", without=[5])
+    assert [cluster.left_after_a_pass(AdvancedSettings(stripes_batch=1)) for _ in range(2)] == [1, 0]
+    assert (cluster.at[5], shard.name_of(needed, 5)) in cluster.shards
