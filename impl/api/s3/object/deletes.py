@@ -81,7 +81,12 @@ async def _delete_member(call: S3Call, target: DeleteTarget, write_id: str | Non
     elif target.etag is not None:
         condition = Condition("etag_is", target.etag)
     version = None if target.version_id is None else versions.read(target.version_id)
-    written = await _delete(call, target, version, condition, write_id)
+    try:
+        written = await _delete(call, target, version, condition, write_id)
+    except NoSuchKey:
+        if call.authorizer is not None:
+            call.authorizer.require_to_see_absence(target.key)
+        raise
     marker = versions.marker_of(written)
     return DeletedEntry(target.key, target.version_id, True if marker else None, marker)
 

@@ -60,3 +60,16 @@ def test_an_account_whose_changes_were_undone_is_the_same_as_its_backup() -> Non
         Step(4, "alice", "iam:DeleteUser", UserName="b"),
         Step(5, "root", "admin:ImportConfiguration", backup={"format": 1, "registers": Chosen(2, "Registers")}),
     )
+
+
+def test_a_batch_delete_reports_a_missing_key_only_to_a_caller_who_may_list() -> None:
+    policy = policy_of(ALL, {**ALL, "Effect": "Deny", "Action": "s3:ListBucket"})
+    batch = {"Objects": [{"Key": "a", "ETag": "*"}]}
+    replay(
+        Setup(1),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "iam:CreateUser", UserName="a"),
+        Step(3, "alice", "iam:PutUserPolicy", UserName="a", PolicyName="a", PolicyDocument=policy),
+        Step(4, "alice", "iam:CreateAccessKey", UserName="a"),
+        Step(5, Chosen(4, "AccessKeyId"), "s3:DeleteObjects", Bucket="photos", Delete=batch),
+    )
