@@ -43,7 +43,7 @@ async def check_status(operator: Operator, draining: str = "") -> None:
 async def check_codes(operator: Operator) -> None:
     """The bodies in a bucket whose code has changed are converted."""
     for name, code in operator.state.codes.items():
-        shards = None if code == "none" else Including({"code": code})
+        shards = None if code in ("none", f"replication {operator.state.factor}") else Including({"code": code})
         copies = OneOf((None, Including({"shards": shards})))  # a logged bucket has none
         for key, versions in operator.state.buckets[name].objects.items() if name in operator.state.buckets else ():
             if any(len(each.body) > INLINE_BYTES_MAX and not each.parts for each in versions):

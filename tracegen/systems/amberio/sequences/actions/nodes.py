@@ -101,6 +101,8 @@ async def heal(operator: Operator, node: str, corrupts_rows: bool = False) -> No
     if corrupts_rows:
         await operator.deployment.cluster.corrupt_table_rows(node, str(operator.deployment.setup.seed), "registers")
     await operator.start([node])
+    if corrupts_rows and operator.state.factor < 3:  # lists need this node, and fail until it has recovered the rows
+        await claims.count_until(operator, {"kinds": Including({"keys": Including({"unchecked": 0})})})
     await claims.check_durability(operator)
     operator.deployment.corrupt_bodies(node)  # only now, as a node scrubs its disks when it starts
     await claims.check_durability(operator)
