@@ -28,9 +28,18 @@ def object_store() -> Any:
         if protoc.main(["protoc", *includes, f"--descriptor_set_out={compiled}", PROTO.name]):
             raise InternalError(f"{PROTO} does not compile; reinstall the server")
         (file,) = descriptor_pb2.FileDescriptorSet.FromString(compiled.read_bytes()).file
+    _clear_json_names(file.message_type)
     pool = descriptor_pool.Default()
     pool.AddSerializedFile(file.SerializeToString())
     return pool.FindServiceByName(SERVICE)
+
+
+def _clear_json_names(messages: Any) -> None:
+    """Generated code omits these defaults. If the process has a client too, the pool requires equal definitions."""
+    for message in messages:
+        for field in message.field:
+            field.ClearField("json_name")
+        _clear_json_names(message.nested_type)
 
 
 def size_beside_data(kind: Any, encoded: bytes) -> int:
