@@ -31,7 +31,10 @@ def test_the_server_does_what_the_model_says(case: Case, tmp_path: Path) -> None
 
 def test_a_seed_gives_the_same_steps_and_responses_again() -> None:
     setup = Setup(1, 3, ("retries", "concurrency", "faults", "versioning", "uploads"))
-    first, second = (repr(run_sequence(setup, 50).observed) for _ in range(2))
+    runs = [run_sequence(setup, 50).observed for _ in range(2)]
+    # the admin API names the temporary directory
+    first, second = ([repr(each) for each in seen if not each.step.operation.startswith("admin:")] for seen in runs)
+    assert len(first) >= 50
     assert first == second
 
 

@@ -6,7 +6,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from hypothesis import HealthCheck, note, settings
+from hypothesis import HealthCheck, note, seed, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
@@ -53,7 +53,18 @@ class OneNode(RuleBasedStateMachine):
                 self.sim.run(self.driver.finish())
 
 
-@pytest.mark.parametrize("examples", [5, pytest.param(500, marks=pytest.mark.deep)])
-def test_a_node_does_what_the_model_says(examples: int) -> None:
-    options = settings(max_examples=examples, stateful_step_count=100, suppress_health_check=list(HealthCheck))
-    run_state_machine_as_test(OneNode, settings=options)
+OPTIONS = settings(stateful_step_count=100, suppress_health_check=list(HealthCheck))
+
+
+@seed(1)
+class FixedExamples(OneNode):
+    """For the gate: a new example may find a difference that the commit under test did not cause."""
+
+
+def test_a_node_does_what_the_model_says() -> None:
+    run_state_machine_as_test(FixedExamples, settings=settings(OPTIONS, max_examples=5, database=None))
+
+
+@pytest.mark.deep
+def test_a_node_does_what_the_model_says_in_new_sequences() -> None:
+    run_state_machine_as_test(OneNode, settings=settings(OPTIONS, max_examples=500))
