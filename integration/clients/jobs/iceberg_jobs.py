@@ -6,7 +6,12 @@ from typing import Any
 import pyarrow as pa
 from job import KEY_ID, SECRET, respond
 from pyiceberg.catalog import Catalog, load_catalog
-from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, NamespaceNotEmptyError
+from pyiceberg.exceptions import (
+    CommitFailedException,
+    CommitStateUnknownException,
+    NamespaceNotEmptyError,
+    ServiceUnavailableError,
+)
 from pyiceberg.types import LongType
 
 TABLE = "sales.orders"
@@ -46,7 +51,7 @@ def append(urls: list[str], bucket: str, writers: int, turns: int) -> dict[str, 
                 sure.append([writer, turn])
             except CommitFailedException:
                 table.refresh()
-            except (CommitStateUnknownException, OSError):
+            except (CommitStateUnknownException, ServiceUnavailableError, OSError):
                 unsure.append([writer, turn])
                 table.refresh()
 
