@@ -19,6 +19,7 @@ def test_libnbd_uses_every_command_and_both_kinds_of_block_status(nodes: BlockNo
     nodes.do("volumes create api 1T")
     job = ("/usr/bin/python3", "-I", Path(__file__).with_name("libnbd_job.py"), nodes.nbd("api"))
     run(*job, "write")
+    assert_moved(nodes.scrape(), metrics.VOLUME_ERRORS)  # the job also reads and writes beyond the end
     nodes.do("volumes snapshots create api@earlier", "n2")
     qemu_io(nodes.nbd("api"), "write 4k 4k", "discard 12k 4k")
     nodes.do("volumes snapshots create api@later", "n3")
@@ -100,7 +101,6 @@ def test_limits_show_in_statistics_and_metrics(nodes: BlockNodes) -> None:
     beyond = json.dumps({"pieces": [{"start": 0, "end": 2 * MIB}]}).encode()
     assert nodes.do("volumes detach slow")["node"] is None
     assert nodes.ask_as("root", "POST", "/_admin/v1/volumes/slow/delta", beyond).status == 416
-    assert_moved(nodes.scrape(), metrics.VOLUME_ERRORS)
     assert nodes.do("volumes attach slow n2")["node"] == "n2"
     assert_moved(
         nodes.scrape("n2"),
