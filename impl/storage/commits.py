@@ -11,9 +11,11 @@ from typing import Final
 
 from impl.config.limits import AdvancedSettings
 from impl.errors import AmberioError, DiskFull
+from impl.model import Rows
 from impl.protocol.acceptor import raised_floors
 from impl.storage.disks import DataDisk
 from impl.storage.engine import PROMISED, WATERMARK, Batch, Put, as_error
+from impl.storage.listing import unpacked
 from impl.storage.steps import PendingStep
 from impl.storage.watermarks import StoredWatermarks
 from impl.trace import Tracer
@@ -54,6 +56,8 @@ class GroupCommits:
         self._is_scheduled = False
         self._is_committing = False
         self._is_disk_full = False
+        self._group: list[PendingStep] = []
+        self._group_ended = asyncio.Event()
         self._idle = asyncio.Event()
         self._idle.set()
 
@@ -82,6 +86,20 @@ class GroupCommits:
         while self.jobs:
             await self._idle.wait()
 
+    async def await_published(self, prefix: str, rows: Rows) -> None:
+        """If these rows of a scan show the commit in progress, wait until it is published."""
+        accepting = {
+            (job.path, job.step.register.accepted)
+            for job in self._group
+            if job.path.startswith(prefix) and job.step.register.accepted != job.found.accepted
+        }
+        if accepting:
+            rows = unpacked(rows)
+            shown = [*((path, register.accepted) for path, register in rows.registers), *rows.deletions]
+            if not accepting.isdisjoint(shown):
+                self._group_ended.clear()
+                await self._group_ended.wait()
+
     def _commit_next(self) -> None:
         """Commit all steps decided since the last commit began, as one group."""
         self._is_scheduled = False
@@ -92,11 +110,14 @@ class GroupCommits:
         if self._is_disk_full:  # steps that a full disk still takes must not fail with the others
             count = len(tuple(next(groupby(self._outgoing[:count], key=lambda job: job.may_use_reserve))[1]))
         group, self._outgoing = self._outgoing[:count], self._outgoing[count:]
+        self._group = group
         committed = self._disk.in_writer(lambda: self._write(group, prune, watermark))
         committed.add_done_callback(lambda done: self._after_commit(group, watermark, done))
 
     def _after_commit(self, group: list[PendingStep], watermark: int, committed: asyncio.Future[float]) -> None:
         self._is_committing = False
+        self._group = []
+        self._group_ended.set()
         cause = committed.exception()
         if cause is None:
             self._is_disk_full = self._is_disk_full and all(job.may_use_reserve for job in group)

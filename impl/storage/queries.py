@@ -20,6 +20,7 @@ from impl.storage.digests import Slotlet, path_hash, slotlets_of
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
 from impl.storage.engine import Batch, CorruptRow, CorruptRows, DiskScan, Loaded, View
 from impl.storage.listing import merged, unpacked
+from impl.storage.registers import Registers
 
 K = TypeVar("K")
 T = TypeVar("T")
@@ -53,8 +54,9 @@ class PartsPage(msgspec.Struct, frozen=True):
 class Queries:
     """The queries of one node. Corrupt rows that they find are rewritten or recovered."""
 
-    def __init__(self, disks: DiskSet, options: StoreOptions) -> None:
+    def __init__(self, disks: DiskSet, registers: Registers, options: StoreOptions) -> None:
         self._advanced = options.advanced
+        self._registers = registers
         self._disks = disks
         self._options = options
 
@@ -205,6 +207,7 @@ class Queries:
     async def _scan(self, scan: DiskScan) -> Rows:
         async def of_disk(disk: DataDisk) -> Rows:
             rows, last = await disk.query(lambda view: view.scan(scan))
+            await self._registers.await_published(disk, scan.prefix, rows)
             return rows if scan.may_skip else msgspec.structs.replace(rows, as_of=((disk.number, last),))
 
         pages = await self._disks.gather(map(of_disk, self._disks.all))

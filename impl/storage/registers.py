@@ -22,7 +22,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.errors import AmberioError, Overloaded, RegisterLost, as_ours
-from impl.model import NO_BALLOT, UNPROMISED, Register
+from impl.model import NO_BALLOT, UNPROMISED, Register, Rows
 from impl.protocol import events
 from impl.protocol.acceptor import Step, raised_floor, raised_floors
 from impl.storage.cache import Backlog, RegisterCache
@@ -143,6 +143,10 @@ class Registers(Collector):
     def is_changing(self, path: str) -> bool:
         """Is a step of this path decided, and not yet published?"""
         return path in self._in_flight
+
+    async def await_published(self, disk: DataDisk, prefix: str, rows: Rows) -> None:
+        """Wait until reads see all that a scan found. A reader thread can see a commit before the loop does."""
+        await self._commits[disk].await_published(prefix, rows)
 
     async def read(self, path: str) -> Register:
         """The published register (UNPROMISED if nothing was ever promised), noted in the trace.

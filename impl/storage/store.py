@@ -36,7 +36,7 @@ class Store:
         self.records = NodeRecords(self.disks)
         self.watermarks = StoredWatermarks(self.disks)
         self.registers = Registers(self.disks, self.watermarks, options)
-        self.queries = Queries(self.disks, options)
+        self.queries = Queries(self.disks, self.registers, options)
 
     def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
         """Start serving."""

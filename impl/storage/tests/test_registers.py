@@ -6,7 +6,7 @@
 import asyncio
 import threading
 from pathlib import Path
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import pytest
 
@@ -15,6 +15,8 @@ from impl.config.limits import AdvancedSettings
 from impl.errors import AmberioError, DiskFull, NotReady, Overloaded
 from impl.model import UNPROMISED
 from impl.protocol import events
+from impl.storage.listing import unpacked
+from impl.storage.queries import Queries
 from impl.storage.steps import Committed
 from impl.storage.store import Store
 from impl.storage.tests.rig import WAIT_S, Remembering, accepting, disk_stalled, only_disk, opened, preparing
@@ -206,5 +208,31 @@ def test_a_failed_commit_of_caught_up_slots_leaves_no_hole_in_the_numbers_of_eve
                 await catching_up
             await step
         assert [number for number, _ in tracer.durable] == [1]
+
+    asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("scan", [Queries.scan, Queries.scan_objects])
+def test_a_read_after_a_list_sees_what_was_listed(scan: Any, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The writer thread may be suspended after its commit, before the loop learns of it."""
+
+    async def scenario() -> None:
+        async with opened(tmp_path) as store:
+            await store.registers.apply("a", 1, accepting("a", 1))
+            write, committed, resumed = only_disk(store).write, threading.Event(), threading.Event()
+
+            def write_and_pause(*arguments: Any) -> float:
+                took_s = write(*arguments)
+                committed.set()
+                resumed.wait(WAIT_S)
+                return took_s
+
+            monkeypatch.setattr(only_disk(store), "write", write_and_pause)
+            step = asyncio.ensure_future(store.registers.apply("a", 1, accepting("a", 2)))
+            await until(committed.is_set)
+            asyncio.get_running_loop().call_later(0.2, resumed.set)
+            ((_, listed),) = unpacked(await scan(store.queries, "a", None, 10, with_heads=False)).registers
+            read = await store.registers.read("a")
+            assert (await step).register.accepted == listed.accepted == read.accepted
 
     asyncio.run(scenario())
