@@ -97,7 +97,7 @@ class Principal:
         to_account = effects(of_resource, action, resource, seen, names_of(self.account))
         if "Deny" in own.union(to_caller, to_account, *limits):
             return "explicitDeny"
-        if self.account == (ROOT if action.startswith("admin:") else owner):
+        if self.account == owner and (owner == ROOT or not action.startswith("admin:")):
             is_allowed = bool(to_caller or is_granted or (own and (to_account or not is_trust)))
         else:
             is_allowed = bool(own and (to_caller or to_account or is_granted))
