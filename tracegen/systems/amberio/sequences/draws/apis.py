@@ -68,7 +68,7 @@ def _blob(draw: Draw, share: float = 0.9) -> tuple[dict[str, Any], Bucket, Versi
     named: dict[str, Any] = {
         "Bucket": bucket.name,
         "Key": key,
-        "VersionId": draw.sometimes("null", *(each.id for each in bucket.objects.get(key, ()))),
+        "VersionId": draw.sometimes("null", *(each.id for each in bucket.objects.get(normalised(key), ()))),
         "ExpectedBucketOwner": draw.sometimes(*ACCOUNTS, share=0.05),
         "via": draw.pick("", "bearer", "sigv4", "presigned"),
     }
@@ -78,7 +78,7 @@ def _blob(draw: Draw, share: float = 0.9) -> tuple[dict[str, Any], Bucket, Versi
 @draws("native:DeleteBlob", weight=3, feature="native")
 def change_blob(draw: Draw, share: float = 0.9) -> dict[str, Any]:
     named, bucket, version = _blob(draw, share)
-    generation = bucket.generations.get(named["Key"])
+    generation = bucket.generations.get(normalised(named["Key"]))
     if draw.maybe(0.5 if generation else 0.05):
         named["IfGeneration"] = generation or 999_999
     else:
