@@ -95,16 +95,15 @@ def put_during_outage(request: Request) -> None:
 
 @rule("admin:GetLogStatus")
 def get_log_status(request: Request) -> object:
-    authorize_admin(request)
-    request.check("log_tier" in request.state.features, INVALID)
+    _authorize_for_log(request)
     return Including({"node_id": OneOf(request.state.nodes), "role": OneOf(("member", "shipper"))})
 
 
 @rule("admin:ReleaseLog", "admin:RunRestoreDrill", is_idempotent=True)
 def show_end_of_log(request: Request) -> object:
     """Later steps can go back to the sequence number that these show."""
-    authorize_admin(request)
-    request.check("log_tier" in request.state.features and (request["seq"] or 0) >= 0, INVALID)
+    _authorize_for_log(request)
+    request.check((request["seq"] or 0) >= 0, INVALID)
     request.state.history[request.chosen("Seq")] = Snapshot(request.state.copy())
     return Including({"last": request.chosen("Seq"), "problems": []})
 
@@ -156,8 +155,13 @@ def restore_bucket(request: Request) -> Document:
     return {"restored": restored, "deleted": changed.count(False), "unchanged": ANY, "locked": locked}
 
 
-def _logged_bucket(request: Request) -> Bucket:
+def _authorize_for_log(request: Request) -> None:
     authorize_admin(request)
+    request.check("log_tier" in request.state.features, INVALID)
+
+
+def _logged_bucket(request: Request) -> Bucket:
+    _authorize_for_log(request)
     bucket = request.require(request.state.buckets.get(request["bucket"]), "404 NoSuchBucket")
     request.require(request.state.is_logged(bucket.name), INVALID)
     return bucket
