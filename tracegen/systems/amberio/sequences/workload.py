@@ -18,6 +18,7 @@ from tracegen.systems.amberio.sequences.generator import Generator
 STEPS: Final = 250
 TEST_FILE: Final = "test_sequence.py"
 _IMPORTS: Final = """\
+from tracegen.systems.amberio.model.rules.select import Records
 from tracegen.systems.amberio.model.steps import Chosen, Content, Moment, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
