@@ -8,7 +8,7 @@ from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.policies import is_like
 from tracegen.systems.amberio.model.principals import DENIED
 from tracegen.systems.amberio.model.request import Request, rule
-from tracegen.systems.amberio.model.rules.buckets import Setting
+from tracegen.systems.amberio.model.rules.buckets import setting
 from tracegen.systems.amberio.model.rules.objects import put_object
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, Document, Step
 
@@ -29,9 +29,7 @@ def post_object(request: Request) -> Document:
 
 # -- CORS
 
-Setting("cors", "BucketCors", "BucketCORS", "CORSConfiguration", "404 NoSuchCORSConfiguration").declare(
-    delete="DeleteBucketCors"
-)
+setting("cors", "BucketCors", "CORSConfiguration", "404 NoSuchCORSConfiguration", right="BucketCORS")
 
 
 @rule("http:GetPreflight")
@@ -68,9 +66,7 @@ def _cors(request: Request, method: str, names: Sequence[str] = ()) -> Document:
 
 # -- websites
 
-Setting("website", "BucketWebsite", "BucketWebsite", "WebsiteConfiguration", "404 NoSuchWebsiteConfiguration").declare(
-    delete="DeleteBucketWebsite"
-)
+setting("website", "BucketWebsite", "WebsiteConfiguration", "404 NoSuchWebsiteConfiguration")
 
 
 @rule("http:GetPage")
@@ -122,7 +118,7 @@ def _redirect(request: Request, site: Document, status: str | None) -> Document:
 
 # -- access logs. Their number and keys are free, so one action switches them on, checks them and removes them.
 
-Setting("logging", "BucketLogging", "BucketLogging", "BucketLoggingStatus", {}).declare()
+setting("logging", "BucketLogging", "BucketLoggingStatus", {})
 
 
 @rule("operator:CheckAccessLog")

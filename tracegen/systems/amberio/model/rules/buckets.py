@@ -1,7 +1,6 @@
 """Buckets and their settings."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from typing import Final
 
 from tracegen.systems.amberio.model import access
@@ -128,48 +127,45 @@ def _resource(request: Request) -> Bucket:
 
 # -- settings that are returned as they were put
 
+_SETTINGS: Final[dict[str, str]] = {}
 
-@dataclass(frozen=True)
-class Setting:
-    """The operations Put, Get and Delete + `name`, whose rights are s3:Put and s3:Get + `right`.
+
+def setting(
+    subresource: str,
+    name: str,
+    parameter: str,
+    absent: str | Document,
+    *,
+    right: str = "",
+    is_wrapped: bool = False,
+    check: Callable[[Request, Bucket], None] = lambda request, bucket: None,
+) -> None:
+    """Declare the rules of Put, Get and Delete + `name`. Their rights are s3:Put and s3:Get + `right`, or else `name`.
 
     `absent` is the error or the response without the setting. `is_wrapped`: Get returns the document in a field named
     like the `parameter` of Put. `check` sees the bucket with the new document.
     """
+    _SETTINGS[subresource], right = name, right or name
 
-    subresource: str
-    name: str
-    right: str
-    parameter: str
-    absent: str | Document
-    is_wrapped: bool = False
-    check: Callable[[Request, Bucket], None] = lambda request, bucket: None
+    @rule(f"s3:Put{name}")
+    def put(request: Request) -> None:
+        bucket = authorized_bucket(request, f"s3:Put{right}")
+        bucket.settings[subresource] = request[parameter]
+        check(request, bucket)
 
-    def declare(self, *, delete: str = "") -> None:
-        """Declare its rules, with that of the operation that deletes it."""
-        SETTINGS[self.subresource] = self
-        rule(f"s3:Put{self.name}")(self._put)
-        rule(f"s3:Get{self.name}")(self._get)
-        if delete:
-            rule(f"s3:{delete}")(self._delete)
-
-    def _put(self, request: Request) -> None:
-        bucket = authorized_bucket(request, f"s3:Put{self.right}")
-        bucket.settings[self.subresource] = request[self.parameter]
-        self.check(request, bucket)
-
-    def _get(self, request: Request) -> Document:
-        document = authorized_bucket(request, f"s3:Get{self.right}").settings.get(self.subresource)
+    @rule(f"s3:Get{name}")
+    def get(request: Request) -> Document:
+        document = authorized_bucket(request, f"s3:Get{right}").settings.get(subresource)
         if document is None:
-            return request.fail(self.absent) if isinstance(self.absent, str) else self.absent
-        return {self.parameter: document} if self.is_wrapped else document
+            return request.fail(absent) if isinstance(absent, str) else absent
+        return {parameter: document} if is_wrapped else document
 
-    def _delete(self, request: Request) -> None:
-        verb = "Delete" if self.subresource in ("policy", "website") else "Put"
-        authorized_bucket(request, f"s3:{verb}{self.right}").settings.pop(self.subresource, None)
+    def delete(request: Request) -> None:
+        verb = "Delete" if subresource in ("policy", "website") else "Put"
+        authorized_bucket(request, f"s3:{verb}{right}").settings.pop(subresource, None)
 
-
-SETTINGS: Final[dict[str, Setting]] = {}
+    if isinstance(absent, str) and subresource != "object-lock":  # S3 has no Delete for the others
+        rule(f"s3:Delete{name.removesuffix('Configuration')}")(delete)
 
 
 def _check_policy(request: Request, bucket: Bucket) -> None:
@@ -191,58 +187,49 @@ def _check_acceleration(request: Request, bucket: Bucket) -> None:
     request.check(bucket.settings["accelerate"]["Status"] == "Suspended", "501 NotImplemented")
 
 
-Setting(
-    "policy", "BucketPolicy", "BucketPolicy", "Policy", "404 NoSuchBucketPolicy", is_wrapped=True, check=_check_policy
-).declare(delete="DeleteBucketPolicy")
-Setting(
+setting("policy", "BucketPolicy", "Policy", "404 NoSuchBucketPolicy", is_wrapped=True, check=_check_policy)
+setting(
     "publicAccessBlock",
     "PublicAccessBlock",
-    "BucketPublicAccessBlock",
     "PublicAccessBlockConfiguration",
     "404 NoSuchPublicAccessBlockConfiguration",
+    right="BucketPublicAccessBlock",
     is_wrapped=True,
-).declare(delete="DeletePublicAccessBlock")
-Setting(
+)
+setting(
     "ownershipControls",
-    "BucketOwnershipControls",
     "BucketOwnershipControls",
     "OwnershipControls",
     "404 OwnershipControlsNotFoundError",
     is_wrapped=True,
     check=_check_ownership,
-).declare(delete="DeleteBucketOwnershipControls")
-Setting(
+)
+setting(
     "encryption",
     "BucketEncryption",
-    "EncryptionConfiguration",
     "ServerSideEncryptionConfiguration",
     "404 ServerSideEncryptionConfigurationNotFoundError",
+    right="EncryptionConfiguration",
     is_wrapped=True,
-).declare(delete="DeleteBucketEncryption")
-Setting(
+)
+setting(
     "object-lock",
     "ObjectLockConfiguration",
-    "BucketObjectLockConfiguration",
     "ObjectLockConfiguration",
     "404 ObjectLockConfigurationNotFoundError",
+    right="BucketObjectLockConfiguration",
     is_wrapped=True,
     check=_check_lock,
-).declare()
-Setting(
-    "requestPayment",
-    "BucketRequestPayment",
-    "BucketRequestPayment",
-    "RequestPaymentConfiguration",
-    {"Payer": "BucketOwner"},
-).declare()
-Setting(
+)
+setting("requestPayment", "BucketRequestPayment", "RequestPaymentConfiguration", {"Payer": "BucketOwner"})
+setting(
     "accelerate",
     "BucketAccelerateConfiguration",
     "AccelerateConfiguration",
-    "AccelerateConfiguration",
     {},
+    right="AccelerateConfiguration",
     check=_check_acceleration,
-).declare()
+)
 
 
 # -- reads with simple responses
@@ -270,6 +257,6 @@ def read_back(state: State) -> Iterator[Step]:
     """All buckets, and the settings that they have."""
     yield read("s3:ListBuckets")
     for bucket in state.buckets.values():
-        own = [each.name for name, each in SETTINGS.items() if name in bucket.settings or name == "policy"]
+        own = [each for name, each in _SETTINGS.items() if name in bucket.settings or name == "policy"]
         for name in ("BucketVersioning", "BucketAcl", "BucketTagging", *own):
             yield read(f"s3:Get{name}", Bucket=bucket.name)

@@ -11,7 +11,7 @@ from tracegen.systems.amberio.model.patterns import Unordered
 from tracegen.systems.amberio.model.principals import DENIED, iam_arn, principal_of
 from tracegen.systems.amberio.model.request import Refusal, Request, read, rule
 from tracegen.systems.amberio.model.rules import events, uploads, versions
-from tracegen.systems.amberio.model.rules.buckets import Setting
+from tracegen.systems.amberio.model.rules.buckets import setting
 from tracegen.systems.amberio.model.rules.listing import read_lists
 from tracegen.systems.amberio.model.rules.objects import read_version
 from tracegen.systems.amberio.model.state import Bucket, Delivery, State, Version
@@ -30,18 +30,16 @@ def _check_replication(request: Request, bucket: Bucket) -> None:
     )
 
 
-Setting(
-    "notification", "BucketNotificationConfiguration", "BucketNotification", "NotificationConfiguration", {}
-).declare()
-Setting(
+setting("notification", "BucketNotificationConfiguration", "NotificationConfiguration", {}, right="BucketNotification")
+setting(
     "replication",
     "BucketReplication",
     "ReplicationConfiguration",
-    "ReplicationConfiguration",
     "404 ReplicationConfigurationNotFoundError",
+    right="ReplicationConfiguration",
     is_wrapped=True,
     check=_check_replication,
-).declare(delete="DeleteBucketReplication")
+)
 
 
 @rule("operator:SwitchTargets")

@@ -7,7 +7,7 @@ from typing import Final
 from tracegen.systems.amberio.model.patterns import OneOf
 from tracegen.systems.amberio.model.request import Request
 from tracegen.systems.amberio.model.rules import versions
-from tracegen.systems.amberio.model.rules.buckets import Setting
+from tracegen.systems.amberio.model.rules.buckets import setting
 from tracegen.systems.amberio.model.rules.events import report, selects
 from tracegen.systems.amberio.model.rules.listing import read_lists
 from tracegen.systems.amberio.model.state import NULL, Bucket, Upload, Version
@@ -25,14 +25,14 @@ def _check_transitions(request: Request, bucket: Bucket) -> None:
         request.check(bucket.versioning != "Enabled", "501 NotImplemented")
 
 
-Setting(
+setting(
     "lifecycle",
     "BucketLifecycleConfiguration",
     "LifecycleConfiguration",
-    "LifecycleConfiguration",
     "404 NoSuchLifecycleConfiguration",
+    right="LifecycleConfiguration",
     check=_check_transitions,
-).declare(delete="DeleteBucketLifecycle")
+)
 
 
 def run_job(request: Request) -> Iterator[Step]:
