@@ -17,7 +17,7 @@ from impl.logtier.interface import Rehydrated, Restored
 from impl.logtier.tier import LogTier
 from impl.model import RECENT_WRITES_MAX, SYSTEM_START, Applied, Head, PartRef, Stored, present, vacant
 from impl.protocol.change import NO_CONDITION, Change, Result, apply
-from impl.protocol.retention import NO_LOCK, lock_of
+from impl.protocol.retention import NO_CLEARANCE, lock_of, may_remove
 from impl.protocol.write_ids import check_attempt
 from impl.storage.log.engine import LogRow
 
@@ -199,7 +199,7 @@ def _outcome(old: Head | None, found: Head | None) -> str:
     wanted, there = (head.versions if head else () for head in (old, found))
     if wanted == there:
         return "unchanged"
-    if any(lock_of(version.attributes) is not NO_LOCK for version in there if version not in wanted):
+    if not all(may_remove(lock_of(version.attributes), NO_CLEARANCE) for version in there if version not in wanted):
         return "locked"
     return "restored" if wanted else "deleted"
 
