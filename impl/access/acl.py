@@ -16,6 +16,8 @@ LOG_SERVICE: Final = "logging.s3.amazonaws.com"
 GROUPS: Final = (ALL_USERS, AUTHENTICATED_USERS, LOG_DELIVERY)
 OWNER: Final = ""
 """The grantee that stands for the owner, so that no grant stays behind when a bucket is given to another account."""
+OBJECT_ACL: Final = "x-amz-acl"
+"""The attribute with the ACL of an object, unless that is private."""
 FULL_CONTROL: Final = "FULL_CONTROL"
 PERMISSIONS: Final = ("READ", "WRITE", "READ_ACP", "WRITE_ACP", FULL_CONTROL)
 

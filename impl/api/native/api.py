@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from impl.access.acl import OBJECT_ACL, PRIVATE, Acl, encode_acl
 from impl.api.http import arguments, conditions
 from impl.api.http.body import BodyStream, require_digest
 from impl.api.http.exchange import HeaderPairs, Operation, Request, Response, error_response, json_response
@@ -175,18 +176,25 @@ class NativeApi:
     async def _write(self, request: Request, path: str, condition: Condition, is_versioned: bool) -> Written:
         """The body of a version always goes into parts, as the head holds it next to other versions."""
         content_type, write_id = arguments.content_type(request.header(b"content-type")), _write_id(request)
+        bucket, quotas = request.bucket, self._buckets.quotas
         body: bytes | BodySource = request.body
-        if isinstance(body, BodyStream):
-            if body.size_bytes is None:  # otherwise the guard has checked the quota
-                body = await self._buckets.quotas.admit(request.bucket, path, body)
-            elif body.size_bytes <= INLINE_BODY_BYTES_MAX:
-                body = await body.read_all(INLINE_BODY_BYTES_MAX)
-        writer = self._buckets.writers.into(request.bucket, request.origin())
-        if not is_versioned and default_of(request.bucket) is None:
+        if isinstance(body, BodyStream) and body.size_bytes is not None and body.size_bytes <= INLINE_BODY_BYTES_MAX:
+            body = await body.read_all(INLINE_BODY_BYTES_MAX)
+        writer = self._buckets.writers.into(bucket, request.origin())
+        owner = bucket.writer_of(request.account) if bucket else ""
+        if not (is_versioned or owner or default_of(bucket) or (bucket and bucket.documents.quota)):
             return await writer.put(path, body, condition=condition, write_id=write_id, content_type=content_type)
         source = WholeBody(body) if isinstance(body, bytes) else body
+        source = await quotas.admit(bucket, path, source, lambda earlier: earlier.write_id == write_id)
         inline_bytes_max = 0 if is_versioned else INLINE_BODY_BYTES_MAX
-        stored, sealed = await self._buckets.encryption.store_in(request.bucket, path, source, inline_bytes_max)
+        stored, attributes = await self._buckets.encryption.store_in(bucket, path, source, inline_bytes_max)
+        if bucket is not None:
+            same = write_id, stored.etag
+            await quotas.reserve(
+                bucket, path, stored.size_bytes, lambda earlier: (earlier.write_id, earlier.etag) == same
+            )
+        if owner:
+            attributes += ((OBJECT_ACL, encode_acl(Acl(PRIVATE.grants, owner))),)
         if is_versioned and (reason := why_full(await self._node.head(path), len(stored.parts), write_id)):
             raise InvalidArgument(reason)
         return await writer.write(
@@ -195,7 +203,7 @@ class NativeApi:
             condition=condition,
             write_id=write_id,
             content_type=content_type,
-            attributes=sealed,
+            attributes=attributes,
             versioned=is_versioned,
         )
 

@@ -152,8 +152,7 @@ class AccessGuard:
     async def _write(self, handle: Handler, request: Request, bucket: Bucket) -> Response:
         """Write into the bucket that the request was authorised for, however long the body takes to arrive."""
         if isinstance(request.body, BodyStream):
-            request.body.before_end(lambda: self._check_again(request, bucket))
-        await self._reserve(request, bucket)
+            request.body.before_end(partial(self._buckets.guard.require_same, bucket))
         response = await handle(request)
         written = request.written
         if written is not None and (request.method == "PUT" or (written.marker and written.outcome != "unchanged")):
@@ -161,19 +160,6 @@ class AccessGuard:
             path = arguments.object_path(request.path.removeprefix(BLOBS))
             await self._buckets.guard.revalidate(bucket, path, written, request.request_id)
         return response
-
-    async def _check_again(self, request: Request, bucket: Bucket) -> None:
-        await self._buckets.guard.require_same(bucket)
-        await self._reserve(request, bucket)
-
-    async def _reserve(self, request: Request, bucket: Bucket) -> None:
-        """Raises QuotaExceeded unless a PUT's body fits into the bucket, as far as its size is known by now."""
-        if bucket.documents.quota is not None and request.method == "PUT":
-            body = request.body
-            size_bytes = len(body) if isinstance(body, bytes) else body.size_bytes or body.received_bytes
-            await self._buckets.quotas.reserve(
-                bucket, arguments.object_path(request.path.removeprefix(BLOBS)), size_bytes
-            )
 
     async def _authorizer(self, request: Request, verified: Verified, right: Right) -> Authorizer[Bucket] | None:
         """The authorizer for this requester and bucket, or None if there is no such bucket."""

@@ -45,6 +45,8 @@ def on_object(start: str, action: str, parse: Callable[[str], str] = arguments.o
         actions = [action_on(action, version)]
         if request.method == "PUT" and not _REVEALING.isdisjoint(request.headers):
             actions.append("s3:GetObject")
+        elif request.method == "DELETE" and any(request.headers.get(name, b"*") != b"*" for name in _REVEALING):
+            actions.append(action_on("s3:GetObject", version))
         return Right(tuple(actions), bucket, key, version, _preconditions(request)) if key else None
 
     return right

@@ -28,7 +28,7 @@ from impl.api.s3.wire.names import S3Resource
 from impl.api.s3.wire.requests import Owner
 from impl.config.apis import S3Settings
 from impl.errors import AmberioError, OutcomeUnknown
-from impl.model import Head
+from impl.model import Applied, Head
 from impl.node.interface import ObjectNode, ObjectWriter
 from impl.protocol.change import Condition
 from impl.protocol.write_ids import DERIVED_START
@@ -42,6 +42,8 @@ from impl.services.rules.replication import Stamp
 from impl.workers.pool import Workers
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
+_CALL_CHARACTERS: Final = len(DERIVED_START) + 8
+"""The start of a write id that does not depend on what is written."""
 _INVOCATION_CHARACTERS_MAX: Final = 100
 
 
@@ -182,7 +184,12 @@ class S3Call(msgspec.Struct, frozen=True):
             return None
         bucket_id = self.authorizer.bucket.creation_id if self.authorizer is not None else ""
         account = self.verified.identity.owner
-        return write_id_of(invocation, bucket_id, account, self.request.operation, wanted)
+        of_call = write_id_of(invocation, bucket_id, account, self.request.operation)
+        return of_call[:_CALL_CHARACTERS] + write_id_of(of_call, wanted)[_CALL_CHARACTERS:]
+
+    def may_repeat(self, earlier: Applied) -> bool:
+        """May this call be the retry of an earlier write, as far as that is known before its body is read?"""
+        return earlier.write_id[:_CALL_CHARACTERS] == (self.write_id() or "")[:_CALL_CHARACTERS]
 
     def body(
         self, algorithm: Algorithm | None = None, also: Algorithm | None = None, is_described: bool = True

@@ -7,6 +7,7 @@ Spec: Quota.tla.
 """
 
 import asyncio
+from collections.abc import Callable
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -16,7 +17,7 @@ import msgspec
 
 from impl.environment import Clock
 from impl.errors import AmberioError, QuotaExceeded
-from impl.model import NULL_VERSION, UPLOAD_PARTS_START, UPLOADS_START
+from impl.model import NULL_VERSION, UPLOAD_PARTS_START, UPLOADS_START, Applied
 from impl.node.interface import BodySource, Node
 from impl.services.objects.spool import spooled
 from impl.services.registers import walk
@@ -29,6 +30,9 @@ WAIT_S: Final = 3.0
 """How long a write waits for a measurement."""
 PAGE: Final = 250
 LEDGERS_MAX: Final = 10_000
+
+Repeats = Callable[[Applied], bool]
+"""Is a request the retry of this earlier write to its path? Then it adds nothing."""
 
 
 class Usage(msgspec.Struct):
@@ -100,8 +104,8 @@ class Quotas:
             raise error
         return ledger.usage
 
-    async def reserve(self, bucket: Bucket, path: str | None, size_bytes: int) -> None:
-        """Reserve quota for an object, or without `path` for a part of an upload. Raises QuotaExceeded.
+    async def reserve(self, bucket: Bucket, path: str, size_bytes: int, repeats: Repeats | None = None) -> None:
+        """Reserve quota for an object, or for a part of an upload. Raises QuotaExceeded.
 
         A reservation belongs to the current task, which serves one request; a second call only adds what the first did
         not cover. It counts until a measurement has begun after the task's end, whether the write succeeded or not.
@@ -112,7 +116,7 @@ class Quotas:
             return
         ledger, task = self._ledger(bucket), asyncio.current_task()
         assert task is not None
-        more = await self._growth(bucket, path, size_bytes) - ledger.running.get(task, _Amount())
+        more = await self._growth(bucket, path, size_bytes, repeats) - ledger.running.get(task, _Amount())
         now_s = self._clock.monotonic_s()
         if (now_s - ledger.ended_s > FRESH_S or ledger.excess(quota, more)) and ledger.can_afford_measuring(now_s):
             measuring = self._measuring(bucket, ledger)
@@ -124,25 +128,27 @@ class Quotas:
         ledger.running[task] = ledger.running.get(task, _Amount()) + more
         ledger.admitted += more
 
-    async def admit(self, bucket: Bucket | None, path: str, body: BodySource) -> BodySource:
+    async def admit(self, bucket: Bucket | None, path: str, body: BodySource, repeats: Repeats) -> BodySource:
         """The body to store, once the quota allows all of it. Raises QuotaExceeded, DiskFull, and the body's errors.
 
         Stored parts stay until they are collected, so a body of unknown length is spooled until its length is known.
         """
         if bucket is None or (quota := bucket.documents.quota) is None:
             return body
-        await self.reserve(bucket, path, body.size_bytes or 0)
+        await self.reserve(bucket, path, body.size_bytes or 0, repeats)
         if body.size_bytes is not None or quota.bytes_max is None:
             return body
-        return await spooled(body, self._spool_directory, partial(self.reserve, bucket, path))
+        return await spooled(body, self._spool_directory, partial(self.reserve, bucket, path, repeats=repeats))
 
-    async def _growth(self, bucket: Bucket, path: str | None, size_bytes: int) -> _Amount:
-        if path is None:
-            return _Amount(size_bytes)
-        head = None if bucket.is_versioned else await self._node.head(path)
-        replaced = None if head is None else head.at(NULL_VERSION)
+    async def _growth(self, bucket: Bucket, path: str, size_bytes: int, repeats: Repeats | None) -> _Amount:
+        is_part = path.startswith(UPLOAD_PARTS_START)
+        replaces = is_part or not bucket.is_versioned
+        head = await self._node.head(path) if replaces or repeats else None
+        if head and repeats and any(repeats(each) and size_bytes <= each.size_bytes for each in head.recent):
+            return _Amount()
+        replaced = head.at(NULL_VERSION) if head and replaces else None
         if replaced is None or replaced.deleted:
-            return _Amount(size_bytes, 1)
+            return _Amount(size_bytes, 0 if is_part else 1)
         return _Amount(max(0, size_bytes - replaced.size_bytes))
 
     def _ledger(self, bucket: Bucket) -> _Ledger:

@@ -155,6 +155,12 @@ class Bucket(msgspec.Struct, frozen=True):
         """The bucket with these fields of its `documents` replaced."""
         return msgspec.structs.replace(self, documents=msgspec.structs.replace(self.documents, **changed))
 
+    def writer_of(self, account: str, *, is_handed_over: bool = False) -> str:
+        """The `Acl.writer` of an account's new object. `is_handed_over`: its ACL is bucket-owner-full-control."""
+        ownership = self.documents.ownership
+        keeps_it = ownership == "ObjectWriter" or (ownership == "BucketOwnerPreferred" and not is_handed_over)
+        return account if keeps_it and account != self.owner else ""
+
     def inherited(self, head: Head) -> bool:
         """Is this a tombstone from before the bucket was created? Its key belongs to a former owner."""
         return head.deleted and not head.marker and head.updated_at_ms < self.created_ms

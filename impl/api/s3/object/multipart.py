@@ -127,12 +127,13 @@ async def copy_part(call: S3Call) -> Response:
 
 async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, int]:
     """Returns the part, and its time as ListParts shows it."""
-    upload_id = call.arguments["uploadId"]
-    await call.buckets.quotas.reserve(call.found, None, body.size_bytes or 0)
+    path = part_path(call.arguments["uploadId"], number)
+    await call.buckets.quotas.reserve(call.found, path, body.size_bytes or 0)
     stored = await call.buckets.encryption.store(call.path, body, call.data_key, 0, number)
     stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
+    await call.buckets.quotas.reserve(call.found, path, stored.size_bytes)  # the part that it replaces may have shrunk
     written = await call.node.write(
-        part_path(upload_id, number),
+        path,
         stored,
         condition=NO_CONDITION,
         write_id=None,
@@ -142,7 +143,7 @@ async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, 
     try:
         await _upload(call)
     except NoSuchUpload:  # it ended while the body arrived, and may have missed this part
-        await call.node.delete(part_path(upload_id, number), condition=NO_CONDITION, write_id=None)
+        await call.node.delete(path, condition=NO_CONDITION, write_id=None)
         raise
     await call.node.confirm_upload_part(call.path, stored)
     call.backend.upload_meter.part_sizes.add(stored.size_bytes)
@@ -191,13 +192,15 @@ async def complete(call: S3Call) -> Response:
         raise
     sizes = [head.size_bytes for head in parts]
     _check_sizes(call, listed, sizes, call.backend.settings.part_bytes_min)
-    await call.buckets.quotas.reserve(call.found, call.path, 0)  # its parts count already
     etag = checksums.multipart_etag([bytes.fromhex(head.etag or "") for head in parts])
     checksum = upload_checksums.whole(call.headers, upload_checksums.kind_of(upload), listed, parts)
+    write_id = _with_checksum(write_id, checksum)
+    # its parts count already
+    await call.buckets.quotas.reserve(call.found, call.path, 0, lambda earlier: earlier.write_id == write_id)
     refs: tuple[PartRef, ...] = tuple(ref for head in parts for ref in head.parts)
     if call.found.is_versioned:
         head = await call.head(call.path)
-        versions.check_free_space(head, len(refs), _with_checksum(write_id, checksum))
+        versions.check_free_space(head, len(refs), write_id)
     kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
     kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
     kept = await object_keys.completed(call, kept, zip((part.number for part in listed), sizes, strict=True))
@@ -206,7 +209,7 @@ async def complete(call: S3Call) -> Response:
         call.path,
         Stored(None, refs, sum(sizes), etag),
         condition=condition,
-        write_id=_with_checksum(write_id, checksum),
+        write_id=write_id,
         content_type=upload.content_type,
         attributes=(*kept, *metadata.of_part_sizes(sizes), *metadata.of_checksum(checksum)),
         versioned=call.found.is_versioned,

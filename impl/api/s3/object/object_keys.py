@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from msgspec.structs import replace
 
 from impl.api.http.exchange import HeaderPairs
-from impl.api.s3.call import S3Call, write_id_of
+from impl.api.s3.call import S3Call
 from impl.api.s3.wire import sse
 from impl.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest
@@ -102,4 +102,4 @@ def headers_of_envelope(call: S3Call, attributes: Attributes) -> HeaderPairs:
 def covering_encryption(call: S3Call, write_id: str | None) -> str | None:
     """The write id, such that a request for another key or mode is not a retry of this one."""
     requested = [call.headers.get(name) for name in sse.OF_WRITES]
-    return write_id_of(write_id, requested) if write_id is not None and any(requested) else write_id
+    return call.write_id(write_id, requested) if write_id is not None and any(requested) else write_id

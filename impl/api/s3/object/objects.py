@@ -80,7 +80,7 @@ async def store(call: S3Call, body: CheckedBody) -> Stored:
         whole = await body.read_all(inline_bytes_max)
         if len(whole) == body.announced_bytes:
             return Stored(whole, (), len(whole), body.md5)
-    admitted = await call.buckets.quotas.admit(call.found, call.path, body)
+    admitted = await call.buckets.quotas.admit(call.found, call.path, body, call.may_repeat)
     stored = await call.buckets.encryption.store(call.path, admitted, call.data_key, inline_bytes_max)
     return msgspec.structs.replace(stored, etag=body.md5)
 
@@ -103,7 +103,9 @@ async def write(
     if call.data_key is not None:
         write_id = covering_encryption(call, write_id)
         stored, attributes = await object_keys.enveloped(call, call.data_key, stored, attributes)
-    await call.buckets.quotas.reserve(call.found, call.path, stored.size_bytes)
+    await call.buckets.quotas.reserve(
+        call.found, call.path, stored.size_bytes, lambda earlier: earlier.write_id == write_id
+    )
     await call.recheck_bucket()
     if call.found.is_versioned:
         versions.check_free_space(await call.head(call.path), len(stored.parts), write_id)

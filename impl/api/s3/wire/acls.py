@@ -52,9 +52,7 @@ def with_ownership(bucket: Bucket, ownership: str) -> Bucket:
 
 def of_new_object(headers: Mapping[str, str], bucket: Bucket, account: str) -> Acl:
     """The ACL of an object that an account writes. Raises the errors of `requested`."""
-    ownership, is_handed_over = bucket.documents.ownership, headers.get(_CANNED) == _HANDED_OVER
-    keeps_it = ownership == "ObjectWriter" or (ownership == "BucketOwnerPreferred" and not is_handed_over)
-    acl = _in_headers(headers, bucket, account if keeps_it and account != bucket.owner else "")
+    acl = _in_headers(headers, bucket, bucket.writer_of(account, is_handed_over=headers.get(_CANNED) == _HANDED_OVER))
     return acl if acl == PRIVATE else _allowed(acl, bucket)
 
 

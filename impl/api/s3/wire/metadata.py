@@ -10,7 +10,7 @@ from itertools import groupby
 from typing import Final
 from urllib.parse import quote, unquote_to_bytes
 
-from impl.access.acl import PRIVATE, Acl, decode_acl, encode_acl
+from impl.access.acl import OBJECT_ACL, PRIVATE, Acl, decode_acl, encode_acl
 from impl.access.authorizer import StoredObject
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, read_value
 from impl.api.s3.wire.chunked import stored_encoding
@@ -42,15 +42,14 @@ _KEPT: Final = (
 _STORAGE_CLASSES: Final = frozenset(
     {"STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR"}
 )
-_ACL: Final = "x-amz-acl"
 _TAGGING: Final = "x-amz-tagging"
 _PART_SIZES: Final = "part-sizes"
-_NOT_SHOWN: Final = frozenset({_PART_SIZES, _ACL, _TAGGING})
+_NOT_SHOWN: Final = frozenset({_PART_SIZES, OBJECT_ACL, _TAGGING})
 TAGGING_COUNT: Final = "x-amz-tagging-count"
 _TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
 _ALGORITHMS: Final = {algorithm.header: algorithm for algorithm in Algorithm}
 _TYPES: Final = {kind.value: kind for kind in ChecksumType}
-_NOT_COPIED: Final = frozenset({CHECKSUM_TYPE, _PART_SIZES, _ACL, *_ALGORITHMS})
+_NOT_COPIED: Final = frozenset({CHECKSUM_TYPE, _PART_SIZES, OBJECT_ACL, *_ALGORITHMS})
 
 OBJECT_TAGS_MAX: Final = 10
 BUCKET_TAGS_MAX: Final = 50
@@ -61,12 +60,12 @@ _BAD_ESCAPE: Final = re.compile("%(?![0-9A-Fa-f]{2})")
 
 def of_acl(acl: Acl) -> Attributes:
     """The attributes that store an object's ACL; private needs none."""
-    return () if acl == PRIVATE else ((_ACL, encode_acl(acl)),)
+    return () if acl == PRIVATE else ((OBJECT_ACL, encode_acl(acl)),)
 
 
 def with_acl(attributes: Attributes, acl: Acl) -> Attributes:
     """The attributes with the ACL replaced."""
-    return (*(pair for pair in attributes if pair[0] != _ACL), *of_acl(acl))
+    return (*(pair for pair in attributes if pair[0] != OBJECT_ACL), *of_acl(acl))
 
 
 def tags_of(attributes: Attributes) -> tuple[Tag, ...]:
@@ -96,7 +95,7 @@ def with_tags(attributes: Attributes, tags: Sequence[Tag]) -> Attributes:
 
 def acl_of(attributes: Attributes) -> Acl:
     """The ACL of an object."""
-    return decode_acl(dict(attributes).get(_ACL))
+    return decode_acl(dict(attributes).get(OBJECT_ACL))
 
 
 def for_access(attributes: Attributes) -> StoredObject:

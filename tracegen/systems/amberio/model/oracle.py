@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from tracegen.systems.amberio.model.patterns import Learned, difference
 from tracegen.systems.amberio.model.request import RULES, Request
+from tracegen.systems.amberio.model.rules.limits import EXCEEDED
 from tracegen.systems.amberio.model.rules.table import JOBS, READ_BACKS
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Chosen, Reply, Step
@@ -95,7 +96,7 @@ class Oracle:
             last = step.but(is_repeated=True) if unknown else step  # rules see that it may be a retry
             if (after := self._after(state, last, reply)) is not None:
                 yield from self._continued(after, step, others)
-            if unknown and _is_applied_anew(step, reply):
+            if unknown and _is_applied_anew(state, step, reply):
                 lost = predict(state, step, f" of attempt {unknown}").state
                 if lost is not None and lost != state:
                     yield from self._continued(lost, step, others | {at: Observation(step, reply, unknown - 1)})
@@ -125,13 +126,15 @@ class Oracle:
         return None
 
 
-def _is_applied_anew(step: Step, reply: Reply) -> bool:
+def _is_applied_anew(state: State, step: Step, reply: Reply) -> bool:
     """May a retry with this response have met the effect of an earlier attempt, as another request would?
 
     Even an idempotent one is authorized again, and reads its source, or the version that it changes, again.
     """
     rule = RULES[step.operation]
     reads_first = "CopySource" in step.parameters or step.name.endswith(("Tagging", "Acl", "Retention", "LegalHold"))
+    if rule.is_idempotent and reply.error == EXCEEDED:
+        return len(state.nodes) > 1  # there, the earlier attempt may take effect later
     fails_early = reply.error.startswith("403") or (bool(reply.error) and reads_first)
     return not rule.is_read and (not rule.is_idempotent or fails_early)
 

@@ -18,15 +18,15 @@ from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Docu
 
 @rule("native:PutBlob", is_idempotent=True)
 def put_blob(request: Request) -> Document:
-    body, reveals = versions.body_of(request), request.given("IfMatch", "IfGeneration")
-    bucket, key = _addressed(request, "s3:PutObject", *(["s3:GetObject"] if reveals else []))
+    body = versions.body_of(request)
+    bucket, key = _addressed(request, "s3:PutObject", reveals=request.given("IfMatch", "IfGeneration"))
     _begin_write(request, bucket, key, bucket.current(key))
     plain = request.inner(
         request.step.operation, Key=key, ContentType=request["ContentType"] or "application/octet-stream"
     )
     version = versions.new_version(plain, bucket)
     etag = f'"{hashlib.md5(body).hexdigest()}"' if version.encryption else request.chosen("ETag")
-    version = versions.write(plain, bucket, key, replace(version, body=body, etag=etag, checksum=None, owner=""))
+    version = versions.write(plain, bucket, key, replace(version, body=body, etag=etag, checksum=None))
     bucket.generations[key] = request.chosen("Generation")
     response = {**_written(bucket, key), "slot_id": ANY, "etag": etag, "size_bytes": len(body)}
     return response if version.id == NULL else response | {"version": version.id, "blob_id": PRESENT}
@@ -34,7 +34,9 @@ def put_blob(request: Request) -> Document:
 
 @rule("native:DeleteBlob", is_idempotent=True)
 def delete_blob(request: Request) -> Document:
-    bucket, key = _addressed(request, "s3:DeleteObject")
+    bucket, key = _addressed(
+        request, "s3:DeleteObject", reveals=request["IfGeneration"] or request["IfMatch"] not in (None, "*")
+    )
     version = bucket.find(key, named := request["VersionId"])
     _begin_write(request, bucket, key, None if version and version.is_marker else version)
     if key not in bucket.objects and (named or not bucket.versioning):  # it may have a tombstone, or not
@@ -141,8 +143,8 @@ def read_back(state: State) -> Iterator[Step]:
             yield from (read("native:GetBlob", Bucket=name, Key=key, VersionId=each.id) for each in own)
 
 
-def _addressed(request: Request, *actions: str) -> tuple[Bucket, str]:
-    """The ACLs and tags of objects do not count here."""
+def _addressed(request: Request, action: str, reveals: object = False) -> tuple[Bucket, str]:
+    """The ACLs and tags of objects do not count here. A condition that `reveals` the object counts as a read."""
     name, key = request["Bucket"], normalised(request["Key"])
     request.check({".", ".."}.isdisjoint(key.split("/")), "400 InvalidPath")
     bucket = request.state.buckets.get(name)
@@ -150,7 +152,8 @@ def _addressed(request: Request, *actions: str) -> tuple[Bucket, str]:
     request.require(request["ExpectedBucketOwner"] in (None, bucket and bucket.owner), DENIED)
     bucket = bucket or request.state.outside.get(name) or Bucket(name, ROOT, Moment(0))
     suffix = "Version" if request["VersionId"] else ""
-    request.require(all(is_allowed(request, action + suffix, bucket, key) for action in actions), DENIED)
+    request.require(is_allowed(request, action + suffix, bucket, key), DENIED)
+    request.require(not reveals or is_allowed(request, "s3:GetObject" + suffix, bucket, key), DENIED)
     return bucket, key
 
 

@@ -142,7 +142,8 @@ def _upload(request: Request, bucket: Bucket, action: str) -> Upload:
 
 
 def _add_part(request: Request, upload: Upload, body: bytes) -> Part:
-    check_quota(request, bucket_of(request), len(body))
+    replaced = upload.parts.get(request["PartNumber"])
+    check_quota(request, bucket_of(request), len(body) - len(replaced.body if replaced else b""))
     part = Part(request["PartNumber"], body, versions.etag_of(request, upload.version, body), request.now())
     upload.parts[part.number] = part
     return part

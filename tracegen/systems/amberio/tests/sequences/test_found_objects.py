@@ -1,5 +1,7 @@
 """Bugs in objects and uploads that generated sequences have found."""
 
+import pytest
+
 from tracegen.systems.amberio.model.steps import Chosen, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
@@ -80,4 +82,34 @@ def test_a_retried_copy_does_not_name_a_later_version_as_its_source() -> None:
         Step(2, "alice", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
         Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a"),
         copy.but(is_repeated=True),
+    )
+
+
+@pytest.mark.parametrize("put", ["native:PutBlob", "grpc:PutObject"])
+def test_a_writer_owns_its_object_through_every_api(put: str) -> None:
+    replay(
+        Setup(1, features=("acls", "grpc")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos", ACL="public-read-write", ObjectOwnership="ObjectWriter"),
+        Step(2, "bob", put, Bucket="photos", Key="a", Body=b"1"),
+    )
+
+
+def test_a_native_delete_on_an_etag_needs_the_right_to_read() -> None:
+    replay(
+        Setup(1),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos", ACL="public-read-write"),
+        Step(2, "bob", "native:DeleteBlob", Bucket="photos", Key="a", IfMatch='"0"'),
+    )
+
+
+@pytest.mark.parametrize("put", ["s3:PutObject", "native:PutBlob", "s3:UploadPart"])
+def test_the_retry_of_the_write_that_filled_a_quota_succeeds(put: str) -> None:
+    part = {"UploadId": UPLOAD, "PartNumber": 1} if put == "s3:UploadPart" else {}
+    replay(
+        Setup(1),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos", ObjectLockEnabledForBucket=True),
+        Step(2, "alice", "s3:CreateMultipartUpload", Bucket="photos", Key="a"),
+        Step(3, "root", "admin:PutBucketQuota", bucket="photos", bytes_max=5),
+        Step(4, "alice", put, Bucket="photos", Key="a", Body=b"12345", is_repeated=True).but(**part),
+        Step(5, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=b"12345"),
     )
