@@ -86,6 +86,10 @@ class PassSchedule:
             again_s = self._again_s * 2 ** min(self._failures - 1, 20) if self._failures else self._every_s
             self._wait_s, self._ended_s = min(again_s, self._every_s), self._clock.monotonic_s()
 
+    def note_progress(self) -> None:
+        """If the running pass leaves work, the next one comes after `again_s`, however many have come before."""
+        self._failures = 1
+
     def _now(self) -> object:
         others = [self._liveness.status(node) for node in self._topology.others]
         # the slots of a node that drains, or has a failed disk, go to others
@@ -167,6 +171,8 @@ class Repairer:
         lost = await self._count_lost(unreadable)
         self._totals.damaged = lost + waiting + found - len(worst_first) + len(needed)
         failed = await self._repair_all(needed) + found - len(worst_first)
+        if found > len(worst_first) and failed < found:
+            self._schedule.note_progress()
         self._totals.damaged = lost + waiting + failed
         self.report = RepairReport(epoch, tuple(slots), waiting + failed, tuple(silent))
         return not failed and not lost and not any(map(self._holders.is_up, silent))

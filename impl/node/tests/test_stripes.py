@@ -33,6 +33,11 @@ from impl.storage.parts import sha256
 RS, LRC = Code(4, 0, 2, "isa_l_cauchy"), Code(6, 2, 2, "isa_l_vandermonde")
 
 
+def schedule_on(clock: Any) -> PassSchedule:
+    liveness = Liveness(Sender("n0", 1), [], RealClock())
+    return PassSchedule(seen_by("n0", ReplicaSet(("n0",), 1)), liveness, clock, every_s=3600, again_s=1)
+
+
 class Cluster(Holders):
     """Holders in memory, of one slot. `failing` ones refuse shards, `hanging` ones never send any."""
 
@@ -87,11 +92,13 @@ class Cluster(Holders):
                 self.shards[self.at[one.number], one.name] = one
         return stripe
 
-    def left_after_a_pass(self, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> int:
+    def left_after_a_pass(
+        self, advanced: AdvancedSettings = ADVANCED_DEFAULTS, schedule: PassSchedule | None = None
+    ) -> int:
         async def denials(asks: Sequence[StripeQuery]) -> tuple[list[object], float]:
             return [{} if ask.stripe in self.garbage else None for ask in asks], 0.0
 
-        due: Any = SimpleNamespace(among=denials, run_if_due=lambda one_pass: one_pass(), first_live=min)
+        due: Any = SimpleNamespace(among=denials, first_live=min)
         topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), RepairPacer(RealClock(), 2**40)
         one = Repairer(
             context_of(advanced, topology=topology, liveness=due),
@@ -99,7 +106,7 @@ class Cluster(Holders):
             self.homes,
             due,
             self.totals,
-            schedule=due,
+            schedule=schedule or schedule_on(RealClock()),
             pace=pace,
         )
         asyncio.run(one.run_pass())
@@ -187,3 +194,13 @@ def test_a_full_batch_of_garbage_does_not_keep_other_stripes_from_repair() -> No
     needed = cluster.holding(b"body", without=[5])
     assert [cluster.left_after_a_pass(AdvancedSettings(stripes_batch=1)) for _ in range(2)] == [1, 0]
     assert (cluster.at[5], shard.name_of(needed, 5)) in cluster.shards
+
+
+def test_passes_do_not_back_off_while_each_repairs_a_full_batch() -> None:
+    cluster, left = Cluster(RS), list[int]()
+    schedule = schedule_on(SimpleNamespace(monotonic_s=left.__len__))  # a second for each call
+    for size_bytes in range(1, 6):
+        cluster.holding(bytes(size_bytes), without=[5])
+    while len(left) < 5:
+        left.append(cluster.left_after_a_pass(AdvancedSettings(stripes_batch=1), schedule))
+    assert left == [4, 3, 2, 1, 0]
