@@ -16,6 +16,7 @@ from pyiceberg.typedef import Record
 
 from impl.access.tests.policies import S3, allow, deny
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
+from impl.errors import NoQuorum
 from impl.server.tests.rig import WORKERS
 from impl.services.catalog.files import JobFiles
 from impl.services.catalog.formats import rewriting
@@ -110,6 +111,12 @@ async def test_a_filter_for_a_group_is_refused_as_it_would_hide_nothing(lake: La
 async def test_a_table_whose_files_others_may_use_is_not_purged(lake: Lake) -> None:
     await lake.ok(f"POST {T}", setting(**{"gc.enabled": "false"}))
     assert [await lake.status(line) for line in (f"DELETE {T}{PURGE}", f"GET {T}", f"DELETE {T}")] == [400, 200, 204]
+
+
+@with_lake
+async def test_a_purge_that_fails_after_the_drop_is_not_reported_as_without_effect(lake: Lake) -> None:
+    with patch("impl.services.catalog.files.delete_current", side_effect=NoQuorum()):
+        assert [await lake.status(line) for line in (f"DELETE {T}{PURGE}", f"GET {T}")] == [500, 404]
 
 
 @with_lake

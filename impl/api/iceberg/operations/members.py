@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from impl.api.http.exchange import Response
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, IcebergCall, Identifier, operation
 from impl.api.iceberg.operations.loading import loaded
+from impl.errors import AmberioError, OutcomeUnknown
 from impl.services.catalog.commits import (
     MetadataFile,
     check_free,
@@ -171,9 +172,13 @@ async def drop(call: IcebergCall) -> Response:
         transaction.put(resource.path, None)
         return await to_purge(resource, action) if purges else []
 
-    for files, location in await call.change(named.require(action).parent_path, remove) or ():
-        await files.delete(location)
+    purged = await call.change(named.require(action).parent_path, remove)
     call.catalog.metrics.observe(named.label, {})
+    for files, location in purged or ():
+        try:
+            await files.delete(location)
+        except AmberioError as error:
+            raise OutcomeUnknown(f"dropped, but files are left in {files.directory}; delete them: {error}") from None
     return NO_CONTENT
 
 

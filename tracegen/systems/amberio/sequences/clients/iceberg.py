@@ -73,9 +73,6 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
         return Reply(await _execute(sender, name, parameters))
     except Failed as error:
         return Reply(None, *error.args)
-    except Unavailable as error:
-        error.is_unknown |= "purge" in parameters  # files are deleted after the drop
-        raise
 
 
 async def _execute(sender: Sender, operation: str, given: dict[str, Any]) -> Any:
