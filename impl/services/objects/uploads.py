@@ -67,6 +67,10 @@ class UploadRegisters:
         head = await self._node.head(upload_path(bucket.name, key, upload_id))
         return None if head is None or head.deleted or not upload_id.startswith(id_start(bucket.creation_id)) else head
 
+    def of_key(self, bucket: Bucket, key: str) -> AsyncIterator[tuple[str, Head]]:
+        """The paths and heads of a key's uploads."""
+        return self._all(f"{start_of(bucket)}{key.encode().hex()}/")
+
     async def parts(self, upload_id: str) -> dict[int, Head]:
         """The parts of an upload, by number."""
         return {part_number(path): head async for path, head in self._all(f"{UPLOAD_PARTS_START}{upload_id}/")}

@@ -47,6 +47,16 @@ class Writers:
         return _Writer(self, bucket, by)
 
 
+def require_new(path: str, stamp: Stamp, head: Head | None, *, amends: bool = False) -> None:
+    """Raises PreconditionFailed, which names what the path has, if that is this replicated change or a later one."""
+    replicas = stamp.replicas_in(head)
+    copies = [version for version, its in replicas.items() if its.identity == stamp.identity and not amends]
+    latest = max(replicas.values(), default=None)
+    if latest is not None and (copies or latest.position >= stamp.position):
+        held = ((LATEST_HEADER, str(latest)), *(("x-amz-version-id", version_text(version)) for version in copies))
+        raise PreconditionFailed(f"{path!r} has this replicated change already, or a later one", headers=held)
+
+
 class _Terms(TypedDict):
     """The arguments of a change that rules may alter."""
 
@@ -119,14 +129,7 @@ class _Writer:
         """The terms on which a replicated change takes effect once, and never after a later one (spec: Arrive)."""
         if operation == "amend" and not stamp.is_about(terms["attributes"]):
             raise NoSuchVersion("The version with this id is not the replica that the change is about.")
-        replicas = stamp.replicas_in(head := await self._node.head(path))
-        copies = [
-            version for version, its in replicas.items() if its.identity == stamp.identity and operation != "amend"
-        ]
-        latest = max(replicas.values(), default=None)
-        if latest is not None and (copies or latest.position >= stamp.position):
-            held = ((LATEST_HEADER, str(latest)), *(("x-amz-version-id", version_text(version)) for version in copies))
-            raise PreconditionFailed(f"{path!r} has this replicated change already, or a later one", headers=held)
+        require_new(path, stamp, head := await self._node.head(path), amends=operation == "amend")
         unchanged = Condition("generation_is", generation=head.generation if head else 0)
         condition = unchanged if terms["condition"] == NO_CONDITION else terms["condition"]  # an amend has its own
         return _Terms(condition=condition, write_id=terms["write_id"], attributes=stamp.on(terms.get("attributes", ())))

@@ -29,7 +29,7 @@ from impl.api.s3.wire.responses import (
     PartEntry,
 )
 from impl.config.tiers import UPLOAD_ID_END
-from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored
+from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored, attribute
 from impl.node.interface import WriteResult
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.s3_errors import (
@@ -50,11 +50,14 @@ from impl.services.objects.uploads import (
     part_path,
     upload_path,
 )
+from impl.services.objects.writers import require_new
+from impl.services.rules.replication import Stamp
 from impl.summary import CHECKSUM_TYPE
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
 _OWNER: Final = "upload-owner"
-_UPLOAD_ONLY: Final = (_OWNER, policy_parameters.UPLOAD_ATTRIBUTE)
+_STAMP: Final = "upload-replica-of"
+_UPLOAD_ONLY: Final = (_OWNER, _STAMP, policy_parameters.UPLOAD_ATTRIBUTE)
 """The attributes of an upload that its object does not get."""
 _CHECKSUM_FOLLOWS: Final = " checksum "
 _BEGUN: Final = "x-amz-if-match-initiated-time"
@@ -72,6 +75,7 @@ async def create(call: S3Call) -> Response:
     attributes += lock_headers.of_upload(call.headers)
     attributes += ((_OWNER, call.verified.identity.owner),)
     attributes += policy_parameters.upload_attributes(call.properties.parameters)
+    attributes += ((_STAMP, str(call.stamp)),) if call.stamp else ()
     attributes += upload_checksums.of_kind(kind)
     if (key := (await object_keys.for_write(call)).data_key) is not None:
         attributes += key.envelope.attributes
@@ -88,6 +92,8 @@ async def create(call: S3Call) -> Response:
     except NoSuchBucket:  # it was deleted meanwhile, perhaps before it could take this upload with it
         await call.buckets.uploads.end(upload_path(call.bucket, call.key, upload_id))
         raise
+    if call.stamp:  # after the write: either this sees a concurrent completion, or that sees this upload
+        require_new(call.path, call.stamp, await _end_outdated(call, call.stamp))
     headers = () if kind is None else (("x-amz-checksum-algorithm", kind[0].value), (CHECKSUM_TYPE, kind[1].value))
     document = InitiateMultipartUploadResult(call.bucket, call.key, upload_id)
     about = encryption_headers(call, key) + state_headers.of_upload(call, call.buckets.clock.now_ms())
@@ -218,8 +224,21 @@ async def complete(call: S3Call) -> Response:
     await call.buckets.guard.revalidate(call.found, call.path, written, call.request.request_id)
     with once_written("upload completed but not yet cleaned up"):
         await call.buckets.uploads.end(upload_path(call.bucket, call.key, upload_id))
+        if call.stamp:
+            await _end_outdated(call, call.stamp)
     call.backend.upload_meter.durations.add(max(0, call.buckets.clock.now_ms() - upload.updated_at_ms) / 1000)
     return _completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
+
+
+async def _end_outdated(call: S3Call, stamp: Stamp) -> Head | None:
+    """End the uploads of replicas that the key no longer accepts: interrupted senders leave them. Returns its head."""
+    head = await call.node.head(call.path)
+    if latest := max(stamp.replicas_in(head).values(), default=None):
+        async for path, upload in call.buckets.uploads.of_key(call.found, call.key):
+            its = Stamp.of(attribute(upload.attributes, _STAMP))
+            if its and its.source == stamp.source and its.position <= latest.position:
+                await call.buckets.uploads.end(path)
+    return head
 
 
 async def _is_over(call: S3Call) -> bool:

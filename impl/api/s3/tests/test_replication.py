@@ -94,6 +94,22 @@ def test_each_version_arrives_once_and_in_order_though_generations_repeat(steps:
     asyncio.run(check())
 
 
+def test_a_replica_ends_the_uploads_of_its_earlier_attempts_and_no_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def check() -> None:
+        await (sites := Sites()).open()
+        await sites.far.request("POST", f"/{PATH}", "uploads")
+        before = await sites.far.request("GET", BUCKET, "uploads")
+        await sites.near.request("PUT", f"/{PATH}", body=b"12")
+        sites.loses_reply = True
+        await sites.deliver()
+        await sites.far.request(*sites.sent[0])  # a late copy of CreateMultipartUpload
+        after = await sites.far.request("GET", BUCKET, "uploads")
+        assert (after.body, await sites.status()) == (before.body, "COMPLETED")
+
+    monkeypatch.setattr("impl.api.s3.remote.PUT_BYTES_MAX", 1)
+    asyncio.run(check())
+
+
 def test_a_restored_destination_does_not_amend_another_version_with_the_same_id() -> None:
     async def check() -> None:
         await (sites := Sites()).open()
