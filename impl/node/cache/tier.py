@@ -72,7 +72,9 @@ async def open_tier(context: NodeContext) -> ArchiveMonitor:
     """Open the configured archive. Raises ConfigError."""
     wanted, store, topology = context.settings.archive, context.store, context.topology
     was_there = bool(await store.records.counter(key_of(wanted)))
-    if not was_there and (store.disks.behind or not topology.is_serving):  # only a founding node begins an archive
+    is_added = context.settings.node(topology.node_id).is_added
+    is_joining = not topology.is_serving or (is_added and store.records.incarnation == 1)
+    if not was_there and (store.disks.behind or is_joining):  # only a founding node begins an archive
         await store.records.set_counter(key_of(wanted), 1)
         was_there = True
     return ArchiveMonitor(

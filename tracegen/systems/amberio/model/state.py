@@ -209,7 +209,7 @@ class State(Mutable):
     backups: dict[Chosen, Snapshot] = field(default_factory=dict)
     factor: int = 1
     """The number of replicas."""
-    has_first_membership: bool = True
+    founders: tuple[str, ...] = ("n1",)
     codes: dict[str, str] = field(default_factory=dict)
     """The erasure code of each bucket that does not have the default."""
     disk_backup: Snapshot | None = None

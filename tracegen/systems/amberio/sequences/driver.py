@@ -42,8 +42,8 @@ class Driver:
         self.requests = Requests(deployment, context.recorder)
         self.taken: list[Step] = []
         self._context = context
-        shape = deployment.setup.shape
-        self._oracle = Oracle(State(frozenset(deployment.setup.features), shape.founders, factor=shape.factor))
+        shape, features = deployment.setup.shape, frozenset(deployment.setup.features)
+        self._oracle = Oracle(State(features, shape.founders, founders=shape.founders, factor=shape.factor))
         self._background: dict[str, asyncio.Task[None]] = {}
 
     @property

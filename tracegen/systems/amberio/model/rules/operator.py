@@ -76,7 +76,6 @@ def change_members(request: Request) -> None:
     request.check(request["new"] not in state.nodes and request["factor"] != state.factor, "nothing would change")
     request.check(not request["is_dead"] or state.factor >= 3, "its slots would have no quorum")
     state.nodes = tuple(sorted({*state.nodes, request["new"]} - {request["node"], None}))
-    state.has_first_membership = False
     state.factor = request["factor"] or state.factor
     request.check(len(state.nodes) >= max(state.factor, 3), "too few nodes would be left")
 

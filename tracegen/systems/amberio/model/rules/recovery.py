@@ -17,7 +17,7 @@ _CLOSED: Final = Bucket("", "", Moment(0), settings={"publicAccessBlock": dict.f
 """What an import creates."""
 _OUTSIDE_THE_DISKS: Final = (
     "features",
-    "nodes",
+    "founders",
     "day",
     "learned",
     "logged",
@@ -101,8 +101,8 @@ def rebuild(request: Request) -> None:
     """All disks are lost when nothing is said to wait for the archive. The log is not on them."""
     lost = request.state
     request.require(lost.archive_mode != "none" and lost.backups and not (lost.hidden or lost.outbox), "not prepared")
-    request.require(lost.has_first_membership, "the configurations describe another cluster")
-    request.state = State(factor=lost.factor, **{name: getattr(lost, name) for name in _OUTSIDE_THE_DISKS})
+    kept = {name: getattr(lost, name) for name in _OUTSIDE_THE_DISKS}
+    request.state = State(nodes=lost.founders, factor=min(len(lost.founders), 3), **kept)
     for name, bucket in (lost.outside | lost.buckets).items():
         if lost.is_logged(name):
             request.state.buckets[name] = bucket

@@ -3,6 +3,7 @@
 import asyncio
 import re
 import zlib
+from dataclasses import replace
 from hashlib import sha256
 from typing import Any, Final
 from urllib.parse import parse_qsl
@@ -66,15 +67,16 @@ async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
 
 
 async def rebuild(operator: Operator) -> None:
-    """Lose all disks, and start a new cluster on the archive."""
+    """Lose all disks, and start a new cluster of the first members on the archive."""
     for bucket in operator.state.buckets.values():
         for key, (newest, *_) in bucket.objects.items():
             if newest.is_imported:  # or its later tags and ACL may stay in the cluster
                 await operator.call("archive:Restore", Bucket=bucket.name, Key=key)
     await _await_shipped(operator)
     await operator.stop(operator.running)
-    for node in operator.state.nodes:
+    for node in operator.deployment.cluster.nodes:
         await operator.deployment.lose_all_disks(node)
+    operator = replace(operator, state=replace(operator.state, nodes=operator.state.founders))
     await _start_with(operator, {"init_scan": {"enabled": True}})
     for bucket in operator.state.buckets.values():  # clients need not wait for the import
         if (key := max(filter(bucket.current, bucket.objects), default="")) and not bucket.objects[key][0].encryption:

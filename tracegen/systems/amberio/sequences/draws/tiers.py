@@ -19,9 +19,14 @@ DAMAGED_BACKUPS: Final = [{path: {"attributes": [], "body": "ew=="}} for path in
 @draws("admin:GetLogStatus", "admin:RunRestoreDrill", feature="log_tier")
 @draws("operator:ReplaceLog", "operator:GiveUpLog", weight=0.2, feature="log_tier")
 @draws("admin:ExportConfiguration", weight=2, feature="backups")
-@draws("operator:Rebuild", weight=1.5, feature="rebuilds")
 def no_parameters(draw: Draw) -> Document:
     draw.account = ""
+    return {}
+
+
+@draws("operator:Rebuild", weight=1.2, feature="rebuilds")
+def rebuild(draw: Draw) -> Document:
+    draw.needs(draw.state.backups, "admin:ExportConfiguration")
     return {}
 
 
