@@ -1,8 +1,6 @@
 """What generated sequences must show: each operation succeeding and denied, and each permitted pair in one run."""
 
-import random
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import replace
 from itertools import combinations, product
 from typing import Final, NamedTuple
 
@@ -27,10 +25,8 @@ OPERATOR_ACTIONS: Final = [
 ]
 """Without the steps that only check something, or prepare a feature."""
 SUCCEEDS, DENIED = "succeeds", "is denied"
-CLUSTER_EVERY: Final = 10
-FAVOURED_MAX: Final = 16
-FEATURES_MAX: Final = 30
-"""With more in one run, each gets too few steps."""
+DENIALS: Final = frozenset(("403", "403 AccessDenied", "403 MissingAuthenticationToken"))
+"""A response to HEAD has no code. IAM has the last for anonymous callers."""
 
 
 class Goal(NamedTuple):
@@ -43,7 +39,6 @@ class Goal(NamedTuple):
 EXCEPTIONS: Final[Mapping[str, list[Goal]]] = {
     "the report is made by a process that runs TLC": [Goal("admin:GetVerificationReport", SUCCEEDS)],
     "a directory has no outage": [Goal("operator:PutDuringOutage", "directory_archive")],
-    "the model rebuilds only a cluster with its first members": [Goal("operator:Rebuild", "membership")],
     "no user has a password": [Goal(f"iam:{verb}LoginProfile", SUCCEEDS) for verb in ("Get", "Delete")],
     "no bucket can have such a configuration": [
         Goal(f"s3:{verb}Bucket{name}", SUCCEEDS) for verb in ("Get", "Delete") for name in NEVER_SET
@@ -60,58 +55,34 @@ def all_goals() -> dict[str, list[Goal]]:
     }
     return {
         **{title: list(map(Goal._make, product(names, (SUCCEEDS, DENIED)))) for title, names in TABLES.items()},
-        **{title: [goal for goal in map(Goal._make, own) if _setup_for([goal])] for title, own in pairs.items()},
+        **{title: [goal for goal in map(Goal._make, own) if setup_for(goal)] for title, own in pairs.items()},
     }
 
 
-def reached_by(result: SequenceResult) -> Iterator[Goal]:
+def reached_by(result: SequenceResult, used_by: Mapping[int, set[str]]) -> Iterator[Goal]:
     """A feature counts if it is configured, or once a step that uses it has succeeded."""
-    used = {name for name in result.setup.features if FEATURES[name].is_configured}
+    used = configured(result.setup)
     for step, reply, _ in result.observed:
         if not reply.error or step.api == "invalid":  # which is meant to fail
-            used |= result.used.get(step.number, set())
+            used |= used_by.get(step.number, set())
         if not reply.error:
             yield Goal(step.operation, SUCCEEDS)
-        elif reply.error in (
-            "403",
-            "403 AccessDenied",
-            "403 MissingAuthenticationToken",
-        ):  # IAM has the last for anonymous
+        elif reply.error in DENIALS:
             yield Goal(step.operation, DENIED)
         if step.api == "operator":
             yield from (Goal(step.operation, feature) for feature in used)
     yield from map(Goal._make, combinations(sorted(used), 2))
 
 
-def directed_setup(missing: Iterable[Goal], seed: int) -> Setup:
-    """A setup in which many of these goals can be reached. Its steps are drawn as always."""
-    first, *others = random.Random(seed).sample(goals := sorted(missing), len(goals))
-    chosen, best = [first], _setup_for([first])
-    assert best is not None
-    for goal in others:
-        wider = _setup_for([*chosen, goal])
-        if (
-            wider
-            and wider.nodes <= best.nodes
-            and len(wider.features) <= FEATURES_MAX
-            and len(wider.favoured) <= FAVOURED_MAX
-        ):
-            chosen, best = [*chosen, goal], wider
-    best = replace(best, seed=seed, nodes=best.nodes if seed % CLUSTER_EVERY else 3)
-    drawn = Setup.draw(seed, best.nodes).features
-    for name in random.Random(seed).sample(drawn, len(drawn)):  # an operation may need more than its own feature
-        wider = replace(best, features=(*best.features, name)).permitted()
-        best = wider if set(best.features) < set(wider.features) and len(wider.features) <= FEATURES_MAX else best
-    return best
+def configured(setup: Setup) -> set[str]:
+    """Its features that apply to all requests."""
+    return {name for name in setup.features if FEATURES[name].is_configured}
 
 
-def _setup_for(goals: Iterable[Goal]) -> Setup | None:
-    """The smallest one with all that these goals need; None if that is not permitted."""
-    names = {name for goal in goals for name in goal}
-    favoured = sorted(names & DRAWS.keys())
-    features = (names | {DRAWS[name].feature for name in favoured}) & FEATURES.keys()
-    nodes = max((FEATURES[name].nodes_min for name in features), default=1)
+def setup_for(names: Iterable[str]) -> Setup | None:
+    """The smallest one for these operations and features; None if that is not permitted."""
+    features = {DRAWS[name].feature if name in DRAWS else name for name in names} & FEATURES.keys()
     try:
-        return replace(Setup.named(0, nodes, ",".join(features)), favoured=tuple(favoured))
+        return Setup.named(0, max((FEATURES[name].nodes_min for name in features), default=1), ",".join(features))
     except HarnessError:
         return None

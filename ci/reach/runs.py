@@ -3,8 +3,9 @@
 import gc
 import shutil
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Set
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -13,20 +14,20 @@ import typer
 
 from checker.progress import Progress
 from ci.reach import statements
-from ci.reach.goals import EXCEPTIONS, Goal, all_goals, directed_setup, reached_by
+from ci.reach.directed import DirectedGenerator, directed_setup
+from ci.reach.goals import EXCEPTIONS, Goal, all_goals, reached_by
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.run import run_sequence
-from tracegen.systems.amberio.sequences.workload import STEPS
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.model import setup_of
 
 OUTPUT: Final = Path("build/reach").absolute()
-MEASURED: Final = {"model": 24, "model-cluster": 3, "cluster": 3, "erasure": 2, "store": 5, "log-tier": 1, "volumes": 1}
-"""The seeds of each target whose statements are counted. That makes them three times slower."""
+SEEDS: Final = {"model": 12, "cluster": 3, "erasure": 4, "store": 5, "log-tier": 1, "volumes": 1}
+"""How many seeds of each target come first."""
 ON_PROCESSES: Final = Case(1, "model-cluster", "log_tier,select,grpc,notifications,administration,restarts", "process")
 """For what the simulator replaces: sockets, files and worker processes."""
-DIRECTED_STEPS: Final = 350
 SHARE_MIN: Final = 0.8
 PACKAGE_SHARE_MIN: Final = 0.6
 SHOWN_MAX: Final = 30
@@ -48,13 +49,13 @@ def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
     shutil.rmtree(OUTPUT, ignore_errors=True)
     OUTPUT.mkdir(parents=True)
     wanted = set().union(*all_goals().values()).difference(*EXCEPTIONS.values())
-    cases = [Case(seed, target) for target, count in MEASURED.items() for seed in range(1, count + 1)]
+    cases = [Case(seed, target) for target, count in SEEDS.items() for seed in range(1, count + 1)]
     tally, runs = Tally(), 0
     with Progress("reach") as progress:
 
-        def run_all(pool: ProcessPoolExecutor, work: Iterable[Case | Setup]) -> None:
+        def run_all(pool: ProcessPoolExecutor, work: Iterable[Case | Setup], missing: Set[Goal] = frozenset()) -> None:
             nonlocal tally, runs
-            for result in pool.map(run, work):
+            for result in pool.map(partial(run, missing=missing), work):
                 tally, runs = tally.plus(result), runs + 1
                 progress.notify(
                     f"{runs} runs, {len(wanted - tally.reached)} goals left, {len(tally.failures)} failures"
@@ -62,23 +63,23 @@ def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
 
         with statements.measuring(OUTPUT), ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
             run_all(pool, [ON_PROCESSES, *(setup_of(each) if "model" in each.target else each for each in cases)])
-        with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
             while (missing := wanted - tally.reached) and tally.cpu_s < 60 * cpu_minutes:
-                run_all(pool, [directed_setup(missing, runs + at) for at in range(2 * jobs)])
+                run_all(pool, [directed_setup(missing, runs + at) for at in range(jobs)], missing)
     are_met = [_report_goals(tally.reached), _report_statements(), not tally.failures]
     print(*tally.failures, f"{runs} runs in {tally.cpu_s / 60:.1f} CPU-minutes; {len(tally.failures)} failed", sep="\n")
     raise typer.Exit(0 if all(are_met) else 1)
 
 
-def run(work: Case | Setup) -> Tally:
+def run(work: Case | Setup, missing: Set[Goal]) -> Tally:
     """One run. A sequence that fails is written as a test."""
     if isinstance(work, Case):
         ended = run_case(work, OUTPUT)
         return Tally(failures=tuple(f"{work.name}: {text}" for text in ended.found[:1]), cpu_s=ended.cpu_s)
-    began_s, result = time.process_time(), run_sequence(work, DIRECTED_STEPS if work.favoured else STEPS)
+    generator = DirectedGenerator(work, missing) if missing else Generator(work)
+    began_s, result = time.process_time(), run_sequence(work, generator)
     gc.collect(1)
     if not result.failure:
-        return Tally(frozenset(reached_by(result)), (), time.process_time() - began_s)
+        return Tally(frozenset(reached_by(result, generator.used)), (), time.process_time() - began_s)
     (file := OUTPUT / f"test_{work.seed}_on_{work.nodes}.py").write_text(result.as_test(), encoding="utf-8")
     return Tally(frozenset(), (f"{file}: {result.failure}",), time.process_time() - began_s)
 

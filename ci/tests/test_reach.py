@@ -2,7 +2,8 @@
 
 import pytest
 
-from ci.reach.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, directed_setup, reached_by
+from ci.reach.directed import DirectedGenerator, directed_setup
+from ci.reach.goals import DENIED, EXCEPTIONS, SUCCEEDS, TABLES, Goal, all_goals, reached_by
 from tracegen.systems.amberio.model.request import RULES
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.draws.draw import DRAWS
@@ -29,11 +30,17 @@ def test_a_feature_that_no_step_uses_is_not_reached() -> None:
         Step(2, "bob", "s3:DeleteBucket", Bucket="photos"),
         Step(3, "alice", "s3:GetObject", Bucket="photos", Key="a"),
     ]
-    reached = set(reached_by(run_sequence(Setup(1, 1, ("tags", "uploads")), steps)))
+    reached = set(reached_by(run_sequence(Setup(1, 1, ("tags", "uploads")), steps), {}))
     assert {Goal("s3:CreateBucket", SUCCEEDS), Goal("s3:DeleteBucket", DENIED)} <= reached
     assert reached.isdisjoint([Goal("tags", "uploads"), Goal("s3:GetObject", SUCCEEDS), Goal("s3:GetObject", DENIED)])
 
 
 def test_a_directed_setup_has_all_that_its_goal_needs() -> None:
-    setup = directed_setup([Goal("operator:ReplaceNode", "eviction")], seed=1)
+    setup = directed_setup({Goal("operator:ReplaceNode", "eviction")}, seed=1)
     assert setup.nodes >= 3 and {"membership", "archive", "eviction"} <= set(setup.features)
+
+
+def test_a_directed_sequence_reaches_what_is_rarely_drawn() -> None:
+    goals = {Goal("iam:DetachGroupPolicy", SUCCEEDS), Goal("iam:DeleteGroup", DENIED), Goal("operator:Drain", "cors")}
+    generator = DirectedGenerator(setup := Setup.named(1, 1, "groups,managed_policies,administration,cors"), goals)
+    assert goals <= set(reached_by(run_sequence(setup, generator), generator.used))

@@ -11,6 +11,7 @@ from tracegen.mutants.process import call_with
 from tracegen.runner.run import run
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.run import run_sequence, shrink
 from tracegen.systems.amberio.targets.case import Case, findings
 from tracegen.systems.loading import default_scenario, load
@@ -31,7 +32,7 @@ def test_the_server_does_what_the_model_says(case: Case, tmp_path: Path) -> None
 
 def test_a_seed_gives_the_same_steps_and_responses_again() -> None:
     setup = Setup(1, 3, ("retries", "concurrency", "faults", "versioning", "uploads"))
-    runs = [run_sequence(setup, 50).observed for _ in range(2)]
+    runs = [run_sequence(setup, Generator(setup, 50)).observed for _ in range(2)]
     # the admin API names the temporary directory
     first, second = ([repr(each) for each in seen if not each.step.operation.startswith("admin:")] for seen in runs)
     assert len(first) >= 50

@@ -5,7 +5,7 @@ Leaving most features out of each run finds more bugs than having all in every o
 
 import random
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any, Final, NamedTuple
 
 from tracegen.core.errors import HarnessError
@@ -165,8 +165,6 @@ class Setup:
     seed: int
     nodes: int = 1
     features: tuple[str, ...] = ()
-    favoured: tuple[str, ...] = field(default=(), repr=False)
-    """Operations that the generator draws more often, late in a long run."""
 
     @classmethod
     def draw(cls, seed: int, nodes: int) -> "Setup":

@@ -4,13 +4,14 @@ import importlib
 import pkgutil
 import random
 import re
+from collections.abc import Callable, Iterator, Sequence
 from itertools import accumulate
 from typing import Any, Final
 
 from tracegen.systems.amberio.model.oracle import predict
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Step
+from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Step
 from tracegen.systems.amberio.sequences import draws
 from tracegen.systems.amberio.sequences.clients.s3 import operation_model
 from tracegen.systems.amberio.sequences.clients.signatures import CHUNKED
@@ -27,26 +28,36 @@ ATOMIC: Final = (
     re.compile("iceberg:(AppendRows|CommitTransaction|LoadTable)"),
 )
 """Sets of operations that are linearizable among each other: each takes effect in one register or transaction."""
-FAVOURED_FROM: Final = 250
-FAVOURED_SHARE: Final = 0.4
-"""Of the steps from that one on, by which the features of a run have been used."""
+STEPS: Final = 250
 CONCURRENT_SHARE: Final = 0.3
 KEPT_SHARE: Final = 0.5
 """Of the steps that the model refuses."""
 KEPT_IF_ABSENT_SHARE: Final = 0.1
 """The same if what they name does not exist, which is true of most steps early in a run."""
 
+Steps = Sequence[Step]
+"""One step, or several concurrent ones."""
+
 
 class Generator:
     """`used` has the features that each step exercises, by its number."""
 
-    def __init__(self, setup: Setup) -> None:
+    def __init__(self, setup: Setup, count: int = STEPS) -> None:
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
         self.used: dict[int, set[str]] = {}
+        self._count = count
         self._postponed: list[str] = []
         factors = {name: random.Random(f"{setup.seed}/{name}").choice((0.4, 1, 1, 2.5)) for name in self.operations}
-        self._favoured = list(setup.favoured)
         self._weights = list(accumulate(DRAWS[name].weight * factor for name, factor in factors.items()))
+
+    def sequence(self, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
+        """All steps of a run. `state` returns the model's state after those so far."""
+        while len(self.used) < self._count:
+            yield self.steps(state(), rng)
+
+    def any_operation(self, rng: random.Random) -> str:
+        """One of the run's operations, by their weights."""
+        return rng.choices(self.operations, cum_weights=self._weights)[0]
 
     def steps(self, state: State, rng: random.Random) -> list[Step]:
         """The next step, or several concurrent ones."""
@@ -57,32 +68,25 @@ class Generator:
 
     def _next(self, state: State, rng: random.Random, rival: Step | None = None) -> Step:
         while True:
-            (operation,) = rng.choices(self.operations, cum_weights=self._weights)
-            if self._is_favouring and rng.random() < FAVOURED_SHARE:
-                operation = rng.choice(self._favoured)
+            operation = self.any_operation(rng)
             if self._postponed and not rival:
                 operation = self._postponed.pop()
             if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
                 continue
             draw = Draw(rng, state, rival)
             try:
-                step = self._step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
+                step = self.draw_step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
             except Prerequisite as first:
                 self._postponed += [operation, str(first)]
                 continue
             if rival and draw.uses("concurrency", 1.0):
                 step = step.but(is_concurrent=True)
             if (not rival or _may_race(step)) and _is_kept(draw, step):
-                if step.api == "operator" and self._is_favouring and operation in self._favoured:
-                    self._favoured.remove(operation)  # actions take long
                 self.used[step.number] = draw.used
                 return step
 
-    @property
-    def _is_favouring(self) -> bool:
-        return bool(self._favoured) and len(self.used) >= FAVOURED_FROM
-
-    def _step(self, draw: Draw, operation: str) -> Step:
+    def draw_step(self, draw: Draw, operation: str) -> Step:
+        """A candidate for the next step, which may succeed or fail. Raises Prerequisite."""
         drawn, (api, name) = DRAWS[operation], operation.split(":")
         draw.uses(drawn.feature, 1.0)
         arguments = dict(drawn.parameters(draw))
@@ -94,8 +98,6 @@ class Generator:
             arguments |= _of_any_s3_request(draw, name)
         if not is_read(name) and draw.uses("retries", 0.25):
             arguments["is_repeated"] = True
-        if operation in self._favoured and draw.maybe(0.4):
-            draw.account = draw.pick(*ACCOUNTS, ANONYMOUS)
         return Step(len(self.used) + 1, caller(draw), operation, **arguments)
 
 

@@ -2,7 +2,7 @@
 
 import tempfile
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -13,15 +13,16 @@ from tracegen.systems.amberio.model.oracle import Observation
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.system import SequenceSystem
-from tracegen.systems.amberio.sequences.workload import STEPS, as_test, kind_of
+from tracegen.systems.amberio.sequences.workload import as_test, kind_of
 
 SHRINK_RUNS_MAX: Final = 300
 
 
 @dataclass(frozen=True)
 class SequenceResult:
-    """`failure` is "" if all was as the model says. `used` has the features of each generated step, by its number."""
+    """`failure` is "" if all was as the model says."""
 
     setup: Setup
     steps: Sequence[Step]
@@ -29,7 +30,6 @@ class SequenceResult:
     kind: object
     observed: Sequence[Observation]
     counts: Counter[str]
-    used: Mapping[int, set[str]]
 
     def as_test(self) -> str:
         """The source of a test that fails in the same way."""
@@ -37,18 +37,17 @@ class SequenceResult:
 
 
 def run_sequence(
-    setup: Setup, steps: Sequence[Step] | int = STEPS, run_paths: RunPaths | None = None
+    setup: Setup, steps: Sequence[Step] | Generator | None = None, run_paths: RunPaths | None = None
 ) -> SequenceResult:
-    """Take these steps, or generate this many. Without `run_paths`, the run's directory is not kept."""
+    """Take these steps, or generated ones. Without `run_paths`, the run's directory is not kept."""
     if run_paths is None:
         with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
             return run_sequence(setup, steps, RunPaths(Path(scratch)))
+    steps = Generator(setup) if steps is None else steps
     workload, problems = SequenceSystem.of(setup).simulate(setup, steps, run_paths)
     driver, failure = workload.driver, "\n".join(problems[:3])
     kind = workload.kind or kind_of(failure.strip().rpartition("\n")[2])
-    return SequenceResult(
-        setup, driver.taken, failure, kind, driver.requests.observed, driver.requests.counts, workload.generator.used
-    )
+    return SequenceResult(setup, driver.taken, failure, kind, driver.requests.observed, driver.requests.counts)
 
 
 def replay(setup: Setup, *steps: Step) -> None:

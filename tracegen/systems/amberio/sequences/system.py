@@ -24,9 +24,10 @@ from tracegen.runner.run import execute
 from tracegen.systems.amberio.archive.s3 import ProxiedArchive
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Setup, merged
+from tracegen.systems.amberio.sequences.generator import STEPS, Generator
 from tracegen.systems.amberio.sequences.real import RealDeployment
 from tracegen.systems.amberio.sequences.simulated import SimDeployment
-from tracegen.systems.amberio.sequences.workload import STEPS, SequenceWorkload
+from tracegen.systems.amberio.sequences.workload import SequenceWorkload
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.system import Amberio
@@ -94,7 +95,7 @@ class SequenceSystem(Amberio):
             assert isinstance(context.cluster, RealCluster)
             self._deployment = RealDeployment(self._setup, context.cluster, self._paths)
             self._deployment.cluster_secret = self._secret
-            return [SequenceWorkload(self._deployment, context, int(self.options["steps"]))]
+            return [SequenceWorkload(self._deployment, context, Generator(self._setup, int(self.options["steps"])))]
 
         return Suite(workloads, [verify])
 
@@ -111,7 +112,7 @@ class SequenceSystem(Amberio):
         return merged(super().config_of(node), self._deployment.sections_of(node))
 
     def simulate(
-        self, setup: Setup, steps: Sequence[Step] | int, run_paths: RunPaths
+        self, setup: Setup, steps: Sequence[Step] | Generator, run_paths: RunPaths
     ) -> tuple[SequenceWorkload, list[str]]:
         """Run in the simulator, in this process. Returns the finished workload, and all problems."""
         made: list[SequenceWorkload] = []
@@ -142,7 +143,8 @@ def simulate_system(
     if system.mutants != mutants_here():
         call_with(system.mutants, simulate_system, system, scenario, run_paths, None)
     else:
-        _, problems = system.simulate(system.setup(scenario.seed), int(system.options["steps"]), run_paths)
+        setup = system.setup(scenario.seed)
+        _, problems = system.simulate(setup, Generator(setup, int(system.options["steps"])), run_paths)
         if not run_paths.run.exists():
             raise HarnessError("\n".join(problems))
     return read_report(run_paths)

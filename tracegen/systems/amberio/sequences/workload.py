@@ -13,9 +13,8 @@ from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sequences.driver import Driver
 from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.generator import Generator
+from tracegen.systems.amberio.sequences.generator import Generator, Steps
 
-STEPS: Final = 250
 TEST_FILE: Final = "test_sequence.py"
 _IMPORTS: Final = """\
 from tracegen.systems.amberio.model.rules.select import Records
@@ -26,12 +25,11 @@ from tracegen.systems.amberio.sequences.run import replay
 
 
 class SequenceWorkload(Workload):
-    """Takes these steps, or generates this many. It ends at the first `failure`, whose `kind` names the cause."""
+    """Takes these steps, or those of a generator. It ends at the first `failure`, whose `kind` names the cause."""
 
-    def __init__(self, deployment: Deployment, context: RunContext, steps: Sequence[Step] | int) -> None:
+    def __init__(self, deployment: Deployment, context: RunContext, steps: Sequence[Step] | Generator) -> None:
         self.setup = deployment.setup
         self.driver = Driver(deployment, context)
-        self.generator = Generator(self.setup)
         self.failure = ""
         self.kind: object = None
         self._steps = steps
@@ -39,7 +37,7 @@ class SequenceWorkload(Workload):
 
     async def run(self, phase: LoadPhase) -> None:
         try:
-            for concurrent in self._generated(self._steps) if isinstance(self._steps, int) else _grouped(self._steps):
+            for concurrent in self._sequence():
                 await self.driver.take(concurrent)
             await self.driver.finish()
         except Mismatch as error:
@@ -60,10 +58,10 @@ class SequenceWorkload(Workload):
             "history_checked_by": "the reference model",
         }
 
-    def _generated(self, count: int) -> Iterator[Sequence[Step]]:
-        rng = random.Random(f"{self.setup.seed}/steps")
-        while len(self.driver.taken) < count:
-            yield self.generator.steps(self.driver.state, rng)
+    def _sequence(self) -> Iterator[Steps]:
+        if isinstance(self._steps, Generator):
+            return self._steps.sequence(lambda: self.driver.state, random.Random(f"{self.setup.seed}/steps"))
+        return _grouped(self._steps)
 
 
 def as_test(setup: Setup, steps: Sequence[Step]) -> str:
@@ -77,7 +75,7 @@ def kind_of(failure: str) -> str:
     return re.sub(r"\d", "", failure)[:50]
 
 
-def _grouped(steps: Sequence[Step]) -> Iterator[Sequence[Step]]:
+def _grouped(steps: Sequence[Step]) -> Iterator[Steps]:
     """A step whose predecessor was left out is concurrent with nothing before it."""
     first = 0
     for at, step in enumerate(steps[1:], start=1):
