@@ -1,8 +1,8 @@
 """Queries over many registers, merged from the disks of a node; and the two indexes that callers maintain.
 
-A query runs in each disk's reader thread. It sees the last commit, and does not wait for steps in flight. Paths are in
-byte order. Where omitting a path would be wrong, as in a list, a query fails with any one disk; those for background
-tasks skip disks that are out of service.
+A query runs in each disk's reader thread. It sees the last commit; those for lists return once reads see it, too. Paths
+are in byte order. Where omitting a path would be wrong, as in a list, a query fails with any one disk; those for
+background tasks skip disks that are out of service.
 """
 
 import asyncio
@@ -98,7 +98,9 @@ class Queries:
     async def at(self, paths: Sequence[str]) -> Rows:
         """The registers of those paths that have one, without bodies; for tombstones only the ballots."""
         pages = await self._by_path(paths, str, lambda own, view: view.at(own, self._advanced.scan_bytes_max))
-        return Rows([row for page in pages for row in page.registers], any(page.has_more for page in pages))
+        rows = Rows([row for page in pages for row in page.registers], any(page.has_more for page in pages))
+        await self._await_published(rows)
+        return rows
 
     async def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
         """The next tombstones and delete markers that are not known to be on a write quorum, with their ballots."""
@@ -106,7 +108,10 @@ class Queries:
 
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
         """The paths of those deletions that are not accepted here at these ballots."""
-        return list(chain(*await self._by_path(deletions, _PATH, lambda own, view: view.lacking(own))))
+        lacking = list(chain(*await self._by_path(deletions, _PATH, lambda own, view: view.lacking(own))))
+        paths = set(lacking)
+        await self._await_published(Rows([], False, deletions=[each for each in deletions if each[0] not in paths]))
+        return lacking
 
     async def agree_on_deletions(self, agreed: Sequence[tuple[str, Ballot]]) -> None:
         """Record that these are on a write quorum, so that `scan` skips them until the path accepts something new."""
@@ -212,6 +217,11 @@ class Queries:
 
         pages = await self._disks.gather(map(of_disk, self._disks.all))
         return pages[0] if len(pages) == 1 else merged([unpacked(page) for page in pages], scan.limit)
+
+    async def _await_published(self, rows: Rows) -> None:
+        """A list counts these rows towards a quorum, so a later read must see them."""
+        for disk in self._disks.all:
+            await self._registers.await_published(disk, "", rows)
 
     async def _walk(self, read: Callable[[View], RowPage]) -> RowPage:
         async def of_disk(disk: DataDisk) -> RowPage:

@@ -23,6 +23,7 @@ from impl.model import (
 )
 from impl.protocol import events
 from impl.protocol.acceptor import Step
+from impl.storage.listing import unpacked
 from impl.storage.steps import Committed, encode_event
 from tracegen.systems.amberio.targets.store.machine import StoreProcess
 from tracegen.systems.amberio.targets.store.model import PATHS, FloorModel, PendingStep
@@ -171,6 +172,23 @@ class RegisterCalls:
             model.expect(is_right, f"{path!r} is read as {seen!s:.200}, after {model.history[path][first]!s:.200}")
             model.expect(path in self._process.trace.touched, f"a read of {path!r} is not noted in the trace")
             model.counts["reads"] += 1
+
+    async def query(self) -> None:
+        """The queries of lists show only steps that are answered: a later read could miss any other."""
+        model, queries = self._model, self._store.queries
+        firsts = {path: len(rows) - 1 for path, rows in model.history.items()}
+        async with self._process.may_fail():
+            if (name := self._rng.choice(("scan", "scan_objects", "at", "lacking"))) == "lacking":
+                asked = {job.path: job.step.register.accepted for job in self.pending if job.step}
+                lacking = await queries.lacking(list(asked.items()))
+                shown = [each for each in asked.items() if each[0] not in lacking]
+            else:
+                scan = partial(getattr(queries, name), "", None, len(PATHS), with_heads=True)
+                rows = unpacked(await (queries.at(PATHS) if name == "at" else scan()))
+                shown = [*rows.deletions, *((path, row.accepted) for path, row in rows.registers)]
+            for path, ballot in shown:
+                answered = [row.accepted for row in model.history[path][firsts[path] :] if row]
+                model.expect(not ballot or ballot in answered, f"{name} shows {path!r} at {ballot}, not at {answered}")
 
     async def await_steps(self) -> None:
         before = list(self.pending)

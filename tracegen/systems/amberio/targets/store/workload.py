@@ -83,6 +83,7 @@ class StoreWorkload:
         calls, weights = list(self._calls), list(self._calls.values())
         await asyncio.gather(
             *(self._keep_calling(lambda: self._rng.choices(calls, weights)[0](), CALLS) for _ in range(CALLERS)),
+            self._keep_calling(self._registers.query, 2 * CALLS),
             self._keep_calling(self._parts.call, 3 * CALLS),
             self._keep_calling(lambda: self._rng.choice((self._marks.keep, self._records.remember))(), 2),
         )
