@@ -49,4 +49,5 @@ FORGERIES: Final = {
 def put_forged(request: Request) -> None:
     genuine = Request(request.state, Step(0, ROOT, "s3:PutObject", Bucket=request["Bucket"], Key="forged", Body=BODY))
     genuine.errors = request.errors = [FORGERIES[request["Forgery"]]]
+    genuine.optional_errors = request.optional_errors
     genuine.apply()

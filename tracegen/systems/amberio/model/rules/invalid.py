@@ -147,7 +147,10 @@ def refuse(request: Request) -> None:
     """The errors of the valid request may come first, and a wrong parameter may need a right of its own."""
     name, step = request["name"], request.step
     request.errors += [error for *case, error in INVALID_INPUTS if case == [name, request["wrong"]]]
-    valid = Request(request.state, Step(step.number, step.caller, f"s3:{name}", **request["valid"]))
+    parameters = request["valid"]
+    if any(each.startswith("SSECustomer") for each in request["wrong"]):  # a bucket may block SSE-C, even for root
+        parameters = {**parameters, "SSECustomerKey": 32 * "a"}
+    valid = Request(request.state, Step(step.number, step.caller, f"s3:{name}", **parameters))
     valid.try_apply()
     request.errors += valid.errors + valid.optional_errors
     request.check(step.caller != ANONYMOUS or "ResponseContentType" not in request["wrong"], _REQUEST)
