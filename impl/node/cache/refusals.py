@@ -140,19 +140,23 @@ class ArchiveQuarantine:
         return register.generation
 
     async def retry_due(self) -> None:
-        """Retry all that this node has to ship, until the archive is in trouble. Raises InternalError."""
+        """Retry all that this node has to ship, until the archive is in trouble. Raises InternalError.
+
+        The rest is only probed. Another node may have shipped it: its report can get lost, and one that is no replica
+        sends none.
+        """
         after = ""
         while page := await self._store.queries.quarantined(after, self._advanced.job_page_rows):
             for path, why in page:
                 is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
-                if is_ours and not why.is_dropped and not await self._is_over(path):
+                if not await self._is_over(path, may_send=is_ours and not why.is_dropped):
                     return
             after = page[-1][0]
 
-    async def _is_over(self, path: str) -> bool:
+    async def _is_over(self, path: str, may_send: bool) -> bool:
         """Retry a path that was quarantined. False if the archive or the cluster is in trouble, so others must wait."""
         try:
-            await self._shipper.ship(path)
+            shipped = await self._shipper.ship(path, may_send)
         except ArchiveError as error:
             return isinstance(error, ObjectRefused) or await self._takes_writes()
         except AmberioError as error:
@@ -160,5 +164,6 @@ class ArchiveQuarantine:
         except Exception:  # that may be why it was quarantined, and must not block the paths after it
             log.exception("not shipped", path=path)
             return True
-        log.info("the archive accepted a quarantined object", path=path)
+        if shipped is not None:
+            log.info("the archive accepted a quarantined object", path=path)
         return True
