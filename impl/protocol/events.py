@@ -356,7 +356,7 @@ class Recall(Event, frozen=True, tag="Recall", kw_only=True):
 class Probe(Event, frozen=True, tag="Probe", kw_only=True):
     """A node that knows the head, chosen at `accepted`, checks what the archive holds.
 
-    `found_generation` is 0 for an object that this cluster did not write.
+    `found_generation` is 0 for an object that this cluster is not known to have written.
     """
 
     accepted: Ballot

@@ -50,12 +50,15 @@ def write_of(head: Head) -> str:
     return f"{crc32(f'{write_id} {head.updated_at_ms}'.encode(errors='replace')):08x}"
 
 
-def as_ours(head: Head, seen: Seen) -> Seen:
-    """`seen`, or the same object as foreign if it cannot come from this register; `head` was read after the probe.
+def as_ours(head: Head, seen: Seen, archived: int = 0) -> Seen:
+    """`seen`, or the same object as foreign if it may not come from this register; `head` was read after the probe.
 
     Only chosen heads are shipped, and a read is not older than what was chosen before it. So a generation above the
     head's, or another head of the same generation, comes from an earlier cluster of the same name that lost its data.
+    So may a lower generation, unless one was recorded as `archived` before the probe. It is replaced in either case.
     """
+    if 0 < seen.generation < head.generation and not archived:
+        return Seen(True, 0, seen.etag)
     is_other = seen.head_etag != (head.etag or "") or seen.write not in ("", write_of(head))
     if seen.generation > head.generation or (seen.generation == head.generation and is_other):
         return Seen(True, 0, seen.etag)

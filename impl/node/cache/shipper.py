@@ -180,14 +180,14 @@ class Shipper:
 
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the archive holds for this head; None if there is a newer head, which must be read first."""
-        await self._registers.read(path)  # traces the register as this incarnation found it
+        register = await self._registers.read(path)  # also traces the register as this incarnation found it
         seen = await self._seen(path)
         if seen.generation > head.generation:
             # read after the probe: whatever the archive holds was chosen before
             newest = await self._reader.known(path)
             if newest.head is None or newest.head.generation != head.generation:
                 return None
-        seen = as_ours(head, seen)
+        seen = as_ours(head, seen, register.archived)
         event = self._tracer.emit(
             events.Probe(
                 path=path,

@@ -59,6 +59,12 @@ def test_an_object_of_an_earlier_cluster_counts_as_foreign(head: Head, seen: See
 
 
 @given(heads)
+def test_an_older_object_is_ours_only_once_a_shipment_is_on_record(older: Head) -> None:
+    head, seen = msgspec.structs.replace(older, generation=older.generation + 1), Seen(True, older.generation, "etag")
+    assert [as_ours(head, seen, archived).generation for archived in (0, 1)] == [0, older.generation]
+
+
+@given(heads)
 def test_the_same_bytes_in_the_same_generation_are_ours_only_if_the_same_write_made_them(head: Head) -> None:
     def classified(write: str) -> int:
         return as_ours(head, Seen(True, head.generation, "etag", "", head.etag or "", write)).generation
