@@ -88,6 +88,7 @@ def put_during_outage(request: Request) -> None:
     request.require(state.is_shipped(request["Bucket"]) and "directory_archive" not in state.features, "no route")
     request.require("lifecycle" not in bucket_of(request).settings, "it might expire before it is shipped")
     request.inner("s3:PutObject", **request.step.arguments).apply()
+    request.check(not request.optional_errors, "the write might be refused")
 
 
 # -- the log
