@@ -52,11 +52,15 @@ class SequenceWorkload(Workload):
         return [self.failure] if self.failure else []
 
     def report_fields(self) -> Mapping[str, object]:
-        has_epochs = any(b'"event":"Enter"' in file.read_bytes() for file in self._paths.traces.glob("*.ndjson"))
-        return {
-            "manifest": MEMBERSHIP_MANIFEST_NAME if has_epochs else MANIFEST_NAME,
-            "history_checked_by": "the reference model",
-        }
+        """Without epochs, the spec takes each node with a trace for a member. So those of spares are removed."""
+        fields, founders = {"history_checked_by": "the reference model"}, self.setup.shape.founders
+        files = list(self._paths.traces.glob("*.ndjson"))
+        if any(b'"event":"Enter"' in file.read_bytes() for file in files):
+            return {**fields, "manifest": MEMBERSHIP_MANIFEST_NAME}
+        for file in files:
+            if file.name.partition(".")[0] not in founders:
+                file.unlink()
+        return {**fields, "manifest": MANIFEST_NAME, "nodes": founders}
 
     def _sequence(self) -> Iterator[Steps]:
         if isinstance(self._steps, Generator):
