@@ -129,7 +129,7 @@ def list_owners(request: Request) -> list[Document]:
 def owner(request: Request) -> Document:
     request.require(principal_of(request).is_root, DENIED)
     request.check(request["Owner"] in (None, *ACCOUNTS), INVALID)
-    bucket = request.require(request.state.buckets.get(request["Bucket"]), "404 NoSuchBucket")
+    bucket = request.require(request.state.buckets.get(request["Bucket"]), NOT_FOUND)
     if request["Owner"]:
         _give(bucket, request["Owner"])
     return _owned(bucket)
