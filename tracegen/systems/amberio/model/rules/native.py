@@ -27,7 +27,9 @@ def put_blob(request: Request) -> Document:
     version = versions.new_version(plain, bucket)
     etag = f'"{hashlib.md5(body).hexdigest()}"' if version.encryption else request.chosen("ETag")
     version = versions.write(plain, bucket, key, replace(version, body=body, etag=etag, checksum=None))
-    bucket.generations[key] = request.chosen("Generation")
+    may_be_resealed = "key_rotation" in request.state.features and any(each.encryption for each in bucket.objects[key])
+    if not may_be_resealed:  # a rotation, even one in progress, makes a new generation
+        bucket.generations[key] = request.chosen("Generation")
     response = {**_written(bucket, key), "slot_id": ANY, "etag": etag, "size_bytes": len(body)}
     return response if version.id == NULL else response | {"version": version.id, "blob_id": PRESENT}
 
