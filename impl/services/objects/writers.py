@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from impl.config.apis import RuleSettings
 from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
-from impl.model import NULL_VERSION, Applied, Attributes, Head, Stored, WholeBody, with_attribute
+from impl.model import NULL_VERSION, WHOLE_OBJECT, Applied, Attributes, Head, Stored, WholeBody, with_attribute
 from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
-from impl.protocol.change import NO_CONDITION, Condition, recorded
+from impl.protocol.change import NO_CONDITION, Change, Condition, recorded, resolved
 from impl.protocol.events import Operation
 from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.s3_errors import NoSuchVersion, PreconditionFailed
@@ -105,7 +105,10 @@ class _Writer:
         self, path: str, *, version: int = NULL_VERSION, bypass: bool = False, **terms: Unpack[_Terms]
     ) -> Written:
         make = partial(self._node.delete, path, version=version, bypass=bypass)
-        return await self._change("delete", path, make, terms)
+        change = Change("delete", version=version)
+        if version == WHOLE_OBJECT:  # it may add a delete marker, which is another event
+            change = resolved(change, await self._node.head(path))
+        return await self._change(change.operation, path, make, terms)
 
     def _retained(self, attributes: Attributes) -> Attributes:
         """The attributes with the default retention from now on, unless they have a retention. Raises NoQuorum."""

@@ -15,6 +15,7 @@ from impl.errors import AmberioError, OutcomeUnknown, Overloaded
 from impl.model import Stored
 from impl.node.interface import Written
 from impl.protocol.change import NO_CONDITION
+from impl.services.objects.versions import delete_current
 from impl.services.objects.writers import Writers
 from impl.services.outbox import ABANDON_MS, UNCONFIRMED_MAX, Origin
 from impl.services.rules.bucket import Bucket, Documents
@@ -95,5 +96,19 @@ def test_a_full_outbox_refuses_a_change_before_it_is_made(fate: str, least: int)
                     await node.change(fate)
         assert len(await node.writers.outboxes.update(PATH)) >= least
         assert await node.abandon_all() == node.made
+
+    asyncio.run(steps())
+
+
+@pytest.mark.parametrize(("versioned", "event"), [(False, "Delete"), (True, "DeleteMarkerCreated")])
+def test_a_delete_without_versioning_is_reported_as_what_it_did(versioned: bool, event: str) -> None:
+    removals = NotificationConfiguration((Subscription("id", "hook", event=("s3:ObjectRemoved:*",)),))
+    bucket = Bucket("bucket", 0, "owner", "region", documents=Documents(notification=removals))
+
+    async def steps() -> None:
+        node, empty = Fated(), Stored(b"", (), 0, "answered")
+        await node.write(PATH, empty, condition=NO_CONDITION, write_id=None, content_type="", versioned=versioned)
+        await delete_current(node.writers.into(bucket, Origin("")), bucket, PATH, condition=NO_CONDITION, write_id=None)
+        assert [entry.event for entry in await node.writers.outboxes.update(PATH)] == [f"ObjectRemoved:{event}"]
 
     asyncio.run(steps())
