@@ -62,7 +62,7 @@ def all_goals() -> dict[str, list[Goal]]:
 def reached_by(result: SequenceResult, used_by: Mapping[int, set[str]]) -> Iterator[Goal]:
     """A feature counts if it is configured, or once a step that uses it has succeeded."""
     used = configured(result.setup)
-    for step, reply, _ in result.observed:
+    for step, reply, *_ in result.observed:
         if not reply.error or step.api == "invalid":  # which is meant to fail
             used |= used_by.get(step.number, set())
         if not reply.error:

@@ -38,6 +38,7 @@ class Observation(NamedTuple):
     step: Step
     reply: Reply
     unknown: int = 0
+    invocation: int = 0
 
 
 def predict(state: State, step: Step, attempt: str = "") -> Prediction:
@@ -91,7 +92,7 @@ class Oracle:
                 yield step
 
     def _orders(self, state: State, pending: Mapping[int, Observation]) -> Iterator[State]:
-        for at, (step, reply, unknown) in pending.items():
+        for at, (step, reply, unknown, _) in pending.items():
             others = {other: each for other, each in pending.items() if other != at}
             last = step.but(is_repeated=True) if unknown else step  # rules see that it may be a retry
             if (after := self._after(state, last, reply)) is not None:
@@ -124,6 +125,13 @@ class Oracle:
             text = f"response{differs}"
         self._mismatches.append(Mismatch(step, text))
         return None
+
+
+def check_late_retry(state: State, first: Observation, reply: Reply) -> None:
+    """Even after a later write, a retry names the version that the first attempt made. Raises Mismatch."""
+    found, made = (each.error or [*map(each.document.get, ("ETag", "VersionId"))] for each in (reply, first.reply))
+    if found != made and not _is_applied_anew(state, first.step, reply):
+        raise Mismatch(first.step, f"the result of a late retry is {found}; predicted: {made}")
 
 
 def _is_applied_anew(state: State, step: Step, reply: Reply) -> bool:

@@ -13,6 +13,7 @@ from tracegen.systems.amberio.model.volumes import BlockVolume
 NULL: Final = "null"
 """The id of a version that was written while versioning was not enabled."""
 REGION: Final = "us-east-1"
+INLINE_BYTES_MAX: Final = 64 * 1024
 PART_BYTES_MIN: Final = 5
 """The setting `s3.part_bytes_min`."""
 MASTER_KEYS: Final = ("default", "payroll")

@@ -32,6 +32,7 @@ class Deployment(ABC):
 
     cluster_secret: str
     _run_paths: RunPaths
+    _skew_s = 0
 
     def __init__(self, setup: Setup, cluster: Cluster) -> None:
         self.setup = setup
@@ -48,8 +49,8 @@ class Deployment(ABC):
         """The time on the nodes' wall clocks, in seconds since 1970."""
 
     @abstractmethod
-    def pass_days(self, days: int) -> None:
-        """Set all wall clocks ahead."""
+    def set_clock(self, node: str, ahead_s: int = 0) -> None:
+        """Set a node's wall clock to `now_s`, or ahead of it."""
 
     @abstractmethod
     def configure(self, node: str, sections: Sections) -> None:
@@ -66,6 +67,16 @@ class Deployment(ABC):
     @abstractmethod
     async def reseed_log(self) -> None:
         """Empty the log, and do what `amberio log reseed` does. All nodes are stopped."""
+
+    def pass_days(self, days: int) -> None:
+        """Set all wall clocks ahead."""
+        self._skew_s += days * DAY_S
+        for node in self.cluster.nodes:
+            self.set_clock(node)
+
+    async def follower_headers(self) -> Mapping[str, str]:
+        """What makes a follower of the log read the present."""
+        return {}
 
     async def lose_all_disks(self, node: str) -> None:
         """Empty every disk of a stopped node. Its traces go, too: those of a new cluster do not continue them."""

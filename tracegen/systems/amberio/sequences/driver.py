@@ -14,8 +14,8 @@ from tracegen.core.workload import RunContext
 from tracegen.faults.inject import inject
 from tracegen.faults.registry import NEMESES
 from tracegen.faults.schedule import PlannedFault
-from tracegen.systems.amberio.model.oracle import Mismatch, Observation, Oracle, predict
-from tracegen.systems.amberio.model.request import RULES
+from tracegen.systems.amberio.model.oracle import Mismatch, Observation, Oracle, check_late_retry, predict
+from tracegen.systems.amberio.model.request import RULES, is_read
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
@@ -30,6 +30,7 @@ THINK_S: Final = 0.1
 """The pause between steps during an operator action, so that they meet all its phases."""
 HEALED_S: Final = 3.0
 """By then, replicas have found a write that only one of them had accepted."""
+WRITES: Final = ("s3:PutObject", "s3:CopyObject", "s3:CompleteMultipartUpload")
 LINKS, MACHINES, ACTION = "links", "machines", "action"
 """The kinds of work in the background. There is at most one of each, and never both of the last two."""
 
@@ -45,6 +46,7 @@ class Driver:
         shape, features = deployment.setup.shape, frozenset(deployment.setup.features)
         self._oracle = Oracle(State(features, shape.founders, founders=shape.founders, factor=shape.factor))
         self._background: dict[str, asyncio.Task[None]] = {}
+        self._last_write: Observation | None = None
 
     @property
     def state(self) -> State:
@@ -54,6 +56,8 @@ class Driver:
     async def take(self, concurrent: Sequence[Step]) -> None:
         """Execute one step, or several at once, and wait for the jobs that they cause."""
         self.taken += concurrent
+        if not all(each.operation in WRITES or is_read(each.name) for each in concurrent):
+            self._last_write = None
         if action := self._background.get(ACTION):
             must_end = action.done() or any(map(awaits_action, concurrent))
             await (self._join(ACTION) if must_end else asyncio.sleep(THINK_S))
@@ -78,6 +82,8 @@ class Driver:
     async def _request(self, concurrent: Sequence[Step]) -> None:
         self.deployment.targets.is_paused = True
         observed = await self._observe(concurrent)
+        if "retries" in self.state.features and len(observed) == 1 and observed[0].step.operation in WRITES:
+            await self._retry_last_write(observed[0])
         self.deployment.targets.is_paused = False
         if not all(RULES[each.step.operation].is_read for each in observed):
             await self._await_jobs(concurrent[0])
@@ -88,6 +94,17 @@ class Driver:
                 await asyncio.sleep(HEALED_S)
             for step in self._oracle.distinguishing_reads():
                 await self._observe([step])
+        if sum(not is_read(each.name) for each in concurrent) > 1:  # before a later write hides a lost update
+            for step in self._oracle.read_back():
+                if all(step.parameters.get(it) == concurrent[0].parameters.get(it) for it in ("Bucket", "Key", "name")):
+                    await self._observe([step])
+
+    async def _retry_last_write(self, newer: Observation) -> None:
+        """A retry may arrive after the next write, and must change nothing. An object that has expired forgets it."""
+        last, self._last_write = self._last_write, newer
+        if last and not last.reply.error and not {"lifecycle", "collection"} <= self.state.features:
+            again = await self.requests.execute(last.step, self.state, invocation=last.invocation)
+            check_late_retry(self.state, last, again.reply)
 
     async def _observe(self, concurrent: Sequence[Step]) -> list[Observation]:
         async def execute(step: Step) -> None:

@@ -82,7 +82,9 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- clients and faults
     "retries": Feature(),
     "concurrency": Feature(0.6),
+    "locality": Feature(0.3),
     "faults": Feature(0.8, nodes_min=3),
+    "full_disks": Feature(0.2, nodes_min=3),
     # -- objects
     "versioning": Feature(0.6),
     "uploads": Feature(0.5),
@@ -137,6 +139,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "write_back": Feature(0.7, is_configured=True, needs=("archive",), excludes=("write_through",)),
     "eviction": Feature(0.6, is_configured=True, needs=("archive",)),
     "log_tier": Feature(0.4, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
+    "log_follower": Feature(0.4, {"log": {"followers": ["n3"]}}, is_configured=True, needs=("log_tier",), nodes_min=3),
     "archive_faults": Feature(needs=("archive",), excludes=("directory_archive",)),
     "backups": Feature(),
     # a rebuild loses the catalog, and would leave a bucket whose objects the model does not have
@@ -146,6 +149,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "administration": Feature(),
     "key_rotation": Feature(0.3, {"encryption": {"rotation_grace_s": REQUEST_S + 1}}),
     "disk_backups": Feature(0.4, excludes=("archive",), shape=DURABLE),
+    "wrong_clocks": Feature(0.2, nodes_min=3),
     "repairs": Feature(nodes_min=3),
     "membership": Feature(nodes_min=3),
     "several_disks": Feature(0.15, is_configured=True, shape={**DURABLE, "disks_per_node": 2}),

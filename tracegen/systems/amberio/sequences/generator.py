@@ -23,13 +23,17 @@ for _module in pkgutil.iter_modules(draws.__path__):
     importlib.import_module(f"{draws.__name__}.{_module.name}")
 
 ATOMIC: Final = (
-    re.compile("s3:(Put|Get|Head|Delete)Object(Tagging|Acl|Retention|LegalHold)?"),
+    re.compile("(s3|grpc|native):(Put|Get|Head|Delete)(Object|Blob)(Stream|Tagging|Acl|Retention|LegalHold)?"),
     re.compile("s3:((Put|Get|Delete)(Bucket(Versioning|Tagging|Cors|Encryption)|ObjectLockConfiguration)|.*Resource)"),
     re.compile("iceberg:(AppendRows|CommitTransaction|LoadTable)"),
 )
 """Sets of operations that are linearizable among each other: each takes effect in one register or transaction."""
 STEPS: Final = 250
+FEW_FEATURES: Final = 6
+"""With so few, their requests get more weight, or plain puts and gets would fill the run."""
 CONCURRENT_SHARE: Final = 0.3
+EVEN_SHARE: Final = 0.7
+"""Of the rivals of a step, which are drawn without weights, so that rare operations race too."""
 KEPT_SHARE: Final = 0.5
 """Of the steps that the model refuses."""
 KEPT_IF_ABSENT_SHARE: Final = 0.1
@@ -47,7 +51,11 @@ class Generator:
         self.used: dict[int, set[str]] = {}
         self._count = count
         self._postponed: list[str] = []
+        self._recent: dict[str, Any] = {}
         factors = {name: random.Random(f"{setup.seed}/{name}").choice((0.4, 1, 1, 2.5)) for name in self.operations}
+        if len(setup.features) <= FEW_FEATURES:
+            requests = (name for name in factors if DRAWS[name].feature and not name.startswith(("operator", "fault")))
+            factors |= {name: 3 * factors[name] for name in requests}
         self._weights = list(accumulate(DRAWS[name].weight * factor for name, factor in factors.items()))
 
     def sequence(self, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
@@ -68,12 +76,12 @@ class Generator:
 
     def _next(self, state: State, rng: random.Random, rival: Step | None = None) -> Step:
         while True:
-            operation = self.any_operation(rng)
+            operation = rng.choice(self.operations) if rival and rng.random() < EVEN_SHARE else self.any_operation(rng)
             if self._postponed and not rival:
                 operation = self._postponed.pop()
             if rival and not any(each.fullmatch(operation) and each.fullmatch(rival.operation) for each in ATOMIC):
                 continue
-            draw = Draw(rng, state, rival)
+            draw = Draw(rng, state, rival, self._recent)
             try:
                 step = self.draw_step(draw, operation if state.buckets or rival or draw.maybe() else "s3:CreateBucket")
             except Prerequisite as first:
@@ -83,6 +91,7 @@ class Generator:
                 step = step.but(is_concurrent=True)
             if (not rival or _may_race(step)) and _is_kept(draw, step):
                 self.used[step.number] = draw.used
+                self._recent |= step.parameters
                 return step
 
     def draw_step(self, draw: Draw, operation: str) -> Step:

@@ -15,7 +15,6 @@ from tracegen.core.errors import Lost
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node
-from tracegen.systems.amberio.model.steps import DAY_S
 from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_S, Sender
 from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
@@ -31,17 +30,14 @@ class RealDeployment(Deployment):
 
     def __init__(self, setup: Setup, cluster: RealCluster, run_paths: RunPaths) -> None:
         self._run_paths = run_paths
-        self._skew_s = 0
         self.log = ServedLog(run_paths.root / "ordered-log")
         super().__init__(setup, cluster)
 
     def now_s(self) -> float:
         return time.time() + self._skew_s
 
-    def pass_days(self, days: int) -> None:
-        self._skew_s += days * DAY_S
-        for node in self.cluster.nodes:
-            self.cluster.set_skew_ms(node, self._skew_s * 1000)
+    def set_clock(self, node: str, ahead_s: int = 0) -> None:
+        self.cluster.set_skew_ms(node, (self._skew_s + ahead_s) * 1000)
 
     def configure(self, node: str, sections: Sections) -> None:
         self.sections[node] = merged(self.sections[node], sections)

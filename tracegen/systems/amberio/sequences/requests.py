@@ -31,14 +31,17 @@ class Requests:
     def __init__(self, deployment: Deployment, recorder: Recorder) -> None:
         self._recorder = recorder
         self._deployment = deployment
-        self._invocations = count()
+        self._invocations = count(1)
         self.counts: Counter[str] = Counter()
         self.observed: list[Observation] = []
 
-    async def execute(self, step: Step, state: State, node: str = "") -> Observation:
-        """At this node, or at any member. Raises NotLearned; and Mismatch if the cluster stays unavailable."""
+    async def execute(self, step: Step, state: State, node: str = "", invocation: int = 0) -> Observation:
+        """At this node, or at any member; as a retry of an earlier `invocation`, or as a new one.
+
+        Raises NotLearned; and Mismatch if the cluster stays unavailable.
+        """
         parameters, key = self._resolved(dict(step.parameters), state.learned), self._key(step.caller, state.learned)
-        invocation, clock = next(self._invocations), asyncio.get_running_loop().time
+        invocation, clock = invocation or next(self._invocations), asyncio.get_running_loop().time
         unknown, attempts, end_s = 0, count(), clock() + UNAVAILABLE_S_MAX
         self.counts["operations"] += 1
         while True:
@@ -62,7 +65,7 @@ class Requests:
                 continue
             self._record(step, sender.node, invoke_us, "failed" if reply.error else "ok", reply.error)
             if unknown or not step.is_repeated:
-                self.observed.append(Observation(step, reply, unknown))
+                self.observed.append(Observation(step, reply, unknown, invocation))
                 return self.observed[-1]
             unknown = 1
 

@@ -18,7 +18,6 @@ from tracegen.core.cluster import ArchiveEntry, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.state import State
-from tracegen.systems.amberio.model.steps import DAY_S
 from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
 from tracegen.systems.amberio.scripting import expect, send_once
 from tracegen.systems.amberio.sequences.clients.internal import send_proved
@@ -47,7 +46,6 @@ class SimDeployment(Deployment):
     def __init__(self, setup: Setup, sim: Simulation, run_paths: RunPaths) -> None:
         self.setup = setup
         self._run_paths = run_paths
-        self._skew_s = 0
         settings = self._settings(setup.sections)
         cluster = SimCluster(
             setup.shape, run_paths, sim.loop, str(setup.seed), archive=setup.archive, settings=settings
@@ -70,10 +68,12 @@ class SimDeployment(Deployment):
     def now_s(self) -> float:
         return self.cluster.now_ms() / 1000 + self._skew_s
 
-    def pass_days(self, days: int) -> None:
-        self._skew_s += days * DAY_S
-        for node in self.cluster.nodes:
-            self.cluster.set_skew_ms(node, self._skew_s * 1000)
+    def set_clock(self, node: str, ahead_s: int = 0) -> None:
+        self.cluster.set_skew_ms(node, (self._skew_s + ahead_s) * 1000)
+
+    async def follower_headers(self) -> Mapping[str, str]:
+        has_follower = "log_follower" in self.setup.features
+        return {"x-amberio-min-seq": str((await self.tiers.log.marks()).last)} if has_follower else {}
 
     async def reseed_log(self) -> None:
         await self.tiers.reseed_log()
@@ -92,6 +92,7 @@ class SimDeployment(Deployment):
         one.later_bodies = one.settings.bodies
 
     async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
+        metadata = {**metadata, **await self.follower_headers()}
         if (one := self.cluster.sim_node(node)).is_dark or not one.is_serving:
             raise NotSent(f"{node} refuses connections")
         one.accept(call := SimCall(one.server, method, metadata, sent))

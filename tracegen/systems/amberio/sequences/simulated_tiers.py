@@ -1,5 +1,6 @@
 """The archive and the log behind a `SimDeployment`."""
 
+import asyncio
 import random
 from contextlib import ExitStack
 from pathlib import Path
@@ -20,6 +21,7 @@ from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 from tracegen.systems.amberio.sim.shared_log import SharedLog, SimLogClient
 
 SIZES: Final = LogSizes(part_bytes=60_000, block_bytes=8192)
+FOLLOWER_LAG_S: Final = 0.2
 
 
 class SimTiers:
@@ -63,4 +65,11 @@ class SimTiers:
             RemoteArchive(access, ArchiveLimits(), clock, rng),
             settings.archive.key_of(settings.log.prefix),
         )
-        return LogEnvironment(SimLogClient(self.log, node), archive, prefix, files, clock, rng, sizes=SIZES)
+        client = _LaggingClient if node in settings.log.followers else SimLogClient
+        return LogEnvironment(client(self.log, node), archive, prefix, files, clock, rng, sizes=SIZES)
+
+
+class _LaggingClient(SimLogClient):
+    async def wait(self, after: int, timeout_s: float) -> None:
+        await super().wait(after, timeout_s)
+        await asyncio.sleep(FOLLOWER_LAG_S)

@@ -27,10 +27,13 @@ def list_objects(request: Request) -> Document:
 def list_versions(request: Request) -> Document:
     bucket = authorized_bucket(request, "s3:ListBucketVersions")
     keys, common = _rolled_up(request, bucket.objects)
+    ids = [each.id for each in bucket.objects.get(request["KeyMarker"], ())]
+    listed_before = ids.index(request["VersionIdMarker"]) + 1 if request["VersionIdMarker"] in ids else 0
     entries = [
         {**_entry(key, version), "VersionId": version.id, "IsLatest": at == 0, "Owner": owner_document(bucket.owner)}
         for key in keys
         for at, version in enumerate(bucket.objects[key])
+        if key != request["KeyMarker"] or at >= listed_before
     ]
     return {
         "Name": bucket.name,
@@ -95,14 +98,17 @@ def _rolled_up(request: Request, keys: Iterable[str]) -> tuple[list[str], Docume
     """The keys that are listed by themselves, in order; and the fields that all lists have."""
     prefix, delimiter = request["Prefix"] or "", request["Delimiter"]
     after = request["Marker"] or request["StartAfter"] or request["KeyMarker"] or ""
+    resumed = request["VersionIdMarker"] and after
     single, common = [], {}
-    for key in sorted(key for key in keys if key.startswith(prefix) and key > after):
+    for key in sorted(key for key in keys if key.startswith(prefix) and (key > after or key == resumed)):
         at = key.find(delimiter, len(prefix)) if delimiter else -1
         if at < 0:
             single.append(key)
         elif (shared := key[: at + len(delimiter)]) > after:
             common[shared] = {"Prefix": shared}
-    echoed = request.given("Prefix", "Delimiter", "Marker", "StartAfter", "KeyMarker", "EncodingType")
+    echoed = request.given(
+        "Prefix", "Delimiter", "Marker", "StartAfter", "KeyMarker", "VersionIdMarker", "EncodingType"
+    )
     return single, {**echoed, "CommonPrefixes": list(common.values())}
 
 

@@ -12,8 +12,8 @@ from tracegen.systems.amberio.model.principals import DENIED, canonical_id, prin
 from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, read, rule
 from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.rules.versions import FAILED
-from tracegen.systems.amberio.model.state import NULL, Bucket, Grants, State, Version
-from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Document, Moment, Step
+from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX, NULL, Bucket, Grants, State, Version
+from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Chosen, Document, Moment, Step
 
 
 @rule("native:PutBlob", is_idempotent=True)
@@ -25,13 +25,16 @@ def put_blob(request: Request) -> Document:
         request.step.operation, Key=key, ContentType=request["ContentType"] or "application/octet-stream"
     )
     version = versions.new_version(plain, bucket)
-    etag = f'"{hashlib.md5(body).hexdigest()}"' if version.encryption else request.chosen("ETag")
+    md5 = hashlib.md5(body).hexdigest()
+    layout = bucket.versioning == "Enabled" or len(body) > INLINE_BYTES_MAX, request.state.is_logged(bucket.name)
+    etag = f'"{md5}"' if version.encryption else Chosen(0, f"ETag of {md5} as {layout}")  # equal for equal bodies
     version = versions.write(plain, bucket, key, replace(version, body=body, etag=etag, checksum=None))
     may_be_resealed = "key_rotation" in request.state.features and any(each.encryption for each in bucket.objects[key])
     if not may_be_resealed:  # a rotation, even one in progress, makes a new generation
         bucket.generations[key] = request.chosen("Generation")
     response = {**_written(bucket, key), "slot_id": ANY, "etag": etag, "size_bytes": len(body)}
-    return response if version.id == NULL else response | {"version": version.id, "blob_id": PRESENT}
+    blob_id = ANY if request.step.is_concurrent else _blob_id(version)  # there is none if it is deleted by then
+    return response if version.id == NULL else response | {"version": version.id, "blob_id": blob_id}
 
 
 @rule("native:DeleteBlob", is_idempotent=True)
@@ -77,6 +80,7 @@ def get_blob(request: Request) -> Document:
         "content-type": version.headers["ContentType"],
         "content-range": is_partial and f"bytes {selected[0]}-{selected[-1]}/{size_bytes}",
         "x-amberio-version": version.id if _has_query(request) else None,
+        "x-amberio-blob-id": _blob_id(version) if _has_query(request) else None,
         "generation": bucket.generations.get(key, PRESENT),
     }
 
@@ -157,6 +161,10 @@ def _addressed(request: Request, action: str, reveals: object = False) -> tuple[
     request.require(is_allowed(request, action + suffix, bucket, key), DENIED)
     request.require(not reveals or is_allowed(request, "s3:GetObject" + suffix, bucket, key), DENIED)
     return bucket, key
+
+
+def _blob_id(version: Version) -> object:
+    return Chosen(version.id.step, f"BlobId of {version.id.name}") if isinstance(version.id, Chosen) else PRESENT
 
 
 def _has_query(request: Request) -> bool:

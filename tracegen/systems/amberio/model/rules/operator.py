@@ -18,6 +18,7 @@ FEATURE_OF: Final = {
     **dict.fromkeys(("BackUp", "Restore"), "disk_backups"),
     **dict.fromkeys(("ReplaceDisk", "Heal"), "repairs"),
     **dict.fromkeys(("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"), "membership"),
+    "SkewClocks": "wrong_clocks",
     "Recode": "erasure",
     "Drain": "administration",
 }
@@ -31,7 +32,7 @@ def pass_days(request: Request) -> None:
 
 
 @rule("operator:RestartAll", "operator:CutPower", "operator:ChangeSetting", "operator:ChangeAgreedSetting")
-@rule("operator:ReplaceDisk", "operator:Heal", "operator:Drain", "operator:AbandonKey")
+@rule("operator:ReplaceDisk", "operator:Heal", "operator:Drain", "operator:AbandonKey", "operator:SkewClocks")
 def maintain(request: Request) -> None:
     request.require(FEATURE_OF[request.step.name] in request.state.features, "the cluster is not set up for it")
     request.require(request["node"] in (None, *request.state.nodes), "it is not a member")
@@ -89,12 +90,13 @@ def recreate_bucket(request: Request) -> None:
 
 
 def steps_of_recreation(state: State, step: Step) -> Iterator[Step]:
-    """Empty a bucket, delete it, and have its next owner create it."""
+    """Empty a bucket, delete it, and have its next owner create it. The first try leaves the delete markers."""
     bucket = state.buckets[step.parameters["bucket"]]
     by_root = partial(Step, step.number, ROOT, Bucket=bucket.name)
     bypasses = "object-lock" in bucket.settings or None
-    for key, versions in bucket.objects.items():
-        for version in versions:
-            yield by_root("s3:DeleteObject", Key=key, VersionId=version.id, BypassGovernanceRetention=bypasses)
-    yield by_root("s3:DeleteBucket")
+    for is_marker in (False, True):
+        for key, versions in bucket.objects.items():
+            for version in (each for each in versions if each.is_marker == is_marker):
+                yield by_root("s3:DeleteObject", Key=key, VersionId=version.id, BypassGovernanceRetention=bypasses)
+        yield by_root("s3:DeleteBucket")
     yield Step(step.number, step.parameters["owner"], "s3:CreateBucket", Bucket=bucket.name)

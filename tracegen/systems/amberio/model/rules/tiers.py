@@ -97,7 +97,8 @@ def put_during_outage(request: Request) -> None:
 @rule("admin:GetLogStatus")
 def get_log_status(request: Request) -> object:
     _authorize_for_log(request)
-    return Including({"node_id": OneOf(request.state.nodes), "role": OneOf(("member", "shipper"))})
+    roles = ("member", "shipper", *(["follower"] if "log_follower" in request.state.features else []))
+    return Including({"node_id": OneOf(request.state.nodes), "role": OneOf(roles)})
 
 
 @rule("admin:ReleaseLog", "admin:RunRestoreDrill", is_idempotent=True)

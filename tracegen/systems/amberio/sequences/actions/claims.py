@@ -3,10 +3,10 @@
 from typing import Any
 
 from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Satisfying, Unordered
+from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX
 from tracegen.systems.amberio.model.steps import Document
 from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sequences.actions.operator import Operator, eventually
-from tracegen.systems.amberio.sequences.draws.draw import INLINE_BYTES_MAX
 
 
 def above(number: int) -> Satisfying:

@@ -7,11 +7,13 @@ from typing import Final
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
 from tracegen.systems.amberio.model.patterns import Including
-from tracegen.systems.amberio.model.steps import Document
+from tracegen.systems.amberio.model.rules.versions import is_locked
+from tracegen.systems.amberio.model.steps import DAY_S, ROOT, Document, Step
 from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sequences.actions import claims
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, Sections
+from tracegen.systems.amberio.sequences.requests import NotLearned
 
 CLOCKS_EXCHANGED_S: Final = 1.5
 REFUSED_S: Final = 3.0
@@ -22,6 +24,25 @@ async def pass_days(operator: Operator, days: int) -> None:
     """Wait until the nodes know each other's time, and their jobs have had the chance to do too much."""
     operator.deployment.pass_days(days)
     await asyncio.sleep(JOBS_EVERY_S + (CLOCKS_EXCHANGED_S if operator.state.nodes[1:] else 0))
+
+
+async def skew_clocks(operator: Operator, node: str, days: int) -> None:
+    """For a while, this clock is ahead, with as many others as are no majority. No lock ends, and nothing expires."""
+    state = operator.state
+    wrong = sorted(state.nodes, key=node.__ne__)[: len(state.nodes) // 2]
+    for each in wrong:
+        operator.deployment.set_clock(each, days * DAY_S)
+    await asyncio.sleep(CLOCKS_EXCHANGED_S + JOBS_EVERY_S)
+    for bucket in state.buckets.values():
+        for key, own in bucket.objects.items():
+            for version in (each for each in own if is_locked(each, state.day)):
+                step = Step(0, ROOT, "s3:DeleteObject", Bucket=bucket.name, Key=key, VersionId=version.id)
+                with suppress(NotLearned):
+                    reply = (await operator.requests.execute(step, state, node)).reply
+                    expect("the error of deleting a locked version", reply.error, "403 AccessDenied")
+    for each in wrong:
+        operator.deployment.set_clock(each)
+    await asyncio.sleep(CLOCKS_EXCHANGED_S)
 
 
 async def restart_all(operator: Operator) -> None:

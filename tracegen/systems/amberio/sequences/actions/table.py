@@ -29,6 +29,7 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "SwitchTargets": bucket_rules.switch_targets,
     "CheckAccessLog": bucket_rules.check_access_log,
     "PassDays": nodes.pass_days,
+    "SkewClocks": nodes.skew_clocks,
     "RestartAll": nodes.restart_all,
     "CutPower": nodes.cut_power,
     "ChangeSetting": nodes.change_setting,

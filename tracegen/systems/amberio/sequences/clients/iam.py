@@ -4,7 +4,7 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from typing import Any, Final
 from urllib.parse import unquote, urlencode
 
 from tracegen.core.cluster import Response
@@ -13,6 +13,9 @@ from tracegen.systems.amberio.sequences.clients import aws
 from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, AccessKey, Sender
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sim import issuer
+
+PADDED_CHARS: Final = 20_000
+"""White space does not count towards the size of a policy, but is kept, so an account becomes a large object."""
 
 
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
@@ -55,6 +58,8 @@ async def _request(sender: Sender, service: str, name: str, parameters: Document
 
 async def _send(sender: Sender, service: str, name: str, parameters: Document) -> Response:
     form = [("Action", name), *(pair for field, each in parameters.items() for pair in _flattened(field, each))]
+    if "large_bodies" in sender.deployment.setup.features:
+        form = [(field, each.ljust(PADDED_CHARS) if field.endswith("Document") else each) for field, each in form]
     accepted = "application/json" if "Tenant" in name else "*/*"
     headers = {"content-type": "application/x-www-form-urlencoded", "accept": accepted}
     return await sender.send("POST", "/", headers, urlencode(form).encode(), service)

@@ -43,6 +43,8 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
             return Reply(_blob(sender, response))
         if (reply := json_reply(response)).error:
             return reply
+        if "blob_id" in reply.document and reply.document["version"] != str(reply.document["generation"]):
+            return Reply(error="a version that is not the generation that made it")
         if "items" not in reply.document:
             return Reply(reply.document | {"idempotent_replay": None})
         for item in reply.document["items"]:
@@ -73,7 +75,8 @@ def _text(value: object) -> str:
 def _blob(sender: Sender, response: Response) -> Document:
     headers = {name.decode(): value.decode() for name, value in response.headers.items()}
     return {
-        **{name: headers.get(name) for name in ("etag", "content-type", "content-range", "x-amberio-version")},
+        **{name: headers.get(name) for name in ("etag", "content-type", "content-range")},
+        **{name: headers.get(name) for name in ("x-amberio-version", "x-amberio-blob-id")},
         "last-modified": sender.deployment.moment_of(parsedate_to_datetime(headers["last-modified"])),
         "generation": int(headers["x-amberio-generation"]),
         "body": response.body,

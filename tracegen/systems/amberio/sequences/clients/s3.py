@@ -24,6 +24,7 @@ _PAGED: Final = {
 }
 """The parameter that limits a page, and those for the next page with the fields that have their values."""
 _NOT_MODELLED: Final = ("RequestCharged", "TransitionDefaultMinimumObjectSize")
+_TRANSIENT: Final = ("ServiceUnavailable", "SlowDown", "InsufficientStorage")
 _ENCODED: Final = ("Key", "Prefix", "Delimiter", "Marker", "NextMarker", "KeyMarker", "NextKeyMarker", "StartAfter")
 
 
@@ -86,7 +87,7 @@ def decoded(sender: Sender, operation: Any, response: Response) -> Reply:
     if reply.error:
         return reply
     document = reply.document
-    if any(each["Code"] in ("ServiceUnavailable", "SlowDown") for each in document.get("Errors", ())):
+    if any(each["Code"] in _TRANSIENT for each in document.get("Errors", ())):
         raise Unavailable("some keys may not be deleted", is_unknown=True)
     for field in _NOT_MODELLED:
         document.pop(field, None)

@@ -86,6 +86,8 @@ class Sender:
         """Send a request as it is. Raises Unavailable."""
         if self.deployment.cluster.state(self.node) == "gone":
             raise Unavailable(f"{self.node} is down", is_unknown=False)
+        if method in ("GET", "HEAD") and not target.startswith("/_"):
+            headers = {**headers, **await self.deployment.follower_headers()}
         fields = [*headers.items(), ("amz-sdk-invocation-id", self.invocation_id)]
         content = body if body or method in ("PUT", "POST") else None
         try:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from tracegen.systems.amberio.model.rules.select import FORMATS, PLAIN_LINES, Records
-from tracegen.systems.amberio.model.state import Bucket, State, Version
+from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX, Bucket, State, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Content, Document, Moment, Step
 
 BUCKETS: Final = ("photos", "photos-2", "ledger")
@@ -18,7 +18,7 @@ AWKWARD_KEYS: Final = (
     *("a//b", "a/", "/a", "a/../b", ".", "a b+c", "a%2Fb", "a?b#c&d=e", "<a>&'\"", "a\\b", "a0", "a*"),
     *("é", "e\u0301", "\uff5e", "\U0001f600", "a/" + "k" * 990, "_a", "null"),
 )
-INLINE_BYTES_MAX: Final = 64 * 1024
+REDRAWS: Final = 10
 SIZES: Final = (0, 1, 5, 10, 100, 1000, 5000)
 LARGE_SIZES: Final = (
     INLINE_BYTES_MAX - 1,
@@ -45,15 +45,19 @@ class Prerequisite(Exception):
 class Draw:
     """The choices for one step. `account` usually sends it; `used` are the features that it exercises.
 
-    It gets the bucket and the key of its `rival`, a concurrent step.
+    It gets the bucket and the key of its `rival`, a concurrent step. With the feature `locality`, it prefers the
+    `recent` value of each parameter, so that one version, upload or table gets a long history.
     """
 
-    def __init__(self, rng: random.Random, state: State, rival: Step | None = None) -> None:
+    def __init__(
+        self, rng: random.Random, state: State, rival: Step | None = None, recent: Document | None = None
+    ) -> None:
         self._rival = rival.parameters if rival else {}
         self.rng = rng
         self.state = state
         self.account = ACCOUNTS[self.maybe(0.25)]
         self.used: set[str] = set()
+        self._recent = recent if recent and self.uses("locality", 0.8) else {}
         self.must_fail = False
         """Keep the step only if the model refuses it."""
 
@@ -74,6 +78,7 @@ class Draw:
     def existing(self, there: Iterable[Value], *others: Value, share: float = 0.9) -> Value:
         """Mostly one that is there."""
         options = list(there)
+        options = [each for each in options if each in self._recent.values()] or options
         return self.rng.choice(options if options and self.maybe(share) else others)
 
     def needs(self, is_there: object, operation: str) -> None:
@@ -99,6 +104,8 @@ class Draw:
         """With this probability, a key that has versions."""
         if "Key" in self._rival:
             return str(self._rival["Key"])
+        if self._recent.get("Key") in KEYS + AWKWARD_KEYS and self.maybe(0.8):
+            return str(self._recent["Key"])
         if bucket.objects and self.maybe(share):
             return self.pick(*bucket.objects)
         return self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)
@@ -110,6 +117,11 @@ class Draw:
         if self.maybe(0.5 if bucket.versioning else 0.05):
             named["VersionId"] = self.existing((each.id for each in bucket.objects.get(key, ())), "null", "999999")
         return named, bucket.find(key, named.get("VersionId")) or Version(modified=Moment(-1))
+
+    def version_with(self, has: Callable[[Version], object]) -> tuple[dict[str, Any], Version]:
+        """The same, mostly for one that has some property."""
+        drawn = (self.version() for _ in range(REDRAWS))
+        return next((each for each in drawn if has(each[1])), None) or self.version()
 
     def content(self) -> Content:
         """Some bodies are equal, and so share their parts."""

@@ -31,6 +31,7 @@ def _declare(name: str, weight: float, feature: str) -> None:
             "direction": draw.pick("in", "out"),
             "period_s": 0.05,
             "when": draw.pick("at_once", "mid_write", "mid_write"),
+            "free_bytes": 0,
             "late_s": 0.5,
         }
         return {
@@ -43,5 +44,6 @@ def _declare(name: str, weight: float, feature: str) -> None:
 
 for _name in _OF_ANY_CLUSTER:
     _declare(_name, 1.0 if _name in ("kill", "power_cut") else 0.25, "faults")
+_declare("disk_full", 3, "full_disks")
 for _name in _OF_ARCHIVES:
     _declare(_name, 0.3, "archive_faults")

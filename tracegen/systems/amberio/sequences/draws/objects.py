@@ -7,10 +7,10 @@ from tracegen.systems.amberio.model.access import tag_set
 from tracegen.systems.amberio.model.rules.objects import CUSTOMER_KEYS, customer_key
 from tracegen.systems.amberio.model.rules.uploads import part_entry
 from tracegen.systems.amberio.model.rules.versions import digest
-from tracegen.systems.amberio.model.state import Bucket, Upload, Version
+from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX, Bucket, Upload, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Document, Moment
 from tracegen.systems.amberio.sequences.draws.access import acl, acl_or_document
-from tracegen.systems.amberio.sequences.draws.draw import INLINE_BYTES_MAX, TAGS, Draw, draws, without_none
+from tracegen.systems.amberio.sequences.draws.draw import TAGS, Draw, draws, without_none
 
 ALGORITHMS: Final = ("CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256")
 MODES: Final = ("GOVERNANCE", "COMPLIANCE")
@@ -199,10 +199,12 @@ def put_acl(draw: Draw) -> Document:
     return {**named, **acl_or_document(draw, version.owner or draw.account)}
 
 
-@draws("s3:PutObjectRetention", weight=4, feature="object_lock")
+@draws("s3:PutObjectRetention", weight=8, feature="object_lock")
 def put_retention(draw: Draw) -> Document:
-    retention = {} if draw.maybe(0.15) else {"Mode": draw.pick(*MODES), "RetainUntilDate": draw.day()}
-    return {**draw.version()[0], "Retention": retention, **_bypass(draw)}
+    named, version = draw.version_with(lambda each: each.retention)
+    until = Moment(version.retention.until.day + draw.pick(-1, 0, 1)) if version.retention else draw.day()
+    retention = {} if draw.maybe(0.15) else {"Mode": draw.pick(*MODES), "RetainUntilDate": until}
+    return {**named, "Retention": retention, **_bypass(draw)}
 
 
 @draws("s3:PutObjectLegalHold", weight=2, feature="object_lock")
@@ -214,7 +216,9 @@ def put_legal_hold(draw: Draw) -> Document:
 
 
 def _upload(draw: Draw) -> tuple[dict[str, Any], Upload, Bucket]:
-    bucket = draw.bucket()
+    bucket = draw.existing((each for each in draw.state.buckets.values() if each.uploads), draw.bucket())
+    draw.account = bucket.owner
+    draw.needs(bucket.uploads, "s3:CreateMultipartUpload")
     upload_id = draw.existing(bucket.uploads, "absent", share=0.97)
     upload = bucket.uploads.get(upload_id) or Upload("a", "", Version(modified=Moment(0)), {})
     return (
@@ -258,8 +262,9 @@ def upload_part_copy(draw: Draw) -> Document:
 @draws("s3:CompleteMultipartUpload", weight=5, feature="uploads")
 def complete_upload(draw: Draw) -> Document:
     named, upload, bucket = _upload(draw)
-    parts = [part for _, part in sorted(upload.parts.items()) if draw.maybe(0.9)]
-    entries = [{**part_entry(upload, part), **({"ETag": OTHER_ETAG} if draw.maybe(0.05) else {})} for part in parts]
+    draw.needs(len(upload.parts) >= draw.pick(1, 2), "s3:UploadPart")
+    parts = [part for _, part in sorted(upload.parts.items()) if draw.maybe(0.8)]
+    entries = [{**part_entry(upload, part), **({"ETag": OTHER_ETAG} if draw.maybe(0.1) else {})} for part in parts]
     return named | {
         "MultipartUpload": {"Parts": entries[::-1] if draw.maybe(0.05) else entries},
         "MpuObjectSize": draw.sometimes(sum(len(part.body) for part in parts), 3, share=0.15),
@@ -290,12 +295,19 @@ def _listing(draw: Draw, marker: str, limit: str = "MaxKeys") -> dict[str, Any]:
         "Prefix": draw.sometimes("a", "a/", key, key[:2], share=0.4),
         "Delimiter": draw.sometimes("/", "/", "/", "b", "//", share=0.4),
         "EncodingType": draw.sometimes("url", share=0.5),
-        marker: draw.sometimes("a/", draw.key(bucket), share=0.2),
+        marker: draw.sometimes("0", "a/", draw.key(bucket), share=0.4),
         limit: draw.sometimes(1, 2, 3, share=0.5),
     }
 
 
+@draws("s3:ListObjectVersions", weight=4)
+def list_versions(draw: Draw) -> Document:
+    """The version that it continues after, or its whole key, may have been deleted since the page before."""
+    drawn, (named, version) = _listing(draw, "KeyMarker"), draw.version()
+    after = {"KeyMarker": draw.pick(named["Key"], named["Key"][:2]), "VersionIdMarker": draw.pick(version.id, "999999")}
+    return drawn | after | {"Bucket": named["Bucket"]} if draw.maybe() else drawn
+
+
 draws("s3:ListObjects", weight=1.5)(lambda draw: _listing(draw, "Marker"))
 draws("s3:ListObjectsV2", weight=2)(lambda draw: _listing(draw, "StartAfter") | {"FetchOwner": draw.sometimes(True)})
-draws("s3:ListObjectVersions", weight=2)(lambda draw: _listing(draw, "KeyMarker"))
 draws("s3:ListMultipartUploads", weight=2, feature="uploads")(lambda draw: _listing(draw, "KeyMarker", "MaxUploads"))

@@ -71,6 +71,7 @@ _ACTIONS: Final[Mapping[str, tuple[float, Callable[[Draw], Document]]]] = {
     "ReplaceNode": (0.7, lambda draw: _node(draw, new=_spare(draw), is_dead=draw.maybe())),
     "ChangeFactor": (1, lambda draw: {"factor": draw.pick(2, 3, 4)}),
     "Recode": (0.8, lambda draw: {"bucket": draw.bucket().name, "code": draw.pick(*CODES)}),
+    "SkewClocks": (3, lambda draw: _node(draw, days=draw.pick(2, 20))),
     "Drain": (0.4, _node),
 }
 _ENDPOINTS: Final[Mapping[str, Callable[[Draw], Document]]] = {

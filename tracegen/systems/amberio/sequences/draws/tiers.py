@@ -9,7 +9,6 @@ from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Chosen, Document
 from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, DRAWS, Draw, draws
 
-REDRAWS: Final = 10
 FUTURE_SEQ: Final = 2**52
 DAMAGED_BACKUPS: Final = [{path: {"attributes": [], "body": "ew=="}} for path in ("photos/a", "/b/photos")]
 
@@ -32,10 +31,7 @@ def rebuild(draw: Draw) -> Document:
 
 @draws("s3:RestoreObject", weight=3, feature="eviction")
 def restore_object(draw: Draw) -> Document:
-    named, version = draw.version()
-    for _ in range(REDRAWS):
-        if version.restored_until is None:
-            named, version = draw.version()
+    named, _ = draw.version_with(lambda each: each.restored_until is not None)
     return named | {"RestoreRequest": {"Days": draw.pick(1, 1, 2, 3, 0)}}
 
 
