@@ -26,7 +26,7 @@ from impl.services.rules.bucket import check_bucket_name
 PIECE_BYTES_MAX: Final = 256 * 1024
 _FORWARDED: Final = (
     "authorization", "x-access-key", "x-secret-key", "x-amz-", "content-md5", "user-agent", "traceparent", "tracestate",
-    "x-amberio-client-request-id",
+    "x-amberio-client-request-id", "x-amberio-min-seq",
     "forwarded", "x-forwarded-",
 )  # fmt: skip
 """The metadata that become headers, by the beginnings of their names."""

@@ -51,3 +51,12 @@ def test_a_rebuilt_cluster_knows_that_it_has_buckets_in_a_log() -> None:
         Step(3, "root", "operator:Rebuild"),
         Step(4, "root", "operator:GiveUpLog"),
     )
+
+
+def test_a_grpc_client_can_make_a_follower_catch_up() -> None:
+    operations = enumerate(6 * ("s3:PutObject", "grpc:HeadObject", "s3:DeleteObject", "grpc:HeadObject"), start=2)
+    replay(
+        Setup.named(1, 3, "grpc,log_follower"),
+        Step(1, "alice", "s3:CreateBucket", Bucket="ledger"),
+        *(Step(number, "alice", operation, Bucket="ledger", Key="a") for number, operation in operations),
+    )
