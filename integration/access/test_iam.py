@@ -185,7 +185,7 @@ def test_a_bucket_can_be_given_to_a_tenant(nodes: IamNodes, other: Caller) -> No
 
 
 def test_a_user_without_the_right_to_list_all_buckets_sees_those_that_it_may_list(owner: Caller) -> None:
-    shown, _ = owner.bucket(), owner.bucket()
+    shown, _ = owner.bucket(), owner.bucket(ACL="public-read")
     user = owner.user("ann", allow("s3:ListBucket", S3 + shown))
     assert [bucket["Name"] for bucket in user.s3.list_buckets()["Buckets"]] == [shown]
 

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from impl.access.authorizer import Authorizer, decide, not_authorized
+from impl.access.authorizer import decide, not_authorized
 from impl.access.names import S3_ARN, account_id
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing
@@ -131,7 +131,7 @@ def _shown_to(call: S3Call) -> Callable[[Bucket], bool]:
         raise not_authorized(identity.principal, identity.owner, verdict)
     return lambda bucket: (
         bucket.owner == identity.owner
-        and (bool(verdict) or Authorizer(identity, bucket, properties, may_all=False).may("s3:ListBucket"))
+        and bool(verdict or decide(identity, "s3:ListBucket", S3_ARN + bucket.name, properties))
     )
 
 

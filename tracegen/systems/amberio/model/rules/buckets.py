@@ -61,7 +61,7 @@ def list_buckets(request: Request) -> Document:
         for name, bucket in sorted(request.state.all_buckets.items())
         if name.startswith(request["Prefix"] or "") and request["BucketRegion"] in (None, REGION)
         if principal.is_root or bucket.owner == principal.account
-        if decision == "allowed" or is_allowed(request, "s3:ListBucket", bucket, keys={})
+        if decision == "allowed" or principal.may("s3:ListBucket", S3_ARN + name, bucket.owner)
     ]
     return {"Buckets": shown, "Owner": access.owner_document(principal.account), **request.given("Prefix")}
 
