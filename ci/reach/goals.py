@@ -37,7 +37,7 @@ class Goal(NamedTuple):
 
 
 EXCEPTIONS: Final[Mapping[str, list[Goal]]] = {
-    "the report is made by a process that runs TLC": [Goal("admin:GetVerificationReport", SUCCEEDS)],
+    "only real nodes run TLC; a run on processes requires this": [Goal("admin:GetVerificationReport", SUCCEEDS)],
     "a directory has no outage": [Goal("operator:PutDuringOutage", "directory_archive")],
     "no user has a password": [Goal(f"iam:{verb}LoginProfile", SUCCEEDS) for verb in ("Get", "Delete")],
     "no bucket can have such a configuration": [

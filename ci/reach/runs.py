@@ -1,33 +1,44 @@
 """Runs the first seeds of the harness, and then sequences that are directed at the goals which those have missed."""
 
+import asyncio
 import gc
+import os
 import shutil
-import time
-from collections.abc import Iterable, Set
+from collections.abc import Mapping, Callable, Iterable, Set
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
+import msgspec
 import typer
 
 from checker.progress import Progress
 from ci.reach import statements
 from ci.reach.directed import DirectedGenerator, directed_setup
 from ci.reach.goals import EXCEPTIONS, Goal, all_goals, reached_by
+from integration.support.registries import etcd_server, redis_server
+from tracegen.core.run_paths import RunPaths
+from tracegen.runner.run import run
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.run import run_sequence
-from tracegen.systems.amberio.targets.case import Case
+from tracegen.systems.amberio.targets.case import Case, findings
 from tracegen.systems.amberio.targets.model import setup_of
+from tracegen.systems.loading import default_scenario, load
 
 OUTPUT: Final = Path("build/reach").absolute()
-SEEDS: Final = {"model": 12, "cluster": 3, "erasure": 4, "store": 5, "log-tier": 1, "volumes": 1}
+SEEDS: Final = {"model": 10, "cluster": 3, "erasure": 4, "store": 5, "log-tier": 1, "volumes": 1}
 """How many seeds of each target come first."""
-ON_PROCESSES: Final = Case(1, "model-cluster", "log_tier,select,grpc,notifications,administration,restarts", "process")
-"""For what the simulator replaces: sockets, files and worker processes."""
+ON_PROCESSES: Final[Mapping[str, tuple[Callable[[Path], Any], Mapping[str, str]]]] = {
+    "etcd": (etcd_server, {"nodes": "3", "features": "log_tier,grpc,notifications,administration", "steps": "150"}),
+    "redis": (redis_server, {"nodes": "1", "features": "select,disk_backups,restarts,key_rotation", "steps": "200"}),
+}
+"""For what the simulator replaces: sockets, files, commands, worker processes, and each registry."""
+ROUND: Final = 2
+"""So many runs are directed at the same goals. Only the first round counts statements, which triples its time."""
 SHARE_MIN: Final = 0.8
 PACKAGE_SHARE_MIN: Final = 0.6
 SHOWN_MAX: Final = 30
@@ -51,37 +62,62 @@ def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
     wanted = set().union(*all_goals().values()).difference(*EXCEPTIONS.values())
     cases = [Case(seed, target) for target, count in SEEDS.items() for seed in range(1, count + 1)]
     tally, runs = Tally(), 0
+
+    def run_all(pool: ProcessPoolExecutor, work: Iterable[Callable[[], Tally]]) -> None:
+        nonlocal tally, runs
+        for result in pool.map(_timed, work):
+            tally, runs = tally.plus(result), runs + 1
+            progress.notify(f"{runs} runs, {len(wanted - tally.reached)} goals left, {len(tally.failures)} failures")
+
+    def next_round() -> list[Callable[[], Tally]]:
+        return [partial(_directed, wanted - tally.reached, runs + at) for at in range(ROUND)]
+
     with Progress("reach") as progress:
-
-        def run_all(pool: ProcessPoolExecutor, work: Iterable[Case | Setup], missing: Set[Goal] = frozenset()) -> None:
-            nonlocal tally, runs
-            for result in pool.map(partial(run, missing=missing), work):
-                tally, runs = tally.plus(result), runs + 1
-                progress.notify(
-                    f"{runs} runs, {len(wanted - tally.reached)} goals left, {len(tally.failures)} failures"
-                )
-
         with statements.measuring(OUTPUT), ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
-            run_all(pool, [ON_PROCESSES, *(setup_of(each) if "model" in each.target else each for each in cases)])
-            while (missing := wanted - tally.reached) and tally.cpu_s < 60 * cpu_minutes:
-                run_all(pool, [directed_setup(missing, runs + at) for at in range(jobs)], missing)
+            run_all(pool, [partial(_on_processes, name) for name in ON_PROCESSES])
+            run_all(pool, [partial(_simulated, case) for case in cases])
+            run_all(pool, next_round())
+        with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
+            while wanted - tally.reached and tally.cpu_s < 60 * cpu_minutes:
+                run_all(pool, next_round())
     are_met = [_report_goals(tally.reached), _report_statements(), not tally.failures]
     print(*tally.failures, f"{runs} runs in {tally.cpu_s / 60:.1f} CPU-minutes; {len(tally.failures)} failed", sep="\n")
     raise typer.Exit(0 if all(are_met) else 1)
 
 
-def run(work: Case | Setup, missing: Set[Goal]) -> Tally:
-    """One run. A sequence that fails is written as a test."""
-    if isinstance(work, Case):
-        ended = run_case(work, OUTPUT)
-        return Tally(failures=tuple(f"{work.name}: {text}" for text in ended.found[:1]), cpu_s=ended.cpu_s)
-    generator = DirectedGenerator(work, missing) if missing else Generator(work)
-    began_s, result = time.process_time(), run_sequence(work, generator)
+def _timed(work: Callable[[], Tally]) -> Tally:
+    began_s, tally = sum(os.times()[:4]), work()  # with the time of child processes
     gc.collect(1)
-    if not result.failure:
-        return Tally(frozenset(reached_by(result, generator.used)), (), time.process_time() - began_s)
-    (file := OUTPUT / f"test_{work.seed}_on_{work.nodes}.py").write_text(result.as_test(), encoding="utf-8")
-    return Tally(frozenset(), (f"{file}: {result.failure}",), time.process_time() - began_s)
+    return tally._replace(cpu_s=sum(os.times()[:4]) - began_s)
+
+
+def _on_processes(registry: str) -> Tally:
+    server, options = ON_PROCESSES[registry]
+    with server(OUTPUT) as settings:
+        given = {name: value for name, value in msgspec.structs.asdict(settings).items() if value}
+        config = msgspec.json.encode({"registry": {"backend": registry, registry: given}}).decode()
+        system = load("amberio_model", {**options, "config": config})
+        verdict = asyncio.run(run(system, default_scenario(system), RunPaths(OUTPUT / f"with-{registry}")))
+    failure = f"{verdict.run}: {[*findings(verdict), *verdict.reasons]}"
+    return Tally(failures=() if verdict.status == "accepted" else (failure,))
+
+
+def _simulated(case: Case) -> Tally:
+    if case.target == "model":
+        return _sequence(setup := setup_of(case), Generator(setup))
+    return Tally(failures=tuple(f"{case.name}: {text}" for text in run_case(case, OUTPUT).found[:1]))
+
+
+def _directed(missing: Set[Goal], seed: int) -> Tally:
+    return _sequence(setup := directed_setup(missing, seed), DirectedGenerator(setup, missing))
+
+
+def _sequence(setup: Setup, generator: Generator) -> Tally:
+    """One that fails is written as a test."""
+    if not (result := run_sequence(setup, generator)).failure:
+        return Tally(frozenset(reached_by(result, generator.used)))
+    (file := OUTPUT / f"test_{setup.seed}_on_{setup.nodes}.py").write_text(result.as_test(), encoding="utf-8")
+    return Tally(failures=(f"{file}: {result.failure}",))
 
 
 def _report_goals(reached: frozenset[Goal]) -> bool:

@@ -2,11 +2,13 @@
 
 import ast
 import os
+import shutil
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
+from unittest.mock import patch
 
 import coverage
 
@@ -29,11 +31,9 @@ def measuring(directory: Path) -> Iterator[None]:
         f"[run]\nparallel = true\ninclude = {SOURCES}/*\ndata_file = {directory}/lines\npatch = _exit, execv\n"
         "disable_warnings = no-data-collected\n"
     )
-    os.environ["COVERAGE_PROCESS_START"] = str(settings)
-    try:
+    shutil.copy(Path(__file__).with_name("sitecustomize.py"), directory)
+    with patch.dict(os.environ, COVERAGE_PROCESS_START=str(settings), PYTHONPATH=str(directory)):
         yield
-    finally:
-        del os.environ["COVERAGE_PROCESS_START"]
 
 
 def by_package(directory: Path) -> dict[str, tuple[int, int]]:

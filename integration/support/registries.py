@@ -70,7 +70,7 @@ def lock_etcd(endpoint: str) -> None:
 def _is_healthy(endpoint: str) -> bool:
     try:
         with urllib.request.urlopen(f"{endpoint}/health", timeout=2.0) as response:
-            return response.status == 200
+            return bool(response.status == 200)
     except (urllib.error.URLError, OSError):
         return False
 

@@ -68,6 +68,10 @@ class Deployment(ABC):
     async def reseed_log(self) -> None:
         """Empty the log, and do what `amberio log reseed` does. All nodes are stopped."""
 
+    def runs_tlc(self) -> bool:
+        """Can its nodes check their own traces?"""
+        return False
+
     def pass_days(self, days: int) -> None:
         """Set all wall clocks ahead."""
         self._skew_s += days * DAY_S
@@ -95,7 +99,7 @@ class Deployment(ABC):
     async def back_up(self) -> None:
         """Copy the disks, traces and configurations of all nodes, which are stopped."""
         for node in self.cluster.nodes:
-            await self.cluster.copy_disk(node)
+            await self._copy_disks(node)
         self._backed_up = dict(self.sections)
         self._messages_backed_up = len(self.targets.messages)
         self._trace_sizes = {file: file.stat().st_size for file in self._run_paths.traces.glob("*.ndjson")}
@@ -111,6 +115,9 @@ class Deployment(ABC):
                 os.truncate(file, self._trace_sizes[file])
             else:
                 file.unlink()
+
+    async def _copy_disks(self, node: str) -> None:
+        await self.cluster.copy_disk(node)
 
     async def _restore_disks(self, node: str) -> None:
         await self.cluster.restore_disk(node)

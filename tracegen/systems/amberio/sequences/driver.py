@@ -19,6 +19,7 @@ from tracegen.systems.amberio.model.request import RULES, is_read
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
+from tracegen.systems.amberio.sequences.actions.claims import check_verification
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS, EXTERNAL, ONLINE, SCRIPTS, awaits_action
 from tracegen.systems.amberio.sequences.deployment import Deployment
@@ -72,6 +73,7 @@ class Driver:
         """Wait for all that is in the background, and check the whole cluster."""
         await self._join(MACHINES, ACTION)
         await self._check_all()
+        await check_verification(Operator(self.deployment, self.requests, self.state))
 
     async def abandon(self) -> None:
         """End all that is still in the background."""

@@ -203,6 +203,11 @@ class Setup:
         return replace(self, features=tuple(kept))
 
     @property
+    def sets_clocks(self) -> bool:
+        """If so, real nodes need libfaketime."""
+        return "days" in self.features or "wrong_clocks" in self.features
+
+    @property
     def shape(self) -> ClusterShape:
         factor = min(self.nodes, 3)
         usual = {"slots": 4, "engine": "memory" if self.nodes == 1 else "sqlite"}

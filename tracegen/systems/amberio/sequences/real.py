@@ -7,6 +7,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 
 import grpc
 
@@ -15,6 +16,7 @@ from tracegen.core.errors import Lost
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.system import Node
+from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_S, Sender
 from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
@@ -61,12 +63,17 @@ class RealDeployment(Deployment):
         return int(sum(map(float, re.findall(rb"(?m)^amberio_undelivered{.*} (.+)", metrics.body))))
 
     async def reseed_log(self) -> None:
-        home = self.cluster.system.cluster[self.cluster.nodes[0]].home
         await self.log.stop()
         shutil.rmtree(self.log.directory)
         await self.log.start()
-        command = ("-m", "impl.server", "log", "reseed", "--json", "--config", str(home / "config.yaml"))
-        await asyncio.to_thread(subprocess.run, [sys.executable, *command], check=True, capture_output=True)
+        await self._amberio(self.cluster.nodes[0], "log", "reseed")
+
+    async def _amberio(self, node: str, *arguments: str | Path) -> None:
+        """Run a command on this machine, with a node's configuration. Raises BrokenPromise."""
+        config = self.cluster.system.cluster[node].home / "config.yaml"
+        command = [sys.executable, "-m", "impl.server", *arguments, "--json", "--config", config]
+        ended = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
+        expect(f"the exit code of `amberio {arguments[0]}`, which says {ended.stderr!r},", ended.returncode, 0)
 
     def sections_of(self, node: Node) -> Sections:
         """A node's `sections`, with real addresses and paths."""
@@ -76,3 +83,21 @@ class RealDeployment(Deployment):
             {"s3": {"rules": {"targets": targets}}},
             {"log": {"address": self.log.address}} if "log_tier" in self.setup.features else {},
         )
+
+
+class ProcessDeployment(RealDeployment):
+    """Its disks are on this machine, so backups are made with the manual's commands."""
+
+    def runs_tlc(self) -> bool:
+        return not self.setup.sets_clocks  # under libfaketime, time.sleep fails with EINVAL
+
+    async def _copy_disks(self, node: str) -> None:
+        self._backup(node).unlink(missing_ok=True)
+        await self._amberio(node, "backup", "node", self._backup(node), "--node", node, "--all-stopped")
+
+    async def _restore_disks(self, node: str) -> None:
+        await self.cluster.lose_disk(node)
+        await self._amberio(node, "restore", "node", self._backup(node), "--node", node)
+
+    def _backup(self, node: str) -> Path:
+        return self._run_paths.root / f"{node}.zip"

@@ -11,7 +11,7 @@ from impl.api.admin.relay import RELAY
 from impl.config.file import settings_of
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.errors import AmberioError, PeerError
+from impl.errors import AmberioError, ConfigError, PeerError
 from impl.node.startup.opening import accept_copies
 from impl.server.server import Server
 from tracegen.core.cluster import ArchiveEntry, Response
@@ -61,6 +61,7 @@ class SimDeployment(Deployment):
         for node in map(cluster.sim_node, cluster.nodes):
             node.delivery_client = self._deliveries
             node.relay = partial(self._relay, node.name)
+            node.reread = partial(self._reread, node.name)
             node.is_guarded = True
             node.client_ip = "127.0.0.1"
             node.access_keys = Credentials(map(_credential, ACCESS_KEYS))
@@ -88,7 +89,8 @@ class SimDeployment(Deployment):
     def configure(self, node: str, sections: Sections) -> None:
         self.sections[node] = merged(self.sections[node], sections)
         one = self.cluster.sim_node(node)
-        one.settings = self._settings(self.sections[node])
+        with suppress(ConfigError):  # the node reports it when it reloads
+            one.settings = self._reread(node)
         one.later_bodies = one.settings.bodies
 
     async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
@@ -139,6 +141,9 @@ class SimDeployment(Deployment):
         if response.status != 200:
             raise PeerError(f"{address} does not answer")
         return response.body
+
+    def _reread(self, node: str) -> Settings:
+        return self._settings(self.sections[node])
 
     def _settings(self, sections: Sections) -> Settings:
         shape, archive, paths = self.setup.shape, self.setup.archive, self._run_paths

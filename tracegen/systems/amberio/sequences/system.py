@@ -6,6 +6,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Self
 
+import msgspec
+
 from checker.progress import Notify
 from tracegen.backends.cluster import RealCluster
 from tracegen.core.cluster import ExistingObject, PluginCluster
@@ -25,7 +27,7 @@ from tracegen.systems.amberio.archive.s3 import ProxiedArchive
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Setup, merged
 from tracegen.systems.amberio.sequences.generator import STEPS, Generator
-from tracegen.systems.amberio.sequences.real import RealDeployment
+from tracegen.systems.amberio.sequences.real import ProcessDeployment, RealDeployment
 from tracegen.systems.amberio.sequences.simulated import SimDeployment
 from tracegen.systems.amberio.sequences.workload import SequenceWorkload
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
@@ -45,17 +47,22 @@ _LACKING: Final = {"process": _SIMULATED, "docker": (*_SIMULATED, "tables", "sha
 class SequenceScenario(Scenario):
     """Its faults are steps of the sequence."""
 
+    sets_clocks: bool = False
+
     def workload_needs(self) -> Mapping[str, Capability] | None:
-        return {"days that pass": Capability.CLOCK, "delays": Capability.PROXIES}
+        return {"delays": Capability.PROXIES} | ({"days that pass": Capability.CLOCK} if self.sets_clocks else {})
 
     def tables(self) -> dict[str, object]:
         return {}
 
 
 class SequenceSystem(Amberio):
-    """`features` are those of `sequences/features.py`, with commas; by default the seed draws them."""
+    """`features` are those of `sequences/features.py`, with commas; by default the seed draws them.
 
-    options: Mapping[str, str] = {"nodes": "3", "steps": str(STEPS), "features": DRAWN, "mutant": ""}
+    `config` is YAML that is added to the configuration of real nodes.
+    """
+
+    options: Mapping[str, str] = {"nodes": "3", "steps": str(STEPS), "features": DRAWN, "config": "{}", "mutant": ""}
     sizes = ("1", "3", "4", "5")
     simulator = f"{__name__}:simulate_system"
     access_keys = ACCESS_KEYS
@@ -64,6 +71,10 @@ class SequenceSystem(Amberio):
         super().__init__(name, folder, options)
         if not self.options["steps"].isdecimal() or not int(self.options["steps"]):
             raise HarnessError(f"steps is {self.options['steps']!r}; use a number above 0")
+        try:
+            self._config = msgspec.yaml.decode(self.options["config"], type=dict[str, object])
+        except msgspec.DecodeError as error:
+            raise HarnessError(f"config is {self.options['config']!r}; use a YAML mapping: {error}") from None
 
     @classmethod
     def of(cls, setup: Setup) -> Self:
@@ -81,7 +92,8 @@ class SequenceSystem(Amberio):
 
     def bound(self, scenario: Scenario) -> Scenario:
         description = "Generated requests, operator actions and faults, checked against the reference model."
-        return super().bound(SequenceScenario(NAME, description, seed=scenario.seed))
+        sets_clocks = self.setup(scenario.seed).sets_clocks
+        return super().bound(SequenceScenario(NAME, description, seed=scenario.seed, sets_clocks=sets_clocks))
 
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
         drawn = self.setup(scenario.seed)
@@ -94,7 +106,8 @@ class SequenceSystem(Amberio):
     def own_suite(self, scenario: Scenario) -> Suite:
         def workloads(context: RunContext) -> list[SequenceWorkload]:
             assert isinstance(context.cluster, RealCluster)
-            self._deployment = RealDeployment(self._setup, context.cluster, self._paths)
+            kind = RealDeployment if self.image else ProcessDeployment
+            self._deployment = kind(self._setup, context.cluster, self._paths)
             self._deployment.cluster_secret = self._secret
             return [SequenceWorkload(self._deployment, context, Generator(self._setup, int(self.options["steps"])))]
 
@@ -110,7 +123,7 @@ class SequenceSystem(Amberio):
             yield archive
 
     def config_of(self, node: Node) -> dict[str, object]:
-        return merged(super().config_of(node), self._deployment.sections_of(node))
+        return merged(super().config_of(node), self._deployment.sections_of(node), self._config)
 
     def simulate(
         self, setup: Setup, steps: Sequence[Step] | Generator, run_paths: RunPaths
@@ -141,6 +154,8 @@ def simulate_system(
     """The plug-in's `System.simulator`."""
     if system.options["nodes"] == "1":
         raise HarnessError("a single simulated node writes no trace; use `tracegen sim --target model`")
+    if system.options["config"] != SequenceSystem.options["config"]:
+        raise HarnessError("config is for real nodes; leave it out, or use --backend process")
     if system.mutants != mutants_here():
         call_with(system.mutants, simulate_system, system, scenario, run_paths, None)
     else:

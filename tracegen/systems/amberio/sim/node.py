@@ -147,6 +147,7 @@ class SimNode:
         """Opens its log tier, if its settings have one."""
         self.directory: Callable[[str, bool], ArchiveBucket] | None = None
         """With one, its archive is that instead of the simulated S3. It gets the node's name and `was_there`."""
+        self.reread: Callable[[], Settings] = lambda: self.settings
         self.is_guarded = False
         """Do native writes look up their bucket, as on a real node? Faults then fail many before they take a step."""
         self.later_bodies = settings.bodies
@@ -296,7 +297,7 @@ class SimNode:
             relay=self.relay,
             audit_directory=None,
             spool_directory=None,
-            reloads=Reloads(settings, lambda: self.settings, structlog.get_logger("amberio")),
+            reloads=Reloads(settings, self.reread, structlog.get_logger("amberio")),
             stop=_StopSignals(lambda: self._loop.create_task(self._restart(now), context=contextvars.Context())),
             host=Job(),
         )

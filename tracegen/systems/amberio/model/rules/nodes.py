@@ -28,10 +28,8 @@ RESPONSES: Final[Mapping[str, object]] = {
     **dict.fromkeys(("CountDurability", "GetDurability"), Including({"objects": PRESENT})),
     **dict.fromkeys(("ListMasterKeys", "RotateMasterKeys"), _KEYS),
     "ListNodeMasterKeys": dict.fromkeys(MASTER_KEYS, PRESENT),
-    "GetVerification": {"stage": ANY, "verdict": OneOf((None, Including({"status": "unchecked"})))},
+    "GetVerification": {"stage": ANY, "verdict": OneOf((None, Including({"status": OneOf(("unchecked", "accepted"))})))},
 }
-ERRORS: Final = {"AbandonMasterKey": INVALID, "GetVerificationReport": NOT_FOUND}
-"""Between operator actions no key is missing; and no verification gets as far as TLC."""
 _RIGHTS: Final = {
     "WatchCluster": "admin:GetCluster",
     "ListNodeTraces": "admin:ListTraces",
@@ -74,10 +72,26 @@ def _authorize(request: Request) -> None:
     request.check(request["node"] in (None, *request.state.nodes), NOT_FOUND)
 
 
-@rule(*(f"admin:{name}" for name in (*RESPONSES, *ERRORS)))
+@rule(*(f"admin:{name}" for name in RESPONSES))
 def respond(request: Request) -> object:
     _authorize(request)
-    return RESPONSES.get(request.step.name) or request.fail(ERRORS[request.step.name])
+    return RESPONSES[request.step.name]
+
+
+@rule("admin:AbandonMasterKey")
+def abandon_master_key(request: Request) -> None:
+    """Between operator actions, no key is missing."""
+    _authorize(request)
+    request.fail(INVALID)
+
+
+@rule("admin:GetVerificationReport")
+def get_verification_report(request: Request) -> object:
+    """Steps start a verification only on a single node, and only a real one has traces."""
+    _authorize(request)
+    request.check(len(request.state.nodes) == 1, NOT_FOUND)
+    request.may_fail(NOT_FOUND)
+    return PRESENT
 
 
 @rule("admin:GetIdentity")

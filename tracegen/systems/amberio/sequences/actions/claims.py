@@ -1,5 +1,6 @@
 """Compares what a cluster says about its health and its copies with the truth. No fault may be in progress."""
 
+import asyncio
 from typing import Any
 
 from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Satisfying, Unordered
@@ -68,6 +69,18 @@ async def check_durability(operator: Operator) -> None:
     if not operator.deployment.setup.archive.is_there:
         paths = {f"{name}/{key}" for name, bucket in operator.state.buckets.items() for key in bucket.objects}
         expect("the whole objects that are said to lack copies", (named & paths) - before - after, set())
+
+
+async def check_verification(operator: Operator) -> None:
+    """A cluster's own replay accepts its traces. It lacks those of nodes that were removed."""
+    features, node = operator.state.features, operator.state.nodes[0]
+    if operator.deployment.runs_tlc() and "administration" in features and "membership" not in features:
+        found = await operator.call("admin:StartVerification", node=node, minutes=1)
+        while found["stage"]:  # the checker has a timeout
+            await asyncio.sleep(1)
+            found = await operator.call("admin:GetVerification", node=node)
+        expect("its own verdict", [found["verdict"][name] for name in ("status", "reasons")], ["accepted", []])
+        await operator.call("admin:GetVerificationReport", node=node)
 
 
 async def count_until(operator: Operator, fields: Document, *, repairs: bool = False) -> Any:

@@ -16,6 +16,7 @@ from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, Sections
 from tracegen.systems.amberio.sequences.requests import NotLearned
 
 CLOCKS_EXCHANGED_S: Final = 1.5
+MISTAKES: Final = (-1, "${UNSET}")
 REFUSED_S: Final = 3.0
 """A node that may serve does so sooner."""
 
@@ -55,7 +56,11 @@ async def cut_power(operator: Operator) -> None:
 
 
 async def change_setting(operator: Operator, key: str, value: object) -> None:
-    """Restart one node after the other, as `amberio cluster restart` does."""
+    """Restart one node after the other, as `amberio cluster restart` does. First, mistyped values must be refused."""
+    for mistake in MISTAKES:
+        operator.deployment.configure(first := operator.state.nodes[0], _sections(key, mistake))
+        refused = (await operator.call("admin:ReloadNode", node=first))["refused"]
+        expect(f"whether the reload of {mistake!r} names {key} in {refused}", key in str(refused), True)
     operator.configure(_sections(key, value))
     for node in operator.state.nodes:
         before = (await operator.call("admin:GetNode", node=node))["incarnation"]

@@ -1,0 +1,25 @@
+"""Measures a node's worker processes: they inherit only the module path, and are killed before they could save."""
+
+import sys
+import threading
+import time
+from pathlib import Path
+
+SAVE_EVERY_S = 1.0
+
+
+def _measure() -> None:
+    import coverage  # late: every Python process imports this file
+
+    def keep_saving() -> None:
+        while True:
+            time.sleep(SAVE_EVERY_S)
+            measured.save()
+
+    measured = coverage.Coverage(config_file=str(Path(__file__).with_name("coveragerc")))
+    measured.start()
+    threading.Thread(target=keep_saving, daemon=True).start()
+
+
+if "impl.workers.child" in sys.orig_argv:
+    _measure()
