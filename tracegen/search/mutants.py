@@ -187,11 +187,14 @@ SCENARIO_SEEDS: Final = range(1, 21)
 REAL_SEEDS: Final = range(1, 4)
 """On real nodes, whether a bug has an effect depends on timing."""
 SURVEYED: Final = {
+    "model": 200,
+    "model-cluster": 16,
     "cluster": 48,
     "brief-membership": 12,
     "erasure": 4,
     "store": 120,
     "log-tier": 6,
+    "volumes": 6,
     "crash": 1,
     "bit-rot": 1,
 }

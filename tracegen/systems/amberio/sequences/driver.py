@@ -32,6 +32,7 @@ THINK_S: Final = 0.1
 HEALED_S: Final = 3.0
 """By then, replicas have found a write that only one of them had accepted."""
 WRITES: Final = ("s3:PutObject", "s3:CopyObject", "s3:CompleteMultipartUpload")
+SUBJECT: Final = ("Bucket", "Key", "name", "UserName", "RoleName", "GroupName")
 LINKS, MACHINES, ACTION = "links", "machines", "action"
 """The kinds of work in the background. There is at most one of each, and never both of the last two."""
 
@@ -96,10 +97,17 @@ class Driver:
                 await asyncio.sleep(HEALED_S)
             for step in self._oracle.distinguishing_reads():
                 await self._observe([step])
-        if sum(not is_read(each.name) for each in concurrent) > 1:  # before a later write hides a lost update
-            for step in self._oracle.read_back():
-                if all(step.parameters.get(it) == concurrent[0].parameters.get(it) for it in ("Bucket", "Key", "name")):
-                    await self._observe([step])
+        writes = [each for each in observed if not is_read(each.step.name)]
+        has_changed = any(not each.reply.error and each.step.parameters.keys() & SUBJECT for each in writes)
+        if writes[1:] or (has_changed and "reads_after_writes" in self.state.features):
+            await self._read_subject_of(concurrent[0])
+
+    async def _read_subject_of(self, write: Step) -> None:
+        """Read back what a step names, before a later write hides a wrong effect."""
+        subject = [*map(write.parameters.get, SUBJECT)]
+        for step in self._oracle.read_back():
+            if [*map(step.parameters.get, SUBJECT)] == subject:
+                await self._observe([step])
 
     async def _retry_last_write(self, newer: Observation) -> None:
         """A retry may arrive after the next write, and must change nothing. An object that has expired forgets it."""

@@ -82,6 +82,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     # -- clients and faults
     "retries": Feature(),
     "concurrency": Feature(0.6),
+    "phases": Feature(0.6, is_configured=True),
+    "reads_after_writes": Feature(0.5, is_configured=True),
     "locality": Feature(0.3),
     "faults": Feature(0.8, nodes_min=3),
     "full_disks": Feature(0.2, nodes_min=3),

@@ -31,6 +31,10 @@ ATOMIC: Final = (
 STEPS: Final = 250
 FEW_FEATURES: Final = 6
 """With so few, their requests get more weight, or plain puts and gets would fill the run."""
+PHASE_STEPS: Final = 50
+PHASE_FEATURES: Final = 4
+PHASE_FACTOR: Final = 8
+"""With `phases`, a few features at a time get most of the steps: a bug needs several that build on each other."""
 CONCURRENT_SHARE: Final = 0.3
 EVEN_SHARE: Final = 0.7
 """Of the rivals of a step, which are drawn without weights, so that rare operations race too."""
@@ -52,16 +56,17 @@ class Generator:
         self._count = count
         self._postponed: list[str] = []
         self._recent: dict[str, Any] = {}
-        factors = {name: random.Random(f"{setup.seed}/{name}").choice((0.4, 1, 1, 2.5)) for name in self.operations}
-        if len(setup.features) <= FEW_FEATURES:
-            requests = (name for name in factors if DRAWS[name].feature and not name.startswith(("operator", "fault")))
-            factors |= {name: 3 * factors[name] for name in requests}
-        self._weights = list(accumulate(DRAWS[name].weight * factor for name, factor in factors.items()))
+        self._setup = setup
+        self._weights = self._weights_for(setup.features if len(setup.features) <= FEW_FEATURES else (), 3)
 
     def sequence(self, state: Callable[[], State], rng: random.Random) -> Iterator[Steps]:
         """All steps of a run. `state` returns the model's state after those so far."""
-        while len(self.used) < self._count:
-            yield self.steps(state(), rng)
+        features = sorted({DRAWS[name].feature for name in self.operations})
+        for start in range(0, self._count, PHASE_STEPS):
+            if start and "phases" in self._setup.features:
+                self._weights = self._weights_for(rng.choices(features, k=PHASE_FEATURES), PHASE_FACTOR)
+            while len(self.used) < min(start + PHASE_STEPS, self._count):
+                yield self.steps(state(), rng)
 
     def any_operation(self, rng: random.Random) -> str:
         """One of the run's operations, by their weights."""
@@ -73,6 +78,16 @@ class Generator:
         if "concurrency" in state.features and _may_race(steps[0]) and rng.random() < CONCURRENT_SHARE:
             steps += [self._next(state, rng, steps[0]) for _ in range(rng.choice((1, 1, 2)))]
         return steps
+
+    def _weights_for(self, favoured: Sequence[str], factor: int) -> list[float]:
+        """The cumulative weights of the operations, with this factor for the requests of some features."""
+
+        def weight(name: str) -> float:
+            is_favoured = DRAWS[name].feature in favoured and not name.startswith(("operator", "fault"))
+            drawn = random.Random(f"{self._setup.seed}/{name}").choice((0.4, 1, 1, 2.5))
+            return DRAWS[name].weight * (factor * drawn if is_favoured else drawn)
+
+        return list(accumulate(map(weight, self.operations)))
 
     def _next(self, state: State, rng: random.Random, rival: Step | None = None) -> Step:
         while True:

@@ -1,6 +1,6 @@
 """Amberio with a generated sequence as its load: `tracegen run --system amberio_model`."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -47,10 +47,11 @@ _LACKING: Final = {"process": _SIMULATED, "docker": (*_SIMULATED, "tables", "sha
 class SequenceScenario(Scenario):
     """Its faults are steps of the sequence."""
 
-    sets_clocks: bool = False
+    setup_of: Callable[[int], Setup] = Setup
 
     def workload_needs(self) -> Mapping[str, Capability] | None:
-        return {"delays": Capability.PROXIES} | ({"days that pass": Capability.CLOCK} if self.sets_clocks else {})
+        clocks = {"days that pass": Capability.CLOCK} if self.setup_of(self.seed).sets_clocks else {}
+        return {"delays": Capability.PROXIES, **clocks}
 
     def tables(self) -> dict[str, object]:
         return {}
@@ -92,8 +93,7 @@ class SequenceSystem(Amberio):
 
     def bound(self, scenario: Scenario) -> Scenario:
         description = "Generated requests, operator actions and faults, checked against the reference model."
-        sets_clocks = self.setup(scenario.seed).sets_clocks
-        return super().bound(SequenceScenario(NAME, description, seed=scenario.seed, sets_clocks=sets_clocks))
+        return super().bound(SequenceScenario(NAME, description, seed=scenario.seed, setup_of=self.setup))
 
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
         drawn = self.setup(scenario.seed)

@@ -28,7 +28,10 @@ RESPONSES: Final[Mapping[str, object]] = {
     **dict.fromkeys(("CountDurability", "GetDurability"), Including({"objects": PRESENT})),
     **dict.fromkeys(("ListMasterKeys", "RotateMasterKeys"), _KEYS),
     "ListNodeMasterKeys": dict.fromkeys(MASTER_KEYS, PRESENT),
-    "GetVerification": {"stage": ANY, "verdict": OneOf((None, Including({"status": OneOf(("unchecked", "accepted"))})))},
+    "GetVerification": {
+        "stage": ANY,
+        "verdict": OneOf((None, Including({"status": OneOf(("unchecked", "accepted"))}))),
+    },
 }
 _RIGHTS: Final = {
     "WatchCluster": "admin:GetCluster",
