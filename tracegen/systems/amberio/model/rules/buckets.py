@@ -1,6 +1,7 @@
 """Buckets and their settings."""
 
 from collections.abc import Callable, Iterator
+from itertools import product
 from typing import Final
 
 from tracegen.systems.amberio.model import access
@@ -10,7 +11,7 @@ from tracegen.systems.amberio.model.policies import is_public
 from tracegen.systems.amberio.model.principals import DENIED, account_id, bind, canonical_id, principal_of
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.state import REGION, Bucket, State
-from tracegen.systems.amberio.model.steps import ANONYMOUS, Document, Step
+from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, Document, Step
 
 
 @rule("s3:CreateBucket")
@@ -254,9 +255,11 @@ for _name in NEVER_SET:
 
 
 def read_back(state: State) -> Iterator[Step]:
-    """All buckets, and the settings that they have."""
+    """All buckets, the settings that they have, and whom a policy lets see that a key is missing."""
     yield read("s3:ListBuckets")
     for bucket in state.buckets.values():
         own = [each for name, each in _SETTINGS.items() if name in bucket.settings or name == "policy"]
         for name in ("BucketVersioning", "BucketAcl", "BucketTagging", *own):
             yield read(f"s3:Get{name}", Bucket=bucket.name)
+        for account, key in product(ACCOUNTS, ("a/x", "x")) if "policy" in bucket.settings else ():
+            yield Step(0, account, "s3:HeadObject", Bucket=bucket.name, Key=key, Extra={"?prefix": "a/x"})

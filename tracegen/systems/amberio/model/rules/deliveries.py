@@ -19,12 +19,15 @@ from tracegen.systems.amberio.model.steps import ROOT, Document, Step
 
 WEBHOOK, STORE = "webhook", "store"
 """The names of the targets. The store is the cluster itself, with the root key."""
+OTHER_APIS: Final = ("iceberg", "delta-sharing", "internal")
 _FINAL: Final = {"400 InvalidRequest", "404 NoSuchVersion", DENIED}
 """The errors by which the store refuses a change for good. Only object lock denies the root key anything."""
 
 
 def _check_replication(request: Request, bucket: Bucket) -> None:
     request.check(bucket.versioning == "Enabled", "400 InvalidRequest")
+    for each in request["ReplicationConfiguration"]["Rules"]:
+        request.check(each["Destination"]["Bucket"].removeprefix(S3_ARN) not in OTHER_APIS, "400 InvalidBucketName")
     request.check(
         principal_of(request).may("iam:PassRole", iam_arn(bucket.owner, f"role/{STORE}"), bucket.owner), DENIED
     )

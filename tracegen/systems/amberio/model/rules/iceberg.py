@@ -164,7 +164,9 @@ def _directory(level: Named) -> str:
 @rule("iceberg:AppendRows", "iceberg:UpdateTable", "iceberg:UpdateView", is_idempotent=True)
 def update(request: Request) -> object:
     """A retry gets the table as it is by then, perhaps with the snapshots of concurrent steps."""
-    shown = _commit(named(request), request.step.parameters)
+    shown = dict(_commit(member := named(request), request.step.parameters))
+    deletes = member.entry.properties.get("write.metadata.delete-after-commit.enabled") == "true" and member.is_owner
+    shown["obsolete-files"] = [] if deletes and not request.step.is_concurrent else ANY
     return {**shown, "file": PRESENT, "snapshots": PRESENT} if request.step.is_concurrent else shown
 
 

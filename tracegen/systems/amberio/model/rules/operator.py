@@ -100,3 +100,20 @@ def steps_of_recreation(state: State, step: Step) -> Iterator[Step]:
                 yield by_root("s3:DeleteObject", Key=key, VersionId=version.id, BypassGovernanceRetention=bypasses)
         yield by_root("s3:DeleteBucket")
     yield Step(step.number, step.parameters["owner"], "s3:CreateBucket", Bucket=bucket.name)
+
+
+@rule("operator:CheckLateAttempt", "late:PutObject")
+def late_attempt(request: Request) -> None:
+    """The late attempt changes nothing, provided that its retry has succeeded and has started no background job."""
+    bucket = request.require(request.state.buckets.get(request["Bucket"]), "there is no such bucket")
+    request.check({"quota", "lifecycle", "notification", "replication"}.isdisjoint(bucket.settings), "it has rules")
+
+
+def steps_of_late_attempt(state: State, step: Step) -> Iterator[Step]:
+    """The first attempt of a write arrives after its retry, and after `writes` other changes of its key."""
+    by_root = partial(Step, step.number, ROOT, Bucket=step.parameters["Bucket"], Key="b")
+    attempt = partial(by_root, Body=b"late", Extra={"amz-sdk-invocation-id": f"late-{step.number}"})
+    yield attempt("s3:PutObject")
+    for number in range(step.parameters["writes"]):
+        yield by_root("s3:PutObjectTagging", Tagging={"TagSet": [{"Key": "number", "Value": str(number)}]})
+    yield attempt("late:PutObject")

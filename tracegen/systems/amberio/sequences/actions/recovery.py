@@ -10,11 +10,13 @@ from urllib.parse import parse_qsl
 
 from tracegen.core.cluster import ArchiveEntry, RouteFaults
 from tracegen.systems.amberio.archive.metadata import ACL, ENCRYPTED, TAGS
+from tracegen.systems.amberio.model.patterns import Including
 from tracegen.systems.amberio.model.rules.recovery import archived_metadata, is_public
 from tracegen.systems.amberio.model.state import Bucket
 from tracegen.systems.amberio.model.steps import ROOT, Step
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.sequences.actions.nodes import change_agreed_setting
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 from tracegen.systems.amberio.sequences.features import ARCHIVE_REQUEST_S, Sections
 
@@ -33,7 +35,7 @@ async def await_archive(operator: Operator) -> None:
 
 
 async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
-    """Write an object that the archive cannot take: no node may claim that it has it."""
+    """Write an object that the archive cannot take: no node may claim that it has it, or has read the former one."""
     archive, state = operator.deployment.cluster.archive, operator.state
     assert archive is not None
     named, path = {"Bucket": put["Bucket"], "Key": put["Key"]}, f"{put['Bucket']}/{put['Key']}"
@@ -43,11 +45,14 @@ async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
         "throttle": RouteFaults(throttle=1.0),
         "key": RouteFaults(refuse=(zlib.crc32(f"{KEY_PREFIX}{path}".encode()) + 1) / 2**32),
     }
-    if state.buckets[put["Bucket"]].current(put["Key"]):  # a new version needs the former body
+    if has_former := state.buckets[put["Bucket"]].current(put["Key"]):  # a new version needs the former body
         await operator.call("archive:Restore", **named)
     await _await_shipped(operator)
     for node in state.nodes:
         archive.route(node).faults = faults[fault]
+    if fault in ("refuses", "throttle") and has_former:
+        unread = Including({"archive": Including({"state": "unchecked"})})
+        await operator.poll("admin:GetObjectDurability", {"copies": unread}, path=path)
     write = asyncio.create_task(operator.requests.execute(Step(0, ROOT, "s3:PutObject", **put), state))
     await asyncio.sleep(OUTAGE_S)
     if write.done():
@@ -91,8 +96,7 @@ async def rebuild(operator: Operator) -> None:
 
 async def set_logged_buckets(operator: Operator, names: list[str]) -> None:
     """Change `log.buckets`, on which all nodes must agree."""
-    await operator.stop(operator.state.nodes)
-    await _start_with(operator, {"log": {"buckets": names}})
+    await change_agreed_setting(operator, "log.buckets", names)
 
 
 async def give_up_log(operator: Operator) -> None:

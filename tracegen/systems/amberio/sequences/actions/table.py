@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
-from tracegen.systems.amberio.model.rules.operator import steps_of_recreation
+from tracegen.systems.amberio.model.rules.operator import steps_of_late_attempt, steps_of_recreation
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.actions import (
     bucket_rules,
@@ -55,7 +55,7 @@ ONLINE: Final[tuple[str, ...]] = (
 EXTERNAL: Final = ("SwitchTargets",)
 """The actions that change nothing in a cluster, which is therefore not read back after them."""
 
-SCRIPTS: Final = {"RecreateBucket": steps_of_recreation}
+SCRIPTS: Final = {"RecreateBucket": steps_of_recreation, "CheckLateAttempt": steps_of_late_attempt}
 """The actions that consist of ordinary steps."""
 
 CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = (

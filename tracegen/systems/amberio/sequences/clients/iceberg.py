@@ -5,6 +5,7 @@ import json
 import uuid
 import zlib
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -57,6 +58,7 @@ _ROUTES: Final = {
 }
 PAUSE_S: Final = 0.1
 """Between files under a rate limit: a step that is throttled starts again, and might never end."""
+_SSE: Final = "x-amz-server-side-encryption"
 _DELETED: Final = 2
 """The status of an entry in a manifest."""
 _Files = Callable[[str, str], Awaitable[Response]]
@@ -80,14 +82,17 @@ async def _execute(sender: Sender, operation: str, given: dict[str, Any]) -> Any
     own, headers = _url(name, kind), await _headers(sender, operation, given)
     parts = {"own": own, "parent": _url(parent_of(name)), "levels": _levels(name), "kind": kind, "purge": False}
     method, url = _ROUTES[operation].format_map(parts | given).split()
+    logged = await _logged_files(sender, own) if operation in ("AppendRows", "UpdateTable") else set()
     document = await _request(sender, method, url, await _body(sender, operation, given), headers)
     if operation == "CreateStagedTable":
         document = await _request(sender, "POST", own, _first_commit(document["metadata"]))
     match document:
         case {"metadata": _} if operation == "LoadTable":
             return _summary(document) | await _contents(sender, own, document, given.get("access"))
-        case {"metadata": _}:
-            return _summary(document)
+        case {"metadata": metadata}:
+            dropped = sorted(logged - {each["metadata-file"] for each in metadata.get("metadata-log", ())})
+            left = [each for each in dropped if (await _file(_as_root(sender), "HEAD", each)).status == 200]
+            return _summary(document) | {"obsolete-files": left}
         case {"file-scan-tasks": tasks}:
             files = partial(_file, _as_root(sender))
             return [table_files.rows(await _read(files, each["data-file"]["file-path"])) for each in tasks]
@@ -98,6 +103,15 @@ async def _execute(sender: Sender, operation: str, given: dict[str, Any]) -> Any
             names = [[*each["namespace"], each["name"]] for page in pages for each in page.get("identifiers", ())]
             return [*map(".".join, names or [each for page in pages for each in page.get("namespaces", ())])]
     return document
+
+
+async def _logged_files(sender: Sender, url: str) -> set[str]:
+    """A table's earlier metadata files. Under faults, the server may fail to delete them."""
+    with suppress(Failed):
+        if sender.deployment.setup.nodes == 1:
+            metadata = (await _request(_as_root(sender), "GET", url))["metadata"]
+            return {each["metadata-file"] for each in metadata.get("metadata-log", ())}
+    return set()
 
 
 async def _headers(sender: Sender, operation: str, given: Document) -> dict[str, str]:
@@ -259,7 +273,11 @@ async def _signed(sender: Sender, url: str, method: str, location: str) -> Respo
 async def _file(sender: Sender, method: str, location: str, content: bytes = b"") -> Response:
     if sender.key and sender.key.session_token:
         await _pause(sender)
-    return await sender.send(method, _path(location), {}, content)
+    is_secret = location.endswith(".parquet") and "encryption" in sender.deployment.setup.features
+    response = await sender.send(method, _path(location), {_SSE: "AES256"} if is_secret and content else {}, content)
+    if is_secret and response.status == 200 and _SSE.encode() not in response.headers:
+        raise Failed("a plaintext file with rows of encrypted ones", location)
+    return response
 
 
 async def _pause(sender: Sender) -> None:

@@ -3,6 +3,7 @@
 import base64
 import json
 import re
+from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from typing import Any, Final
 from urllib.parse import quote, unquote_plus
@@ -54,6 +55,13 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     return Reply(error=f"more than {PAGES_MAX} pages")
 
 
+async def call_late(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """An attempt whose client has stopped waiting for the response."""
+    with suppress(Unavailable):
+        await _request(sender, name, parameters)
+    return Reply()
+
+
 def operation_model(name: str) -> Any:
     """botocore's description of an operation of S3, or of S3 Control."""
     return aws.service_model("s3control" if name.endswith("Resource") else "s3").operation_model(name)
@@ -61,7 +69,13 @@ def operation_model(name: str) -> Any:
 
 async def _request(sender: Sender, name: str, parameters: Document) -> Reply:
     operation = operation_model(name)
-    method, target, headers, body = aws.encode(operation, completed(parameters))
+    extra = (sent := dict(completed(parameters))).pop("Extra", {})
+    method, target, headers, body = aws.encode(operation, sent)
+    for field, value in extra.items():
+        if field.startswith("?"):
+            target += f"{'&' if '?' in target else '?'}{field[1:]}={quote(value, safe='')}"
+        else:
+            headers[field] = value
     if operation.http_checksum.get("requestChecksumRequired"):
         headers["content-md5"] = digest("MD5", body)
     if sender.via == "virtual-host" and (bucket := parameters.get("Bucket")):

@@ -88,7 +88,7 @@ class Sender:
             raise Unavailable(f"{self.node} is down", is_unknown=False)
         if method in ("GET", "HEAD") and not target.startswith("/_"):
             headers = {**headers, **await self.deployment.follower_headers()}
-        fields = [*headers.items(), ("amz-sdk-invocation-id", self.invocation_id)]
+        fields = list({"amz-sdk-invocation-id": self.invocation_id, **headers}.items())
         content = body if body or method in ("PUT", "POST") else None
         try:
             with closing(self.deployment.cluster.connection(self.node)) as connection:

@@ -20,6 +20,7 @@ from tracegen.systems.amberio.sequences.clients.sender import Client
 
 CLIENTS: Final[Mapping[str, Client]] = {
     "s3": s3.call,
+    "late": s3.call_late,
     "past": tiers.call_past,
     "archive": tiers.call_archive,
     "invalid": lambda sender, _, given: s3.call(sender, given["name"], given["valid"] | given["wrong"]),

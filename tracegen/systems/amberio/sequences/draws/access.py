@@ -25,6 +25,8 @@ CONDITIONS: Final = (
     ("", "aws:SourceIdentity", _STRINGS, ("ann",)),
     ("", "aws:MultiFactorAuthPresent", ("Bool",), ("false",)),
     ("s3:ListBucket", "s3:prefix", _STRINGS, ("${aws:username}", "${aws:username, 'a'}/*")),
+    ("", "aws:RequestedRegion", _STRINGS, ("us-east-1", "eu-*")),
+    ("s3:*", "s3:TlsVersion", ("NumericLessThan",), ("1.2",)),
     ("", "aws:SecureTransport", ("Bool",), ("true", "false")),
     ("s3:ListBucket", "s3:prefix", _STRINGS, ("a", "a/*", "A/", "?")),
     ("s3:ListBucket", "s3:max-keys", ("NumericLessThan", "NumericGreaterThanEquals", "NumericNotEquals"), ("2",)),
@@ -42,6 +44,12 @@ CONDITIONS: Final = (
     ("s3:PutObject", "s3:object-lock-mode", _STRINGS, ("COMPLIANCE",)),
 )
 """An action, a condition key that applies to it, operators and values."""
+RESTRICTIONS: Final = (
+    ("policies", "s3:ListBucket", {"StringNotLike": {"s3:prefix": "a/*"}}),
+    ("encryption", "s3:PutObject", {"Null": {"s3:x-amz-server-side-encryption": "true"}}),
+    ("tags", "s3:PutObject", {"StringNotEquals": {"s3:RequestObjectTag/class": "public"}}),
+)
+"""Denials to everybody as in AWS's guide, which chance rarely makes; each with the feature that can comply with it."""
 TENANTS: Final = ("acme", "globex", "initech")
 FLAWS: Final[tuple[Document, ...]] = (
     *({"Effect": "allow"}, {"NotAction": "s3:*"}, {"Action": []}, {"Action": "GetObject"}, {"Resource": "photos"}),
@@ -125,6 +133,10 @@ def principal(draw: Draw) -> object:
 def put_policy(draw: Draw) -> Document:
     name = draw.bucket().name
     statements = [{"Principal": principal(draw), **s3_statement(draw, name)} for _ in range(draw.rng.randint(1, 4))]
+    if draw.maybe(0.15):
+        statements[0]["Principal"] = {"Service": "cloudtrail.amazonaws.com"}
+    denial = {"Effect": "Deny", "Principal": "*", "Resource": [S3_ARN + name, f"{S3_ARN}{name}/*"]}
+    statements += [denial | {"Action": act, "Condition": test} for of, act, test in RESTRICTIONS if draw.uses(of, 0.2)]
     return {"Bucket": name, "Policy": or_malformed(draw, policy_of(*statements))}
 
 

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from tracegen.systems.amberio.model.access import S3_ARN, tag_set
-from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
+from tracegen.systems.amberio.model.rules.deliveries import OTHER_APIS, STORE, WEBHOOK
 from tracegen.systems.amberio.model.rules.events import ENABLED, destination_of
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Document
 from tracegen.systems.amberio.sequences.draws.buckets import any_bucket
@@ -47,8 +47,9 @@ def put_replication(draw: Draw) -> Document:
     taken += [each.name for each in buckets.values() if each.settings.get("quota")]
     free = [each for each in (*BUCKETS, f"copy-of-{name}") if each not in taken]
     ready = [each for each in free if each in buckets and buckets[each].versioning == "Enabled"]
+    usual = draw.existing([each for each in ready if each != name] or ready, *free)
     destination = without_none(
-        Bucket=S3_ARN + draw.existing([each for each in ready if each != name] or ready, *free),
+        Bucket=S3_ARN + (draw.sometimes(*OTHER_APIS, share=0.2) or usual),
         Account=draw.sometimes(*ACCOUNTS, share=0.1),
         EncryptionConfiguration=draw.sometimes({"ReplicaKmsKeyID": "payroll"}),
     )

@@ -41,8 +41,9 @@ def any_configuration(draw: Draw) -> Document:
 @draws("s3:CreateBucket", weight=1.5)
 def create_bucket(draw: Draw) -> Document:
     any_account(draw)
-    name = draw.pick(*BUCKETS, *draw.state.outside)
-    if name in draw.state.outside and draw.maybe(0.7):
+    in_use = (each.name for each in draw.state.outside.values() if each.objects)
+    name = draw.existing(in_use, *BUCKETS, *draw.state.outside, share=0.8)
+    if name in draw.state.outside and draw.maybe(0.2):
         draw.account = ROOT
     return {
         "Bucket": name,

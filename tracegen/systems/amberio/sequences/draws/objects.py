@@ -231,7 +231,14 @@ def _upload(draw: Draw) -> tuple[dict[str, Any], Upload, Bucket]:
 def _part(draw: Draw) -> tuple[dict[str, Any], Upload]:
     named, upload, _ = _upload(draw)
     number = len(upload.parts) + 1 if draw.maybe(0.6) else draw.pick(1, 9, 10, 10_000)
-    return named | {"PartNumber": number, "SSECustomerKey": _customer_key(draw, upload.version)}, upload
+    named |= {"PartNumber": number, "SSECustomerKey": _customer_key(draw, upload.version)}
+    return named | _repeated(draw, upload), upload
+
+
+def _repeated(draw: Draw, upload: Upload) -> dict[str, Any]:
+    """minio-go repeats the encryption of an upload in its later requests."""
+    mode = upload.version.encryption.get("ServerSideEncryption")
+    return {"Extra": mode and draw.sometimes({"x-amz-server-side-encryption": mode})}
 
 
 @draws("s3:CreateMultipartUpload", weight=4, feature="uploads")
@@ -269,6 +276,7 @@ def complete_upload(draw: Draw) -> Document:
         "MultipartUpload": {"Parts": entries[::-1] if draw.maybe(0.05) else entries},
         "MpuObjectSize": draw.sometimes(sum(len(part.body) for part in parts), 3, share=0.15),
         "SSECustomerKey": customer_key(upload.version),
+        **_repeated(draw, upload),
         **write_conditions(draw, bucket.current(upload.key)),
     }
 

@@ -25,6 +25,11 @@ def recreate_bucket(draw: Draw) -> Document:
     return {"bucket": draw.bucket().name, "owner": ACCOUNTS[draw.account == ACCOUNTS[0]]}
 
 
+@draws("operator:CheckLateAttempt", weight=0.6, feature="retries")
+def late_attempt(draw: Draw) -> Document:
+    return {"Bucket": draw.bucket().name, "writes": draw.pick(1, 15, 16, 20)}
+
+
 @draws("node:GetHealth", "node:GetReadiness", "node:GetMetrics", weight=0.5, feature="administration")
 def nothing(draw: Draw) -> dict[str, Any]:
     draw.account = ROOT

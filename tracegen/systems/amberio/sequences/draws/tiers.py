@@ -25,6 +25,7 @@ def no_parameters(draw: Draw) -> Document:
 
 @draws("operator:Rebuild", weight=1.2, feature="rebuilds")
 def rebuild(draw: Draw) -> Document:
+    draw.needs(any(each.objects for each in draw.state.buckets.values()), "s3:PutObject")
     draw.needs(draw.state.backups, "admin:ExportConfiguration")
     return {}
 
