@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from integration.lakehouse import appends
 from integration.support import presets
 from integration.support.clients import engine
 from integration.support.cluster import Nodes, Reply, running
 from integration.support.presets import Preset
-from tracegen.systems.amberio.features import appends
 
 TABLES = int(os.environ.get("BENCH_TABLES", "10000"))
 SNAPSHOTS = 10_000

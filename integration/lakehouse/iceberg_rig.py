@@ -13,7 +13,7 @@ from impl.protocol.change import NO_CONDITION
 from impl.request_scope import DocumentBudget
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket
-from tracegen.systems.amberio.features import appends
+from integration.lakehouse import appends
 
 BOB = Identity("AKIABOB", "bob")
 TABLES = "namespaces/db/tables"

@@ -25,8 +25,8 @@ from impl.services.catalog.formats.scans import Table
 from impl.services.catalog.formats.tables import TableChange
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.service import AWS_MANAGED_KEY
+from integration.lakehouse.appends import REBASING
 from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, Lake, T, new, setting, with_lake
-from tracegen.systems.amberio.features.appends import REBASING
 
 pytestmark = pytest.mark.gate
 

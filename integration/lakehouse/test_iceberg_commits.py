@@ -11,8 +11,8 @@ from impl.services.catalog import maintenance, store
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats.properties import expired_snapshots
 from impl.tests.moved import assert_moved
+from integration.lakehouse.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 from integration.lakehouse.iceberg_rig import DOCUMENTS, KEEPING_TWO, TABLES, Lake, T, named, new, setting, with_lake
-from tracegen.systems.amberio.features.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 
 
 @with_lake

@@ -13,11 +13,11 @@ import urllib3
 
 from impl import metrics
 from impl.tests.moved import assert_moved
+from integration.lakehouse.appends import REBASING, SCHEMA
 from integration.support import presets
 from integration.support.clients import engine
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.presets import Preset
-from tracegen.systems.amberio.features.appends import REBASING, SCHEMA
 
 pytestmark = pytest.mark.clients
 

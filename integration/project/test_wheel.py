@@ -149,8 +149,7 @@ def test_a_new_spec_is_written(shell: Shell, tmp_path: Path) -> None:
     ("extra", "command"),
     [
         ("cluster", "tracegen sim --seeds 1 --cluster tcp://127.0.0.1:1"),
-        ("grpc", "tracegen run mixed-apis"),
-        ("iceberg", "tracegen run tables-under-faults --backend sim"),
+        ("grpc,iceberg", "tracegen run --system amberio_model"),
         ("power", "tracegen sim --target crash --seeds 1"),
     ],
 )

@@ -1,4 +1,4 @@
-"""Object lock as boto3 sees it. The scenario `locks-and-clocks` has it on several nodes, under faults."""
+"""Object lock as boto3 sees it. The target `model-cluster` has it on several nodes, under faults."""
 
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

@@ -6,14 +6,18 @@ from pathlib import Path
 
 import pytest
 
-from integration.traces.recombination import BIN, ROOT, run_of_simulator
+from integration.traces.recombination import BIN, ROOT
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case
 
 pytestmark = pytest.mark.deep
 
 
 @pytest.mark.parametrize(("mutants", "status"), [([], "accepted"), (["lock-bypass-of-compliance"], "refused")])
 def test_decisions_about_locks_are_checked_by_the_spec(mutants: list[str], status: str, tmp_path: Path) -> None:
-    run = run_of_simulator(tmp_path / "run", "locks-and-clocks", mutants=mutants)
+    cases = (Case(seed, "model-cluster", "locality,object_lock,versioning") for seed in range(1, 11))
+    results = (run_case(case, tmp_path, mutants, keep=True) for case in cases)
+    run = next(Path(each.kept) for each in results if each.found or not mutants)
     command = [
         str(BIN / "checker"),
         "verify",

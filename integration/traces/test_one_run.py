@@ -26,7 +26,6 @@ pytestmark = pytest.mark.gate
 
 Line = dict[str, Any]
 BASELINE = str(Path(__file__).parent / "baseline.toml")
-TALK = "/talk"
 
 
 @pytest.fixture(scope="module")
@@ -58,8 +57,8 @@ def change_operations(run: Path, is_meant: Callable[[Line], bool], **changed: An
 
 
 def is_ok(*kinds: str) -> Callable[[Line], bool]:
-    """Chooses successful operations, except those of the conversation at the end, which race on one path."""
-    return lambda line: line["outcome"] == "ok" and line["kind"] in kinds and not line["path"].endswith(TALK)
+    """Chooses successful operations."""
+    return lambda line: line["outcome"] == "ok" and line["kind"] in kinds
 
 
 def drop_event(run: Path, kind: str, answered: str) -> None:
@@ -148,7 +147,7 @@ def test_a_replica_that_missed_a_write_and_never_took_it_over_is_named(run: Path
     assert held.differences() == []
     file = max((run / "traces").glob("n1.*.ndjson"))
     lines = file.read_text().splitlines(keepends=True)
-    last = max(number for number, line in enumerate(lines) if '"event":"Accept"' in line and f'{TALK}"' not in line)
+    last = max(number for number, line in enumerate(lines) if '"event":"Accept"' in line)
     file.write_text("".join([*lines[:last], *lines[last + 1 :]]))
     without = ReplicaHeads(run / "traces")
     without.read_on()

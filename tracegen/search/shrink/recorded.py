@@ -68,7 +68,6 @@ def recorded(run_paths: RunPaths) -> AmberioScenario:
         workload=LoadShape(
             api=scenario.workload.api,
             versioning=scenario.workload.versioning,
-            encryption=scenario.workload.encryption,
             deadline_s=scenario.workload.deadline_s,
         ),
         faults=faults,

@@ -86,7 +86,6 @@ def node_config(
         "trace": {"enabled": True, "directory": own.traces},
         "logging": {"format": "json", "level": "info"},
         "s3": {"anonymous": True, "part_bytes_min": 1}
-        | ({"credentials_file": KEYS_FILE, "simple_keys": True} if shape.apis == "iam" else {})
         | ({"credentials_file": KEYS_FILE} if shape.changes != "none" else {}),
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
@@ -96,8 +95,6 @@ def node_config(
     }
     if shape.code != "none":
         config["bodies"] = codes.node_config(shape.code)
-    if shape.apis == "mixed":
-        config["grpc"] = {"enabled": True}
     return config | dict(archive)
 
 

@@ -159,10 +159,6 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
 
 APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
-FEATURES: Final = (
-    *("failure_detector", "object_lock", "lifecycle", "deliveries", "roles", "catalog", "archive"),
-    *("archive_operator", "logged_buckets", "repairs"),
-)
 NODES_MAX: Final = 16
 DISKS_MAX: Final = 4
 KEYS_MAX: Final = 1000  # one page of a listing can hold them all
@@ -194,14 +190,11 @@ class ClusterShape:
     - `limits`: with "small", the seed scales pages, queues, parts and memory down (`sim/small_limits.py`), and
       clients send and receive bodies slowly, or hang up midway. Only in the simulator.
     - `racks`: the nodes are assigned to this many racks in turn; 0: each has its own.
-    - `feature`: one of FEATURES, whose workload (`features/`) runs alongside a load of S3 clients. "failure_detector"
-      instead ends a simulated run of three or more nodes with `sim/audits/failure_detector.py`.
+    - `feature`: "failure_detector" ends a simulated run of three or more nodes with `sim/audits/failure_detector.py`.
     - `changes`: how the membership changes (`tracegen/systems/amberio/operators.py`); the last `spares` of the nodes
       are not members at first.
     - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
       `later_code`, so that bodies are converted; that only in the simulator.
-    - `apis`: with "mixed", the nodes also serve gRPC, and S3 clients use all three APIs. Not in the simulator.
-      With "iam", keys are granted and revoked alongside the load (`workload/revocations.py`). Not in containers.
     """
 
     nodes: int = 3
@@ -215,7 +208,6 @@ class ClusterShape:
     limits: str = "usual"
     racks: int = 0
     feature: str = "none"
-    apis: str = "one"
     spares: int = 0
     changes: str = "none"
     engine: str = "sqlite"
@@ -276,8 +268,6 @@ class LoadShape:
 
     api: str = "native"
     versioning: str = "off"
-    encryption: str = "off"
-    """The default of the bucket: off, or AES256."""
     clients_per_node: int = 3
     loop: str = "closed"
     rate_per_s: float = 200.0
@@ -341,12 +331,9 @@ class AmberioScenario(Scenario):
         shape, is_real = self.cluster, backend != "sim"
         yield from (name for name, needs in needs_of(self).items() if needs in _NOT_USED_ON.get(backend, ()))
         unsupported = {
-            "gRPC": shape.apis == "mixed" and not is_real,
-            "access keys": shape.apis == "iam" and backend == "docker",
-            "the Iceberg catalog": shape.feature == "catalog" and backend == "docker",  # the image has no extras
             "small limits": shape.limits == "small" and is_real,
             "a later code": shape.later_code != "same" and is_real,
-            "a feature's workload": shape.feature not in ("none", "catalog") and is_real,
+            "the audit of the failure detector": shape.feature != "none" and is_real,
             "steps that inspect nodes": is_real and any(step in shape.changes for step in _INSPECTING_STEPS),
         }
         yield from (what for what, is_used in unsupported.items() if is_used)
@@ -409,12 +396,6 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
     if workload.api == "s3" and not _BUCKET.fullmatch(scenario.bucket):
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
-    if cluster.apis == "mixed" and (workload.api, workload.versioning) != ("s3", "off"):
-        reader.error("cluster.apis", "is mixed", 'it needs a workload with api = "s3" and no versioning')
-    if cluster.feature in FEATURES[1:] and workload.api != "s3":
-        reader.error("cluster.feature", f"is {cluster.feature!r}", 'it needs workload.api = "s3"')
-    if cluster.feature.startswith("archive") and archive.kind != "s3":
-        reader.error("cluster.feature", f"is {cluster.feature!r}", 'it needs [archive] kind = "s3"')
     if archive.holds and (wrong := _no_import(scenario)):
         reader.error("archive.holds", f"is {archive.holds}", wrong)
     return scenario
@@ -449,11 +430,10 @@ def _cluster(reader: TableReader) -> ClusterShape:
         slots=reader.integer("slots", 0, 0, SLOTS_MAX),
         limits=reader.choice("limits", "usual", ("usual", "small")),
         racks=reader.integer("racks", 0, 0, NODES_MAX),
-        feature=reader.choice("feature", "none", ("none", *FEATURES) if nodes >= 3 else ("none",)),
+        feature=reader.choice("feature", "none", ("none", "failure_detector") if nodes >= 3 else ("none",)),
         spares=reader.integer("spares", 0, 0, max(0, nodes - factor)),
         changes=reader.text("changes", "none"),
         engine=reader.choice("engine", "sqlite", ("sqlite", "memory", "files")),
-        apis=reader.choice("apis", "one", ("one", "mixed", "iam")),
         code=read_code(reader, "code", "none"),
         later_code=read_code(reader, "later_code", "same"),
     )
@@ -461,7 +441,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
     return shape
 
 
-OF_LISTED: Final = ("api", "versioning", "encryption", "deadline_s", "wait_max_s", "settings_every_s")
+OF_LISTED: Final = ("api", "versioning", "deadline_s", "wait_max_s", "settings_every_s")
 """The fields of a workload that still apply to listed operations."""
 _BUCKET: Final = re.compile("[a-z0-9][a-z0-9-]{1,61}[a-z0-9]")
 
@@ -476,12 +456,11 @@ def _workload(reader: TableReader, *, is_listed: bool) -> LoadShape:
     if hot_keys > keys:
         reader.error("hot_keys", f"is {hot_keys}", f"there are {keys} keys: use 0 to {keys}")
     api = reader.choice("api", usual.api, APIS)
-    for key in filter(reader.has, () if api == "s3" else ("versioning", "encryption")):
-        reader.error(key, f"does nothing for {api}", 'leave it out; it is for api = "s3"')
+    if api != "s3" and reader.has("versioning"):
+        reader.error("versioning", f"does nothing for {api}", 'leave it out; it is for api = "s3"')
     workload = LoadShape(
         api=api,
         versioning=reader.choice("versioning", usual.versioning, VERSIONING),
-        encryption=reader.choice("encryption", usual.encryption, ("off", "AES256")),
         clients_per_node=reader.integer("clients_per_node", usual.clients_per_node, 1, 64),
         loop=reader.choice("loop", usual.loop, ("closed", "open")),
         rate_per_s=reader.number("rate_per_s", usual.rate_per_s, 0.1, 100_000),

@@ -1,4 +1,4 @@
-"""What incidents, feature workloads and operators are written with: single requests, XML, and expectations."""
+"""What incidents, sequences and operators are written with: single requests, XML, and expectations."""
 
 import asyncio
 from collections.abc import Callable, Iterable, Mapping

@@ -3,36 +3,22 @@
 The same scenario, seed and mutants give the same traces and history, byte for byte.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Final
 
 from checker.progress import Notify
-from impl.config.apis import RuleSettings
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
-from tracegen.core.workload import RunContext, Workload
 from tracegen.mutants.process import call_with, mutants_here
 from tracegen.runner.report import RunReport
 from tracegen.runner.run import execute
-from tracegen.systems.amberio.features import (
-    archive,
-    archive_operator,
-    deliveries,
-    lifecycle,
-    logged_buckets,
-    object_lock,
-    repairs,
-    roles,
-)
-from tracegen.systems.amberio.features.workload import DAY_S, FeatureWorkload
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
-from tracegen.systems.amberio.sim.settings import NO_FEATURE, FeatureSettings
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import FEW_KEYS, draw_advanced
 from tracegen.systems.amberio.suite import workloads_of
@@ -41,29 +27,6 @@ from tracegen.systems.amberio.system import Amberio
 NAME: Final = "sim"
 TIMEOUT_S: Final = 300.0
 """The virtual seconds that a run may take beyond its load; a task that still waits then will wait forever."""
-
-
-def _lifecycle_every(interval_s: float) -> FeatureSettings:
-    return FeatureSettings(RuleSettings(lifecycle_every_s=interval_s, lifecycle_day_s=DAY_S))
-
-
-FEATURES: Final[Mapping[str, tuple[type[FeatureWorkload], FeatureSettings]]] = {
-    "archive": (archive.ArchiveWorkload, _lifecycle_every(0.5)),
-    "archive_operator": (
-        archive_operator.ArchiveOperatorWorkload,
-        FeatureSettings(archive_rules=archive_operator.ARCHIVE_RULES),
-    ),
-    "deliveries": (
-        deliveries.DeliveriesWorkload,
-        FeatureSettings(RuleSettings(deliver_every_s=0.2, targets=deliveries.TARGETS)),
-    ),
-    "lifecycle": (lifecycle.LifecycleWorkload, _lifecycle_every(0.1)),
-    "logged_buckets": (logged_buckets.LoggedBucketsWorkload, FeatureSettings(log=logged_buckets.SETTINGS)),
-    "object_lock": (object_lock.ObjectLockWorkload, _lifecycle_every(0.3)),
-    "repairs": (repairs.RepairsWorkload, NO_FEATURE),
-    "roles": (roles.RolesWorkload, NO_FEATURE),
-}
-"""The workloads that need the simulator, by the scenario's `cluster.feature`."""
 
 
 def simulate(
@@ -86,26 +49,15 @@ def simulate(
             mutants, partial(simulate, mutants=mutants, must_live=must_live), scenario, seed, run_paths
         )
         return report
-    feature, settings = FEATURES.get(scenario.cluster.feature, (None, NO_FEATURE))
     is_small, has_few_keys = scenario.cluster.limits == "small", len(scenario.keys) <= FEW_KEYS
     advanced = draw_advanced(seed, is_small=is_small, has_few_keys=has_few_keys)
     with simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
         cluster = SimCluster(
-            scenario.cluster,
-            run_paths,
-            sim.loop,
-            str(seed),
-            archive=scenario.archive,
-            feature=settings,
-            advanced=advanced,
+            scenario.cluster, run_paths, sim.loop, str(seed), archive=scenario.archive, advanced=advanced
         )
         sim.at_exit(cluster.close)
         system, scenario = Amberio.with_mutants(mutants), replace(scenario, seed=seed)
-
-        def workloads(context: RunContext) -> list[Workload]:
-            usual = workloads_of(scenario, mutants, context, inspected=cluster, must_live=must_live)
-            return [feature(cluster, str(seed), cluster.now_ms), *usual] if feature else usual
-
+        workloads = partial(workloads_of, scenario, mutants, inspected=cluster, must_live=must_live)
         clock = RunClock(sim.loop.time, EPOCH_MS)
         return sim.run(
             execute(system, scenario, cluster, workloads, run_paths, backend=NAME, notify=notify, clock=clock)

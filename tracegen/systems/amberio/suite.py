@@ -14,7 +14,6 @@ from checker.history.amberio import archive
 from checker.history.amberio.archive import ArchiveKeys
 from tracegen.core.calling import together
 from tracegen.core.cluster import ExistingObject, PluginCluster
-from tracegen.core.errors import importing
 from tracegen.core.nemesis import Capability
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.faults.registry import needs_of
@@ -35,12 +34,10 @@ from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.systems.amberio.workload.api import api_of
 from tracegen.systems.amberio.workload.bucket_settings import SettingsRace
 from tracegen.systems.amberio.workload.client import ObjectClient, Shared
-from tracegen.systems.amberio.workload.conversation import talk
 from tracegen.systems.amberio.workload.final import await_responses, final_reader, read_everything, write_everywhere
 from tracegen.systems.amberio.workload.mix import Arrivals, Script, as_listed, think
 from tracegen.systems.amberio.workload.prefill import FOREVER_US, await_import, existing, write_first
 from tracegen.systems.amberio.workload.recording import ObjectRecorder
-from tracegen.systems.amberio.workload.revocations import Revocations
 
 PROBLEMS_MAX: Final = 20
 _DISK_FAILED: Final = ("the disk failed", "<Code>InternalError</Code>")
@@ -80,23 +77,14 @@ def workloads_of(
     workloads = (
         SelfRepair(inspected, convergence) if inspected and must_live else None,
         ObjectClients(*common, mutants),
-        _catalog(scenario, context) if shape.feature == "catalog" else None,
         operators if shape.changes != "none" else None,
         SettingsRace(shared, scenario.duration_s) if scenario.workload.settings_every_s else None,
-        Revocations(shared, scenario.duration_s) if shape.apis == "iam" else None,
         FinalWrites(*common) if must_live else None,
         ArchiveAudit(*common) if scenario.archive.is_there else None,
-        Conversation(*common) if must_live else None,
         convergence,
         TombstoneAudit(*common) if must_live else None,
     )
     return [each for each in workloads if each is not None]
-
-
-def _catalog(scenario: AmberioScenario, context: RunContext) -> Workload:
-    with importing("iceberg", scenario.name):
-        from tracegen.systems.amberio.features.catalog import CatalogWorkload
-    return CatalogWorkload(context.cluster, str(scenario.seed), lambda: context.recorder.clock.now_us() // 1000)
 
 
 @dataclass
@@ -223,8 +211,7 @@ class Convergence(_OfScenario):
     async def final(self) -> list[str]:
         self.context.notify("waiting until all replicas hold the same")
         scenario, problems = self.scenario, await self.differences()
-        is_plain = scenario.workload.encryption == "off"  # or the digests of parts are unknown
-        if is_plain and scenario.cluster.engine != "memory" and not scenario.archive.evict_above_bytes:
+        if scenario.cluster.engine != "memory" and not scenario.archive.evict_above_bytes:
             problems += self._held.lacking(self.shared.recorder.operations, self.context.paths.disks)[:PROBLEMS_MAX]
         return problems
 
@@ -254,13 +241,6 @@ class FinalWrites(_OfScenario):
 
     async def final(self) -> list[str]:
         return await write_everywhere(self.shared, self.scenario)
-
-
-class Conversation(_OfScenario):
-    """Sequential exchanges that check what histories cannot express."""
-
-    async def final(self) -> list[str]:
-        return await talk(self.shared)
 
 
 class ArchiveAudit(_OfScenario):

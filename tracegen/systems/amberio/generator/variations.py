@@ -88,7 +88,7 @@ def only_some_kinds(rng: random.Random, scenario: AmberioScenario, other: Amberi
 def load_of_the_other(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:
     """Keep the cluster and faults, and take the other scenario's operations."""
     load = other.workload
-    return _loaded(scenario, api=load.api, versioning=load.versioning, encryption=load.encryption, mix=load.mix)
+    return _loaded(scenario, api=load.api, versioning=load.versioning, mix=load.mix)
 
 
 def other_pace(rng: random.Random, scenario: AmberioScenario, other: AmberioScenario) -> AmberioScenario:

@@ -1,6 +1,7 @@
 """A `Deployment` of processes or containers."""
 
 import asyncio
+import os
 import re
 import shutil
 import subprocess
@@ -8,10 +9,14 @@ import sys
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Final
+
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"  # the harness forks only to start programs
 
 import grpc
 
 from tracegen.backends.cluster import RealCluster
+from tracegen.clients.http import HttpConnection
 from tracegen.core.errors import Lost
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
@@ -21,7 +26,8 @@ from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_
 from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
 from tracegen.systems.amberio.sequences.real_log import ServedLog
-from tracegen.systems.amberio.workload import mixed
+
+_CHANNEL: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0))
 
 
 class RealDeployment(Deployment):
@@ -46,8 +52,10 @@ class RealDeployment(Deployment):
         self.cluster.system.prepare(self.cluster.system.cluster[node])
 
     async def call_grpc(self, node: str, method: str, metadata: Mapping[str, str], sent: Sequence[bytes]) -> GrpcResult:
-        async with grpc.aio.insecure_channel(mixed.address_of(self.cluster.connection(node)), mixed.OPTIONS) as channel:
-            start = channel.stream_stream(f"/{mixed.SERVICE}/{method}")
+        connection = self.cluster.connection(node)
+        assert isinstance(connection, HttpConnection)
+        async with grpc.aio.insecure_channel(connection.address, _CHANNEL) as channel:
+            start = channel.stream_stream(f"/mems3.v1.ObjectStore/{method}")
             call = start(iter(sent), timeout=TIMEOUT_S, metadata=tuple(metadata.items()))
             try:
                 received = [each async for each in call]

@@ -46,9 +46,7 @@ from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
 from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.operators import SimOperators
 from tracegen.systems.amberio.sim.settings import (
-    NO_FEATURE,
     SECRET,
-    FeatureSettings,
     body_settings,
     cluster_table,
     draw_archive_limits,
@@ -135,13 +133,11 @@ class SimCluster:
         seed: str,
         *,
         archive: ArchiveShape = NO_ARCHIVE,
-        feature: FeatureSettings = NO_FEATURE,
         trace: bool = True,
         advanced: AdvancedSettings = ADVANCED_DEFAULTS,
         settings: Settings | None = None,
     ) -> None:
         quiet_logs()
-        archive = dataclasses.replace(archive, rules=archive.rules + feature.archive_rules)
         self.loop = loop
         loop.latency = self._work_s
         loop.lateness = functools.partial(self._lateness_s, random.Random(f"{seed}/late"))
@@ -160,7 +156,7 @@ class SimCluster:
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = run_paths.traces if trace else None
         self._settings = settings = settings or settings_of(
-            shape, traces, run_paths.disks, limits, archive, advanced=advanced, feature=feature
+            shape, traces, run_paths.disks, limits, archive, advanced=advanced
         )
         self._bucket: SimBucket | None = None
         if archive.is_there:

@@ -6,7 +6,7 @@ import random
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final, NamedTuple, cast
+from typing import Final, cast
 
 import msgspec
 
@@ -15,7 +15,7 @@ from impl.archive.retries import ArchiveLimits
 from impl.bodies.codec import check_codes
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.cluster.registry.embedded import Wanted
-from impl.config.apis import NativeSettings, RuleSettings, S3Settings
+from impl.config.apis import NativeSettings, S3Settings
 from impl.config.cluster import AuthSettings, DiskSettings, HealingSettings, NodeSettings, Replication
 from impl.config.limits import AdvancedSettings, Limits
 from impl.config.monitoring import LoggingSettings, TraceSettings
@@ -23,13 +23,13 @@ from impl.config.schema import Address, read
 from impl.config.settings import JobSettings, Settings
 from impl.config.source import Errors, Source
 from impl.config.storage import BodySettings, EngineName, StorageSettings
-from impl.config.tiers import ArchiveSettings, LogSettings, ScanSettings
+from impl.config.tiers import ArchiveSettings, ScanSettings
 from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
 from tracegen.systems.amberio.node_config import GUEST_KEY, KEY
-from tracegen.systems.amberio.scenario import IMPORT_PAGE, ArchiveShape, ClusterShape, ModeRule
+from tracegen.systems.amberio.scenario import IMPORT_PAGE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
 
@@ -47,17 +47,6 @@ SCRUB_ROW_BYTES_PER_S: Final = 64 * 1024
 """Fast enough for several passes in a run, and slow enough that these cost little."""
 
 
-class FeatureSettings(NamedTuple):
-    """What the workload of a feature needs beyond its scenario: jobs, a log tier, or archive modes for its buckets."""
-
-    rules: RuleSettings = RuleSettings()
-    log: LogSettings = LogSettings()
-    archive_rules: tuple[ModeRule, ...] = ()
-
-
-NO_FEATURE: Final = FeatureSettings()
-
-
 def settings_of(
     shape: ClusterShape,
     traces: Path | None,
@@ -66,7 +55,6 @@ def settings_of(
     archive: ArchiveShape,
     *,
     advanced: AdvancedSettings,
-    feature: FeatureSettings,
 ) -> Settings:
     """The settings that all nodes share. Without `traces`, they write none."""
     nodes = tuple(
@@ -90,12 +78,11 @@ def settings_of(
         bodies=body_settings(shape.code, shape.nodes),
         trace=TraceSettings(traces is not None, traces),
         logging=LoggingSettings(),
-        jobs=JobSettings(key_rotation=shape.feature != "none", upload_metrics=shape.feature != "none"),
-        s3=S3Settings(anonymous=True, simple_keys=True, part_bytes_min=1, rules=feature.rules),
+        jobs=JobSettings(key_rotation=False, upload_metrics=False),
+        s3=S3Settings(anonymous=True, simple_keys=True, part_bytes_min=1),
         native=NativeSettings(anonymous=True),
         archive=_archive_settings(archive),
         init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),
-        log=feature.log,
         advanced=advanced,
     )
 

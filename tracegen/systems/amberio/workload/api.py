@@ -4,7 +4,6 @@ from typing import Protocol
 
 from checker.history.amberio.operations import OperationKind
 from tracegen.core.cluster import Cluster, Connection
-from tracegen.core.errors import importing
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.workload.exchange import Read, Result, Write
 from tracegen.systems.amberio.workload.native import Native
@@ -46,10 +45,6 @@ class Api(Protocol):
 
 def api_of(scenario: AmberioScenario) -> Api:
     """The API that a scenario's clients use."""
-    if scenario.cluster.apis == "mixed":
-        with importing("grpc", scenario.name):
-            from tracegen.systems.amberio.workload.mixed import Mixed
-        return Mixed(scenario.bucket)
     if scenario.workload.api == "s3":
-        return S3(scenario.bucket, scenario.workload.versioning, scenario.workload.encryption)
+        return S3(scenario.bucket, scenario.workload.versioning)
     return Native()

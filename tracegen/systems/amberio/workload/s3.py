@@ -16,7 +16,7 @@ from xml.etree import ElementTree
 from checker.history.amberio.operations import ListedVersion, OperationKind
 from tracegen.core.cluster import Cluster, Connection, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
-from tracegen.systems.amberio.scripting import completion, default_encryption, tagging, versioning
+from tracegen.systems.amberio.scripting import completion, tagging, versioning
 from tracegen.systems.amberio.workload.exchange import (
     NOTE,
     NULL_VERSION,
@@ -53,8 +53,7 @@ class S3:
 
     is_id_traced = False
 
-    def __init__(self, bucket: str, versioning: str, encryption: str = "off") -> None:
-        self._encryption = None if encryption == "off" else encryption
+    def __init__(self, bucket: str, versioning: str) -> None:
         self._bucket = bucket
         self._versioning = versioning
         self._sizes = Sizes()
@@ -95,9 +94,6 @@ class S3:
     async def _make(self, connection: Connection, status: str | None) -> Response:
         target = f"/{self._bucket}"
         response = await connection.request("PUT", target, (), b"", BEGIN_S)
-        if self._encryption and response.status in (200, 409):
-            document = default_encryption(self._encryption)
-            response = await connection.request("PUT", f"{target}?encryption", (), document.encode(), BEGIN_S)
         if status is None or response.status not in (200, 409):
             return response
         return await connection.request("PUT", f"{target}?versioning", (), versioning(status).encode(), BEGIN_S)
@@ -174,8 +170,6 @@ class S3:
         if found is not None:
             if response.status not in (200, 206):
                 return replace(found, version=_version(response))
-            if self._encryption and header(response, b"x-amz-server-side-encryption") != self._encryption:
-                return unexpected(response, "the object is not encrypted, though its bucket asks for that")
             note = header(response, NOTE.encode()) or ""
             if wrong := other_type(response, note):
                 return unexpected(response, wrong)

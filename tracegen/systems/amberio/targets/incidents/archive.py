@@ -8,10 +8,14 @@ from typing import Final
 
 from impl.config.tiers import KEY_BYTES_MAX
 from tracegen.core.cluster import ExistingObject
+from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
-from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.scripting import completion, expect, until
 from tracegen.systems.amberio.sim.archive import BucketFaults
+from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, LARGE, Incident, IncidentSite
+from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
+from tracegen.systems.amberio.workload.exchange import header
 from tracegen.systems.amberio.workload.prefill import STATE
 
 OLD: Final = {"old/large": bytes(LARGE), "old/small": b"small", "old/empty": b"", "top": b"top"}
@@ -32,6 +36,34 @@ async def key_is_refused(site: IncidentSite) -> None:
     expect("what is quarantined", await _quarantined(site), ["a"])
     site.archive.faults.refuse = False
     site.archive.refused_keys.clear()
+
+
+async def key_keeps_failing(site: IncidentSite) -> None:
+    """What keeps failing while the archive takes the rest is quarantined, and tried again."""
+    site.archive.failing_keys.add(f"{KEY_PREFIX}a")
+    await site.put("a")
+    await until("it is quarantined", lambda: _quarantined(site))
+    site.archive.failing_keys.clear()
+
+
+async def completion_is_repeated(site: IncidentSite) -> None:
+    """With write-through, no attempt to complete an upload succeeds before the archive has the object."""
+    await site.create("bucket")
+    upload, site.bodies["bucket/a"] = await begin_upload(site, "bucket/a"), b"a"
+    parts = completion([(1, header(await site.must(200, "PUT", f"{upload}&partNumber=1", b"a"), b"etag"))])
+    site.archive.faults.outage = "refuses"
+    for _ in range(2):
+        expect("whether it fails", b"<Error>" in (await site.ask("POST", upload, parts.encode())).body, True)
+        await site.ask("DELETE", upload)  # too late, but from now on only the object's head knows of the upload
+    site.archive.faults.outage = None
+
+
+async def objects_are_left_over(site: IncidentSite) -> None:
+    """What an earlier cluster of the same name has left in the archive is replaced, whatever its generation."""
+    for generation in "15":
+        label = {metadata.CLUSTER: CLUSTER_ID, metadata.GENERATION: generation, metadata.ETAG: "other"}
+        site.archive.hold([ExistingObject(KEY_PREFIX + generation, b"old", "text/plain")], label)
+        await site.put(generation)
 
 
 async def retry_is_refused(site: IncidentSite) -> None:
@@ -256,6 +288,9 @@ IMPORTING: Final = replace(THROUGH, holds=len(OLD))
 EXISTING: Final = tuple(ExistingObject(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
 INCIDENTS: Final = {
     "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
+    "key-keeps-failing": Incident(key_keeps_failing, ONE, BACK),
+    "completion-is-repeated": Incident(completion_is_repeated, ONE, THROUGH),
+    "objects-are-left-over": Incident(objects_are_left_over, ONE, BACK),
     "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_lifetime_s=900)),
     "key-is-too-long": Incident(key_is_too_long, THREE, IMPORTING),
     "unshipped-body-is-lost": Incident(unshipped_body_is_lost, THREE, BACK),

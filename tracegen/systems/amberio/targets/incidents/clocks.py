@@ -4,11 +4,12 @@ import asyncio
 from typing import Final
 
 from impl.cluster.clocks import READING_LIFETIME_S
-from tracegen.systems.amberio.features.object_lock import DAY_MS
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import until, xml
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 from tracegen.systems.amberio.workload.exchange import header
+
+DAY_MS: Final = 86_400_000
 
 
 async def clock_jumps(site: IncidentSite) -> None:
@@ -19,6 +20,10 @@ async def clock_jumps(site: IncidentSite) -> None:
     await site.delete("locked/a", at="n1")  # a marker hides the version, and not its lock
     await until("only n2 is not ready", lambda: site.ready() == ["n1", "n3"])
     await site.must(403, "DELETE", version, at="n2")
+    site.cluster.set_skew_ms("n2", -2 * DAY_MS)  # nor does it shorten a new one
+    site.bodies["locked/b"] = b"b"
+    made = header(await site.must(200, "PUT", "/locked/b", b"b", at="n2"), b"x-amz-version-id")
+    await site.must(403, "DELETE", f"/locked/b?versionId={made}", at="n1")
     site.cluster.set_skew_ms("n2", 0)
     await until("all are ready", lambda: len(site.ready()) == 3)
 

@@ -6,9 +6,11 @@ from dataclasses import replace
 from typing import Final
 
 from tracegen.systems.amberio.scenario import KEY_PREFIX
-from tracegen.systems.amberio.scripting import expect, until, versioning
+from tracegen.systems.amberio.scripting import completion, expect, until, versioning
 from tracegen.systems.amberio.targets.incidents.archive import BACK, EXISTING, IMPORTING, OLD, ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
+from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
+from tracegen.systems.amberio.workload.exchange import header
 
 
 async def eviction_is_not_confirmed(site: IncidentSite) -> None:
@@ -75,6 +77,16 @@ async def reader_hangs_up(site: IncidentSite) -> None:
     expect("the other reader's body", response.body, site.bodies["a"])
 
 
+async def part_occurs_twice(site: IncidentSite) -> None:
+    """An evicted body can be read though two of its parts are equal."""
+    await site.create("bucket")
+    upload, parts = await begin_upload(site, "bucket/a"), {1: b"again", 2: b"again", 3: b"last"}
+    sent = {at: await site.must(200, "PUT", f"{upload}&partNumber={at}", part) for at, part in parts.items()}
+    await site.must(200, "POST", upload, completion((at, header(sent[at], b"etag")) for at in parts).encode())
+    site.bodies["bucket/a"] = b"".join(parts.values())
+    await asyncio.sleep(A_WHILE_S)
+
+
 async def import_is_corrupt(site: IncidentSite) -> None:
     """A new cluster does not serve an object that is corrupt in the archive of the old one."""
     await site.put("a")
@@ -92,6 +104,7 @@ INCIDENTS: Final = {
         imports_are_evicted, replace(THREE, nodes=4, parts_grace_s=0), replace(IMPORTING, evict_above_bytes=1), EXISTING
     ),
     "older-version-is-lost": Incident(older_version_is_lost, THREE, EVICTING),
+    "part-occurs-twice": Incident(part_occurs_twice, ONE, EVICTING),
     "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),
     "import-is-read-in-ranges": Incident(import_is_read_in_ranges, ONE, IMPORTING, seeds=range(1, 7)),
     "import-is-corrupt": Incident(import_is_corrupt, ONE, IMPORTING),

@@ -115,6 +115,18 @@ async def repaired_by_hand(site: IncidentSite) -> None:
     expect("who has the body", site.holders("a"), ["n1", "n2", "n3"])
 
 
+async def slot_repaired_by_hand(site: IncidentSite) -> None:
+    """Without healing, a repair of a slot takes over all that a node has missed, however many pages that is."""
+    await site.reconfigure("n1", "advanced", repair_batch=2)
+    await site.stop("n1")
+    await site.put(*"abcde", size_bytes=1)
+    await site.start("n1")
+    for is_dry_run, healed in ((True, 0), (False, 5)):
+        done = await site.at("n1", site.running("n1").healer.repair("n2", 0, [], is_dry_run))
+        expect("the paths that were behind, and are repaired", (done.behind, done.healed), (5, healed))
+    expect("the rows of n1", site.rows("n1"), site.rows("n2"))
+
+
 async def stripes_are_watched(site: IncidentSite) -> None:
     """The metrics by which an operator waits before replacing the next disk count what is not whole."""
     await site.put("a", "b", "c")
@@ -185,6 +197,7 @@ INCIDENTS: Final = {
         rack_is_lost_after_a_write, replace(THREE, nodes=6, racks=3, code="rs 4+2", heal_every_s=0)
     ),
     "copy-repaired-by-hand": Incident(repaired_by_hand, replace(THREE, heal_every_s=0)),
+    "slot-repaired-by-hand": Incident(slot_repaired_by_hand, replace(THREE, heal_every_s=0, slots=1)),
     "shard-repaired-by-hand": Incident(repaired_by_hand, replace(CODED, heal_every_s=0)),
     "stripes-are-watched": Incident(stripes_are_watched, CODED),
     "part-is-altered-on-its-way": Incident(body_is_altered_on_its_way, ClusterShape(slots=1)),

@@ -11,9 +11,9 @@ import msgspec
 
 from impl.model import RECENT_WRITES_MAX
 from impl.services.rules.replication import STAMP_HEADER
-from tracegen.systems.amberio.features.roles import AS_GUEST, AS_HOST
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import default_encryption, expect, texts, versioning, xml
+from tracegen.systems.amberio.targets.incidents.services import AS_GUEST, AS_HOST
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import OUTCOME, header

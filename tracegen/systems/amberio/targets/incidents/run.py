@@ -20,6 +20,7 @@ from tracegen.systems.amberio.targets.incidents import (
     moves,
     requests,
     restores,
+    services,
     stale,
     uploads,
 )
@@ -27,7 +28,7 @@ from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSi
 
 INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
-    for subject in (losses, stale, moves, restores, clocks, archive, evictions, requests, leaks, uploads)
+    for subject in (losses, stale, moves, restores, clocks, archive, evictions, requests, leaks, services, uploads)
     for name, incident in subject.INCIDENTS.items()
 }
 SCENARIOS: Final = {name: TargetScenario(each.script.__doc__ or "", each.seeds) for name, each in INCIDENTS.items()}

@@ -1,0 +1,71 @@
+"""Promises of lifecycle rules and IAM that generated sequences put to the test too rarely."""
+
+import asyncio
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from impl.config.apis import RuleSettings
+from tracegen.systems.amberio.node_config import GUEST_KEY, KEY
+from tracegen.systems.amberio.scenario import ClusterShape
+from tracegen.systems.amberio.scripting import xml
+from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
+
+AS_HOST, AS_GUEST = ({"x-access-key": key["access_key_id"], "x-secret-key": key["secret"]} for key in (KEY, GUEST_KEY))
+_ASSUME: Final = {"Effect": "Allow", "Action": "sts:AssumeRole"}
+_POLICY: Final = json.dumps({"Statement": _ASSUME | {"Resource": "*"}})
+
+
+async def write_races_with_expiry(site: IncidentSite) -> None:
+    """An object that is due is replaced by the same bytes, which no rule selects. They stay."""
+    await site.reconfigure("n1", "s3", rules=RuleSettings(lifecycle_every_s=0.01))
+    rule = xml(Status="Enabled", Filter=xml(Tag=xml(Key="a", Value="b")), Expiration=xml(Date="2020-01-01T00:00:00Z"))
+    await site.create("bucket", lifecycle=xml(LifecycleConfiguration=xml(Rule=rule)))
+    site.bodies["bucket/a"] = b"same"
+    for _ in range(100):
+        await site.must(200, "PUT", "/bucket/a", b"same", x_amz_tagging="a=b")
+        await site.must(200, "PUT", "/bucket/a", b"same")
+        await asyncio.sleep(site.rng.uniform(0, 0.02))
+        await site.read("bucket/a")
+
+
+async def role_of_a_guest_is_deleted(site: IncidentSite) -> None:
+    """A session ends with its role, though the account of the user who assumed it does not change."""
+    user = (await _call(site, AS_GUEST, "CreateUser", UserName="a"))["User"]
+    await _call(site, AS_GUEST, "PutUserPolicy", UserName="a", PolicyName="a", PolicyDocument=_POLICY)
+    key = _headers((await _call(site, AS_GUEST, "CreateAccessKey", UserName="a"))["AccessKey"])
+    trust = json.dumps({"Statement": {**_ASSUME, "Principal": {"AWS": user["Arn"]}}})
+    role = (await _call(site, AS_HOST, "CreateRole", RoleName="a", AssumeRolePolicyDocument=trust))["Role"]
+    session = _headers((await _call(site, key, "AssumeRole", RoleArn=role["Arn"], RoleSessionName="ab"))["Credentials"])
+    await _call(site, session, "GetCallerIdentity")
+    await _call(site, AS_HOST, "DeleteRole", RoleName="a")
+    await _call(site, session, "GetCallerIdentity", 403)
+
+
+async def account_is_large(site: IncidentSite) -> None:
+    """An account that is stored in parts outlasts garbage collection."""
+    for name in "abcde":
+        await _call(site, AS_HOST, "CreatePolicy", PolicyName=name, PolicyDocument=_POLICY.ljust(20_000))
+    await asyncio.sleep(A_WHILE_S)
+    await site.stop("n1")
+    await site.start("n1")
+    await _call(site, AS_HOST, "ListPolicies")
+
+
+async def _call(site: IncidentSite, caller: Mapping[str, str], action: str, status: int = 200, /, **given: str) -> Any:
+    form = urlencode({"Action": action, **given}).encode()
+    return json.loads((await site.must(status, "POST", "/", form, accept="application/json", **caller)).body)
+
+
+def _headers(key: Mapping[str, str]) -> dict[str, str]:
+    names = {"AccessKeyId": "x-access-key", "SecretAccessKey": "x-secret-key", "SessionToken": "x-amz-security-token"}
+    return {header: key[field] for field, header in names.items() if field in key}
+
+
+ONE: Final = ClusterShape(1, 1, 1, slots=1, parts_grace_s=2.0)
+INCIDENTS: Final = {
+    "write-races-with-expiry": Incident(write_races_with_expiry, ONE),
+    "role-of-a-guest-is-deleted": Incident(role_of_a_guest_is_deleted, ONE),
+    "account-is-large": Incident(account_is_large, ONE),
+}
