@@ -50,8 +50,6 @@ def audit(
     `archived` has the bodies in the archive, by path.
     """
     stored = {node: _digests(disk) for node, disk in disks.items()}
-    if not any(stored.values()):
-        return []
     problems = [
         f"{node} has a part {digest[:12]} with other bytes, though no bit of it was flipped"
         for node, digests in stored.items()
