@@ -16,6 +16,9 @@ ALL_USERS: Final = "http://acs.amazonaws.com/groups/global/AllUsers"
 AUTHENTICATED: Final = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers"
 NEW_OBJECT: Final = Version(modified=Moment(0))
 """Stands for the version that a request is about to write."""
+OWNER: Final = "owner"
+"""As a grantee: whoever owns the bucket or the object, even after the bucket was given to another account."""
+PRIVATE: Final[Grants] = frozenset({(OWNER, "FULL_CONTROL")})
 CANNED: Final = {
     "private": (),
     "public-read": ((ALL_USERS, "READ"),),
@@ -152,19 +155,21 @@ def requested_grants(request: Request, bucket: Bucket, owner: str) -> Grants | N
     if document := request["AccessControlPolicy"]:
         request.check(document["Owner"]["ID"] == canonical_id(owner), DENIED)
     if request["ACL"] == "bucket-owner-full-control" and owner != bucket.owner:
-        grants |= _private(owner) | _private(bucket.owner)
+        grants |= {*PRIVATE, (canonical_id(bucket.owner), "FULL_CONTROL")}
     elif canned := CANNED.get(request["ACL"]):
-        grants |= {*_private(owner), *canned}
+        grants |= {*PRIVATE, *canned}
     is_for_all = any(grantee in (ALL_USERS, AUTHENTICATED) for grantee, _ in grants)
     request.check(not (is_for_all and blocks(bucket, "BlockPublicAcls")), DENIED)
-    return frozenset(grants) if grants and grants != _private(owner) else None
+    grants = {(OWNER if name == canonical_id(owner) else name, permission) for name, permission in grants}
+    return frozenset(grants) if grants and grants != PRIVATE else None
 
 
 def acl_document(bucket: Bucket, owner: str, grants: Grants | None) -> Document:
     """What GetBucketAcl and GetObjectAcl return: the permissions that are in force."""
     if ownership(bucket) == "BucketOwnerEnforced":
         owner, grants = bucket.owner, None
-    shown = [{"Grantee": grantee(name, DisplayName=ANY), "Permission": to} for name, to in grants or _private(owner)]
+    named = [(canonical_id(owner) if name == OWNER else name, to) for name, to in grants or PRIVATE]
+    shown = [{"Grantee": grantee(name, DisplayName=ANY), "Permission": to} for name, to in named]
     return {"Owner": owner_document(owner), "Grants": Unordered(shown)}
 
 
@@ -178,10 +183,6 @@ def owner_document(account: str) -> Document:
     return {"ID": canonical_id(account), "DisplayName": account or ANONYMOUS}
 
 
-def _private(owner: str) -> Grants:
-    return frozenset({(canonical_id(owner), "FULL_CONTROL")})
-
-
 def _is_granted(account: str, action: str, bucket: Bucket, version: Version | None) -> bool:
     if ownership(bucket) == "BucketOwnerEnforced":
         return False
@@ -191,7 +192,8 @@ def _is_granted(account: str, action: str, bucket: Bucket, version: Version | No
     # a grant to the owner is none to its users, nor to the anonymous user, who has the id of a bucket without an owner
     itself = () if account in (bucket.owner, ANONYMOUS) else (canonical_id(account),)
     names = (*itself, *(() if blocks(bucket, "IgnorePublicAcls") else groups))
-    of_object = {*(version.grants or ()), *_private(version.owner or bucket.owner)} if version else ()
+    writer = (version and version.owner) or bucket.owner
+    of_object = {*(version.grants or ()), (canonical_id(writer), "FULL_CONTROL")} if version else ()
     return any(
         name in names and granted in (needed, "FULL_CONTROL") and action in actions
         for grants, table in ((bucket.grants or (), _BY_BUCKET_ACL), (of_object, _BY_OBJECT_ACL))

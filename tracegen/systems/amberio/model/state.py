@@ -23,7 +23,7 @@ LOGGED: Final = ("photos", "ledger")
 """The setting `log.buckets` at the start."""
 
 Grants = frozenset[tuple[str, str]]
-"""An ACL: pairs of a canonical user id or a group's URI, and a permission."""
+"""An ACL: pairs of a canonical user id, a group's URI or `access.OWNER`, and a permission."""
 
 
 class Mutable:

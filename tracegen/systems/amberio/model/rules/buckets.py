@@ -8,7 +8,7 @@ from tracegen.systems.amberio.model import access
 from tracegen.systems.amberio.model.access import S3_ARN, authorized_bucket, is_allowed, tag_set
 from tracegen.systems.amberio.model.patterns import Unordered
 from tracegen.systems.amberio.model.policies import is_public
-from tracegen.systems.amberio.model.principals import DENIED, account_id, bind, canonical_id, principal_of
+from tracegen.systems.amberio.model.principals import DENIED, account_id, bind, principal_of
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.state import REGION, Bucket, State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, Document, Step
@@ -176,7 +176,7 @@ def _check_policy(request: Request, bucket: Bucket) -> None:
 
 def _check_ownership(request: Request, bucket: Bucket) -> None:
     is_enforced = access.ownership(bucket) == "BucketOwnerEnforced"
-    is_shared = any(grantee != canonical_id(bucket.owner) for grantee, _ in bucket.grants or ())
+    is_shared = any(grantee != access.OWNER for grantee, _ in bucket.grants or ())
     request.check(not (is_enforced and is_shared), "400 InvalidBucketAclWithObjectOwnership")
 
 

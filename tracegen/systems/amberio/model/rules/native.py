@@ -8,11 +8,11 @@ from dataclasses import replace
 
 from tracegen.systems.amberio.model.access import is_allowed
 from tracegen.systems.amberio.model.patterns import ANY, PRESENT, Including, Satisfying, Unordered
-from tracegen.systems.amberio.model.principals import DENIED, canonical_id, principal_of
+from tracegen.systems.amberio.model.principals import DENIED, principal_of
 from tracegen.systems.amberio.model.request import INVALID, NOT_FOUND, Request, read, rule
 from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.rules.versions import FAILED
-from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX, NULL, Bucket, Grants, State, Version
+from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX, NULL, Bucket, State, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ANONYMOUS, ROOT, Chosen, Document, Moment, Step
 
 
@@ -137,7 +137,7 @@ def owner(request: Request) -> Document:
     request.check(request["Owner"] in (None, *ACCOUNTS), INVALID)
     bucket = request.require(request.state.buckets.get(request["Bucket"]), NOT_FOUND)
     if request["Owner"]:
-        _give(bucket, request["Owner"])
+        bucket.owner = request["Owner"]
     return _owned(bucket)
 
 
@@ -192,22 +192,6 @@ def _written(bucket: Bucket, key: str) -> dict[str, object]:
         "generation": bucket.generations.get(key, PRESENT),
         "committed_replicas": ANY,
     }
-
-
-def _give(bucket: Bucket, account: str) -> None:
-    """What ACLs grant to the owner goes to the new one."""
-    old, new = canonical_id(bucket.owner), canonical_id(account)
-
-    def moved(grants: Grants | None) -> Grants | None:
-        return grants and frozenset((new if name == old else name, permission) for name, permission in grants)
-
-    def given(version: Version) -> Version:
-        return version if version.owner else replace(version, grants=moved(version.grants))
-
-    bucket.owner, bucket.grants = account, moved(bucket.grants)
-    bucket.objects = {key: tuple(map(given, own)) for key, own in bucket.objects.items()}
-    for upload in bucket.uploads.values():
-        upload.version = given(upload.version)
 
 
 def _owned(bucket: Bucket) -> Document:

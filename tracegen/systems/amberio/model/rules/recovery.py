@@ -4,12 +4,12 @@ from dataclasses import replace
 from itertools import accumulate
 from typing import Final
 
-from tracegen.systems.amberio.model.access import CANNED
+from tracegen.systems.amberio.model.access import CANNED, PRIVATE
 from tracegen.systems.amberio.model.patterns import Including, OneOf, Unordered
-from tracegen.systems.amberio.model.principals import DENIED, account_id, canonical_id, principal_of
+from tracegen.systems.amberio.model.principals import DENIED, account_id, principal_of
 from tracegen.systems.amberio.model.request import INVALID, Request, rule
 from tracegen.systems.amberio.model.rules.iam import accounts
-from tracegen.systems.amberio.model.state import Bucket, Grants, Snapshot, State, Version
+from tracegen.systems.amberio.model.state import Bucket, Snapshot, State, Version
 from tracegen.systems.amberio.model.steps import ROOT, Document, Moment
 
 _BLOCKS: Final = ("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets")
@@ -79,11 +79,7 @@ def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> s
         if not (request["replace"] and is_own and keeps_versions and keeps_lock):
             return "different"
     wanted.created = saved.created if _is_closed(found) and saved.owner else found.created
-    objects = {
-        key: tuple(replace(each, grants=_public(saved.owner)) if is_public(found, each) else each for each in own)
-        for key, own in found.objects.items()
-    }
-    state.buckets[saved.name] = replace(wanted, objects=objects, uploads=found.uploads, creation=found.identity)
+    state.buckets[saved.name] = replace(wanted, objects=found.objects, uploads=found.uploads, creation=found.identity)
     return "replaced"
 
 
@@ -122,7 +118,7 @@ def _imported(request: Request, bucket: Bucket, key: str) -> Version:
         headers={**version.headers, "Metadata": archived_metadata(version)},
         tags=version.tags,
         encryption=version.encryption,
-        grants=_public("") if is_public(bucket, version) else None,
+        grants=version.grants if is_public(version) else None,
         is_imported=True,
     )
 
@@ -134,10 +130,6 @@ def archived_metadata(version: Version) -> dict[str, str]:
     return dict(pair for pair, size_bytes in zip(pairs, sizes, strict=True) if size_bytes <= 1700)
 
 
-def is_public(bucket: Bucket, version: Version) -> bool:
+def is_public(version: Version) -> bool:
     """Does it belong to the bucket's owner, and have the ACL `public-read`?"""
-    return not version.owner and version.grants == _public(bucket.owner)
-
-
-def _public(owner: str) -> Grants:
-    return frozenset({(canonical_id(owner), "FULL_CONTROL"), *CANNED["public-read"]})
+    return not version.owner and version.grants == PRIVATE.union(CANNED["public-read"])

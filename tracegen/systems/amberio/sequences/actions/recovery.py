@@ -146,7 +146,7 @@ def _check_copy(bucket: Bucket, key: str, entry: ArchiveEntry | None) -> None:
     own = {name: value for name, value in archived_metadata(version).items() if not value.startswith("=?")}
     expect(f"the metadata {what}", {name: entry.metadata.get(name) for name in own}, own)
     if ACL in entry.metadata or not version.is_imported:  # of an imported object, only withdrawals are shipped
-        expect(f"whether the ACL is public {what}", ACL in entry.metadata, is_public(bucket, version))
+        expect(f"whether the ACL is public {what}", ACL in entry.metadata, is_public(version))
     if not version.is_imported:
         expect(f"the tags {what}", dict(parse_qsl(entry.metadata.get(TAGS, ""), keep_blank_values=True)), version.tags)
 
