@@ -26,7 +26,7 @@ from tracegen.systems.amberio.model.principals import (
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.rules.iam import calls
 from tracegen.systems.amberio.model.rules.iam.calls import ABSENT, authorize, every, for_each, target
-from tracegen.systems.amberio.model.state import State
+from tracegen.systems.amberio.model.state import REGION, State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Chosen, Document, Step
 
 NEVER_HELD: Final = ("MFADevices", "SSHPublicKeys", "ServiceSpecificCredentials", "SigningCertificates")
@@ -187,13 +187,14 @@ def _result(request: Request, principal: Principal, action: str, resource: str) 
     given = {each["ContextKeyName"]: each["ContextKeyValues"] for each in request["ContextEntries"] or ()}
     owner = next((each for each in ACCOUNTS if iam_arn(each) == request["ResourceOwner"]), principal.account)
     decision = principal.decide(action, resource, owner, {"aws:SecureTransport": None, **given})
-    is_within = effects(sum(principal.limits, ()), action, resource, {**principal.keys, **given}) == {"Allow"}
+    known = {"aws:RequestedRegion": REGION, **principal.keys, **given}
+    is_within = effects(sum(principal.limits, ()), action, resource, known) == {"Allow"}
     return {
         "EvalActionName": action,
         "EvalResourceName": resource,
         "EvalDecision": decision,
         "MatchedStatements": [] if decision == "implicitDeny" else [{"SourcePolicyId": PRESENT}],
-        "MissingContextValues": sorted(tested_keys(principal.all_policies, action) - {*given, *principal.keys}),
+        "MissingContextValues": sorted(tested_keys(principal.all_policies, action) - known.keys()),
         "PermissionsBoundaryDecisionDetail": principal.limits and {"AllowedByPermissionsBoundary": is_within},
     }
 
