@@ -85,7 +85,8 @@ class Driver:
     async def _request(self, concurrent: Sequence[Step]) -> None:
         self.deployment.targets.is_paused = True
         observed = await self._observe(concurrent)
-        if "retries" in self.state.features and len(observed) == 1 and observed[0].step.operation in WRITES:
+        is_drawn_write = len(observed) == 1 and {observed[0].step.operation, self.taken[-1].operation} <= set(WRITES)
+        if is_drawn_write and "retries" in self.state.features:
             await self._retry_last_write(observed[0])
         self.deployment.targets.is_paused = False
         if not all(RULES[each.step.operation].is_read for each in observed):
