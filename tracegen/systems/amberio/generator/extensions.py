@@ -192,7 +192,8 @@ def glitches(seed: int) -> AmberioScenario:
     glitching = FaultSpec("glitches", 0.0, scenario.duration_s, target="all", period_s=period_s, delay_ms=delay_ms)
     # whether a rolled-back disk is noticed depends on what has got through
     others = (fault for fault in scenario.faults if fault.nemesis != "disk_restored")
-    return replace(scenario, faults=(*others, glitching))
+    aimed = (replace(fault, when="mid_step") if fault.when == "mid_write" else fault for fault in others)
+    return replace(scenario, faults=(*aimed, glitching))
 
 
 # -- written scenarios, for which the seed decides only limits, timing and what clients do
