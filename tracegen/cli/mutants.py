@@ -70,8 +70,8 @@ def mutants_command(
 ) -> None:
     """Check that deliberate bugs of the server are caught.
 
-    Each mutant runs until it is caught: on real nodes in a scenario of its own or in faults-in-turn, in the simulator
-    where its file says. Unless mutants are named, the unmutated server then runs once per seed, and must pass.
+    Each mutant runs where its file says until it is caught; on real nodes, the default is faults-in-turn.
+    Unless mutants are named, the unmutated server then runs once per seed, and must pass.
 
     --auto resumes from the results in RUNS/auto; delete that when the server or the harness has changed.
 
@@ -93,7 +93,7 @@ def mutants_command(
     chosen, best = parse_seeds(seeds), read_seeds(ranked) if ranked else ()
     mutants = _select(only or (), backend, target)
     if backend != "sim":
-        plan = {name: real_cases(name, backend) for name in mutants}
+        plan = {name: real_cases(mutant, backend) for name, mutant in mutants.items()}
         baselines = real_baselines(chosen or (() if only else REAL_BASELINE_SEEDS), backend)
     elif everywhere:
         plan, baselines = dict.fromkeys(mutants, cases_of("cluster", (), chosen) + survey()), []

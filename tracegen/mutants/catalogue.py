@@ -1,11 +1,13 @@
 """The mutants: each file below `patches/` is one. Users can supply others, in the same format or as unified diffs.
 
 A file states the promise that the mutant breaks; the targets of the simulator that must each catch it, as `target` or
-`target/scenario`; optionally the checks of which one must do so; and what is changed:
+`target/scenario`; optionally the checks of which one must do so, and a scenario that catches it on real nodes; and
+what is changed:
 
     breaks = "a quorum is asked"
     caught_in = ["cluster", "incidents/body-is-lost"]
     caught_by = ["trace", "history"]
+    on_real_nodes = "disk-lost"
 
     [[change]]
     file = "impl/protocol/rejoining.py"
@@ -59,6 +61,7 @@ class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     breaks: str = "(its file does not say)"
     caught_in: tuple[str, ...] = ("cluster",)
     caught_by: tuple[Literal["trace", "history", "run", "harness"], ...] = ("trace", "history", "run")
+    on_real_nodes: str = ""
 
     @property
     def targets(self) -> dict[str, str]:

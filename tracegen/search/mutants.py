@@ -226,26 +226,24 @@ def survey() -> list[Case]:
 
 
 @cache
-def on_real_nodes() -> tuple[str, ...]:
-    """The mutants that have a scenario for real nodes, `mutant-<name>`."""
-    known = scenarios.names()
-    return tuple(name for name in catalogue.names() if f"mutant-{name}" in known)
+def on_real_nodes() -> Mapping[str, str]:
+    """The mutants that name a scenario for real nodes, each with it."""
+    return {name: scenario for name in catalogue.names() if (scenario := catalogue.find(name).on_real_nodes)}
 
 
-def real_cases(mutant: str, backend: str) -> list[Case]:
+def real_cases(mutant: Mutant, backend: str) -> list[Case]:
     """The cases of a mutant on real nodes."""
-    scenario = f"mutant-{mutant}" if mutant in on_real_nodes() else "faults-in-turn"
-    return [Case(seed, scenario=scenario, backend=backend) for seed in REAL_SEEDS]
+    return [Case(seed, scenario=mutant.on_real_nodes or "faults-in-turn", backend=backend) for seed in REAL_SEEDS]
 
 
 def real_baselines(seeds: Sequence[int], backend: str) -> list[Case]:
     """One case for each seed, in the mutants' scenarios in rotation, each at least once."""
-    turns = zip(range(max(len(seeds), len(on_real_nodes()))), cycle(on_real_nodes()), cycle(seeds))
-    return [Case(seed, scenario=f"mutant-{mutant}", backend=backend) for _, mutant, seed in turns]
+    names = sorted(set(on_real_nodes().values()))
+    turns = zip(range(max(len(seeds), len(names))), cycle(names), cycle(seeds))
+    return [Case(seed, scenario=name, backend=backend) for _, name, seed in turns]
 
 
 @cache
 def _written() -> list[str]:
-    """The scenarios that come with the harness and can be simulated, except those for one mutant on real nodes."""
-    found = map(scenarios.find, scenarios.names())
-    return [each.name for each in found if each.group != "mutants" and can_do("sim", each)]
+    """The scenarios that come with the harness and can be simulated."""
+    return [name for name in scenarios.names() if can_do("sim", scenarios.find(name))]

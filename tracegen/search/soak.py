@@ -110,15 +110,13 @@ APART: Final = ({"loss", "delay"}, {"loss", "drop"})
 PLUGIN_RUN_S: Final = 12.0
 PLUGIN_FAULTS_MAX: Final = 5
 ROTATION_SHARE: Final = 0.3
-MUTANTS: Final = "mutants"
-"""The group of scenarios that were made for one mutant each."""
 
 
 def draw(
     seed: int, catalogue: Sequence[AmberioScenario], is_able: Callable[[AmberioScenario], bool]
 ) -> AmberioScenario:
     """The scenario for this seed, from those in the catalogue that the backend supports."""
-    able = [scenario for scenario in catalogue if scenario.group != MUTANTS and is_able(scenario)]
+    able = [scenario for scenario in catalogue if is_able(scenario)]
     rng = random.Random(f"{seed}/soak")
     base = rng.choice(able)
     others = [fault for other in able if other is not base for fault in other.faults if may_join(fault, base)]

@@ -7,6 +7,7 @@ import pytest
 
 from tracegen.core.errors import ScenarioError
 from tracegen.faults.registry import NEMESES
+from tracegen.mutants import catalogue
 from tracegen.search.mutants import on_real_nodes
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario
@@ -37,9 +38,9 @@ def test_the_scenarios_together_use_every_nemesis() -> None:
     assert used == set(NEMESES)
 
 
-def test_every_scenario_that_is_made_for_a_mutant_has_one() -> None:
-    made = [name for name in scenarios.names() if scenarios.find(name).group == "mutants"]
-    assert made == [f"mutant-{mutant}" for mutant in on_real_nodes()] != []
+def test_every_scenario_that_a_mutant_names_exists() -> None:
+    simulated = {catalogue.find(name).targets["cluster"] for name in catalogue.names("cluster")}
+    assert {*simulated, *on_real_nodes().values()} <= {"", *scenarios.names()}
 
 
 def test_what_a_file_leaves_out_has_a_sensible_default() -> None:

@@ -47,7 +47,7 @@ def test_all_caught_and_no_false_positive_is_a_success(monkeypatch: pytest.Monke
     unmutated = [(scenario, seed) for mutant, scenario, seed in trials.made if mutant is None]
     assert f"unmutated server: {len(unmutated)} of {len(unmutated)} runs pass" in text
     assert {seed for _, seed in unmutated} == set(range(1, 31))
-    assert {scenario for scenario, _ in unmutated} == {f"mutant-{mutant}" for mutant in on_real_nodes()}
+    assert {scenario for scenario, _ in unmutated} == set(on_real_nodes().values())
 
 
 def test_a_mutant_that_needs_another_seed_gets_one(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -82,7 +82,7 @@ def test_a_run_without_a_verdict_is_neither(monkeypatch: pytest.MonkeyPatch) -> 
 def test_one_seed_still_gives_every_scenario_its_turn(monkeypatch: pytest.MonkeyPatch) -> None:
     trials = Trials(lambda mutant, seed: "refused")
     measured(monkeypatch, trials, "--seeds", "5")
-    assert len({scenario for mutant, scenario, _ in trials.made if mutant is None}) == len(on_real_nodes())
+    assert {scenario for mutant, scenario, _ in trials.made if mutant is None} == set(on_real_nodes().values())
 
 
 def test_json_is_all_that_is_printed_on_standard_output(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,7 +19,7 @@ from checker.tests.support import verdict_with
 from tracegen.cli.main import app
 from tracegen.runner.backends import BACKENDS, can_do
 from tracegen.runner.scenario_file import to_toml
-from tracegen.search.soak import MUTANTS, SoakResult, _one, are_compatible, draw
+from tracegen.search.soak import SoakResult, _one, are_compatible, draw
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.system import Amberio
 
@@ -41,7 +41,7 @@ def test_what_a_seed_draws_could_stand_in_a_file_and_the_backend_can_do_it(backe
         drawn = draw(seed, CATALOGUE, partial(can_do, backend))
         read = scenarios.parse(tomllib.loads(to_toml(drawn)), Path("drawn.toml"))
         assert replace(read, path=drawn.path) == drawn
-        assert can_do(backend, drawn) and drawn.group != MUTANTS
+        assert can_do(backend, drawn)
 
 
 def test_seeds_draw_most_of_the_catalogue_crossed_and_not_and_each_the_same_again() -> None:
@@ -66,13 +66,13 @@ def test_faults_of_one_sort_that_overlap_are_not_joined() -> None:
 @pytest.fixture(scope="module")
 def failed(tmp_path_factory: pytest.TempPathFactory) -> SoakResult:
     """A run of a mutant, as a soak test makes it."""
-    scenario = scenarios.find("mutant-quorum-of-one")
+    scenario = scenarios.find("disk-lost")
     runs = tmp_path_factory.mktemp("soak")
     return asyncio.run(_one(Amberio.with_mutants(["quorum-of-one"]), "sim", scenario, runs, lambda _: None))
 
 
 def test_a_failing_run_is_kept_whole(failed: SoakResult) -> None:
-    assert (failed.result, failed.scenario, failed.seed) == ("failed", "mutant-quorum-of-one", 1)
+    assert (failed.result, failed.scenario, failed.seed) == ("failed", "disk-lost", 1)
     kept = Path(failed.run)
     assert {"run.json", "scenario.toml", "history.ndjson", "verdict.json"} <= {file.name for file in kept.iterdir()}
     assert list((kept / "traces").glob("*.ndjson"))

@@ -38,7 +38,7 @@ def fuse(tmp_path: Path) -> None:
 
 def checked(run_paths: RunPaths, mutants: list[str]) -> tuple[RunReport, Verdict]:
     async def main() -> tuple[RunReport, Verdict]:
-        scenario = scenarios.find("mutant-skip-fsync")
+        scenario = scenarios.find("power-cuts")
         return await execute_on("process", scenario, 1, run_paths, mutants=mutants), await verify(run_paths)
 
     return asyncio.run(main())

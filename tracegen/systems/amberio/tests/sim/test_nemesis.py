@@ -14,6 +14,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
 from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
+from tracegen.mutants import catalogue
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape, SizeRange
 from tracegen.systems.amberio.simulator import simulate
@@ -221,7 +222,7 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
 )
 @pytest.mark.deep
 def test_the_final_audit_of_the_archive_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
-    scenario = scenarios.find(f"mutant-{mutant}")
+    scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)
     faults = tuple(replace(fault, at_s=0.3, for_s=1.5) for fault in scenario.faults)
     report = simulate(
         replace(scenario, duration_s=2.0, faults=faults), 1, RunPaths(tmp_path / "run"), mutants=(mutant,)
@@ -232,7 +233,7 @@ def test_the_final_audit_of_the_archive_finds_what_a_mutant_did(mutant: str, fou
 @pytest.mark.deep
 @pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unfinalized", "collect-unfinalized-tombstone"])
 def test_the_traces_show_what_a_mutant_did_with_the_archive(mutant: str, tmp_path: Path) -> None:
-    scenario = scenarios.find(f"mutant-{mutant}")
+    scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)
     unmutated, broken = RunPaths(tmp_path / "unmutated"), RunPaths(tmp_path / "broken")
     simulate(scenario, 1, unmutated)
     simulate(scenario, 1, broken, mutants=(mutant,))
