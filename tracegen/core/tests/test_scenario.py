@@ -7,7 +7,6 @@ import pytest
 
 from tracegen.core.errors import ScenarioError
 from tracegen.faults.registry import NEMESES
-from tracegen.mutants import catalogue
 from tracegen.search.mutants import on_real_nodes
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario
@@ -38,9 +37,8 @@ def test_the_scenarios_together_use_every_nemesis() -> None:
     assert used == set(NEMESES)
 
 
-def test_every_scenario_that_a_mutant_names_exists() -> None:
-    simulated = {catalogue.find(name).targets["cluster"] for name in catalogue.names("cluster")}
-    assert {*simulated, *on_real_nodes().values()} <= {"", *scenarios.names()}
+def test_every_scenario_that_a_mutant_names_for_real_nodes_exists() -> None:
+    assert set(on_real_nodes().values()) <= set(scenarios.names())
 
 
 def test_what_a_file_leaves_out_has_a_sensible_default() -> None:

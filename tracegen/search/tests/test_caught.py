@@ -8,7 +8,7 @@ from tracegen.mutants import catalogue
 from tracegen.search.mutants import MutantSearch, catches, simulated_cases
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.targets.table import cases_of
+from tracegen.systems.amberio.targets.table import cases_of, find_target
 from tracegen.systems.amberio.tests.sim.test_crash import need_fuse
 
 SAMPLED = {
@@ -17,7 +17,7 @@ SAMPLED = {
 }
 RUNS_MAX = {"model": 30, "model-cluster": 30, "store": 100, "volumes": 100, "bit-rot": 1}
 SEEDS = range(1, 11)
-OF_STRIPES = {name for name in catalogue.names("cluster") if name.startswith("stripe-")}
+OF_STRIPES = {name for name in catalogue.names() if name.startswith("stripe-")}
 
 BY_TRACE = ("accept-below-promise", "oldest-of-group-wins", "refused-but-written", "version-not-kept")
 BY_HISTORY = ("list-skips-unresolved", "etag-of-previous", "retry-new-write-id")
@@ -25,11 +25,13 @@ BY_RUN = ("range-off-by-one", "part-not-fsynced", "parts-of-one")
 
 
 def suite_of(name: str, target: str, scenario: str) -> pytest.MarkDecorator:
+    if find_target(target).generator and not scenario:  # it may take dozens of seeds
+        return pytest.mark.deep
     if target != "cluster":
         group = "crash" if target == "bit-rot" else target
         return pytest.mark.sampled(SAMPLED[group], group)
     package = "/".join(Path(catalogue.find(name).files[0]).parent.parts[:3])
-    return pytest.mark.sampled(1, package) if scenario else pytest.mark.deep
+    return pytest.mark.sampled(1, package)
 
 
 def cases_for(name: str, target: str, scenario: str) -> list[Case]:
@@ -47,7 +49,7 @@ def caught(name: str, cases: list[Case], runs: Path) -> RunResult:
         result = run_case(case, runs, [name])
         assert not result.is_crash, result.found
         if catches(catalogue.find(name), case, result) and (result.counts or name not in OF_STRIPES):
-            if case.target == "cluster" and f"cluster/{case.scenario}" not in catalogue.find(name).caught_in:
+            if find_target(case.target).generator and f"cluster/{case.scenario}" not in catalogue.find(name).caught_in:
                 assert run_case(case, runs / "baseline").found == ()
             print(f"{case.name} catches {name}")
             return result

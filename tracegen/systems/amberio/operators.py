@@ -12,7 +12,6 @@ They follow the scenario's `changes`, each request at a node chosen at random:
     finalize                wait until all slots have moved
     removed n2              wait until it is
     sleep 1.5
-    churn 20                this many new epochs in a row, which change only the limit
     random                  two operators at once, with any changes, until the load ends
 
 In the end all nodes are added, so that the usual checks apply. The cluster must then finalize its epoch.
@@ -83,9 +82,6 @@ class Operators(Workload, ABC):
         match step.split():
             case ["random"]:
                 await asyncio.gather(self._improvise(), self._improvise())
-            case ["churn", epochs]:
-                for epoch in range(int(epochs)):
-                    await self.run_step(f"limit {10**8 + epoch}")
             case ["finalize"]:
                 while await self.unfinalized() and not self._is_over:  # noqa: ASYNC110 # no single event to wait for
                     await asyncio.sleep(AGAIN_S)

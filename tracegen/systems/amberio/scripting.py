@@ -57,12 +57,6 @@ def versioning(status: str) -> str:
     return xml(VersioningConfiguration=xml(Status=status))
 
 
-def default_encryption(algorithm: str) -> str:
-    """The document that makes a bucket encrypt new objects."""
-    rule = xml(ApplyServerSideEncryptionByDefault=xml(SSEAlgorithm=algorithm))
-    return xml(ServerSideEncryptionConfiguration=xml(Rule=rule))
-
-
 def tagging(key: str, value: str) -> str:
     """The document that sets one tag."""
     return xml(Tagging=xml(TagSet=xml(Tag=xml(Key=key, Value=value))))

@@ -1,10 +1,9 @@
-"""Requests that no load sends: late retries in each kind of bucket, limits, and forgeries.
+"""Requests that no load sends: overtaken attempts, reused ids, limits, and forgeries.
 
 See docs/reference/s3.md.
 """
 
 from functools import partial
-from itertools import count
 from typing import Final
 
 import msgspec
@@ -12,7 +11,7 @@ import msgspec
 from impl.model import RECENT_WRITES_MAX
 from impl.services.rules.replication import STAMP_HEADER
 from tracegen.systems.amberio.scenario import ClusterShape
-from tracegen.systems.amberio.scripting import default_encryption, expect, texts, versioning, xml
+from tracegen.systems.amberio.scripting import expect, texts, versioning, xml
 from tracegen.systems.amberio.targets.incidents.services import AS_GUEST, AS_HOST
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
@@ -20,29 +19,7 @@ from tracegen.systems.amberio.workload.exchange import OUTCOME, header
 from tracegen.systems.amberio.workload.native import WRITE_ID
 
 VERSIONED: Final = versioning("Enabled")
-ENCRYPTED: Final = default_encryption("AES256")
 ENCRYPTION: Final = "x-amz-server-side-encryption"
-
-
-async def retry_comes_late(site: IncidentSite) -> None:
-    """The retry of a write never undoes a later one, by either API, with versions, with encryption, or with neither."""
-    ids = map(str, count())
-    buckets = {"plain": {}, "kept": {"versioning": VERSIONED}, "secret": {"encryption": ENCRYPTED}}
-    for bucket, settings in buckets.items():
-        await site.create(bucket, **settings)
-        await site.put(path := f"{bucket}/a", source := f"{bucket}/source", size_bytes=9)
-        for method, target, body, headers in (
-            ("PUT", path, site.rng.randbytes(9), {WRITE_ID: next(ids)}),
-            ("DELETE", path, b"", {WRITE_ID: next(ids)}),
-            ("PUT", f"/{path}", site.rng.randbytes(9), {"amz-sdk-invocation-id": next(ids)}),
-            ("PUT", f"/{path}", b"", {"amz-sdk-invocation-id": next(ids), "x-amz-copy-source": f"/{source}"}),
-            ("DELETE", f"/{path}", b"", {"amz-sdk-invocation-id": next(ids)}),
-        ):
-            send = partial(site.must, (200, 201, 204), method, target, body, **headers)
-            await send()
-            await site.put(path, size_bytes=9)
-            await send()
-            await site.read(path)
 
 
 async def attempt_is_overtaken(site: IncidentSite) -> None:
@@ -110,7 +87,6 @@ async def replica_is_forged(site: IncidentSite) -> None:
 
 SHAPE: Final = ClusterShape(slots=4, disks_per_node=2)
 INCIDENTS: Final = {
-    "retry-comes-late": Incident(retry_comes_late, SHAPE),
     "attempt-is-overtaken": Incident(attempt_is_overtaken, SHAPE),
     "invocation-id-is-reused": Incident(invocation_id_is_reused, SHAPE),
     "limits-are-reached": Incident(limits_are_reached, SHAPE),

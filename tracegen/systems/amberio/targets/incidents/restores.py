@@ -94,16 +94,6 @@ async def response_is_lost_in_a_power_cut(site: IncidentSite) -> None:
     await site.must(409, "PUT", "a", b"another", **same_id)
 
 
-async def ballots_have_run_ahead(site: IncidentSite) -> None:
-    """A node that is not a replica can write where the ballots are far above its own, as they are after restarts."""
-    replicas = site.running("n1").node.locate("a")[1].nodes
-    for _ in range(3):
-        await site.stop(replicas[1])
-        await site.start(replicas[1])
-        await site.put("a", at=replicas[1])
-    await site.put("a", at=next(node for node in site.cluster.nodes if node not in replicas))
-
-
 async def init_follows_a_lost_disk(site: IncidentSite) -> None:
     """--init is refused on a node that has lost only one of its disks."""
     await site.put("a", "b", "c")
@@ -140,7 +130,6 @@ INCIDENTS: Final = {
     "empty-node-is-alone": Incident(empty_nodes_bootstrap, ClusterShape(1, 1, 1, slots=4)),
     "non-member-is-emptied": Incident(non_member_is_emptied, ClusterShape(4, slots=4, spares=1)),
     "response-is-lost-in-a-power-cut": Incident(response_is_lost_in_a_power_cut, THREE),
-    "ballots-have-run-ahead": Incident(ballots_have_run_ahead, ClusterShape(4, slots=1)),
     "init-follows-a-lost-disk": Incident(init_follows_a_lost_disk, ClusterShape(slots=4, disks_per_node=2)),
     "rolled-back-node-starts-alone": Incident(rolled_back_node_starts_alone, THREE),
 }

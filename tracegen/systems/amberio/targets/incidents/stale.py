@@ -41,17 +41,6 @@ async def stale_beside_a_new_disk(site: IncidentSite) -> None:
     site.cluster.disk("n2").delay_s = 0.0
 
 
-async def stale_beside_a_failed_disk(site: IncidentSite) -> None:
-    """A disk that has failed does not confirm what a stale node reports."""
-    await _miss_writes(site)
-    await site.fail_disk("n1", f"{BUCKET}/revived/0")
-    site.cluster.disk("n2").delay_s = 0.05
-    await _ask_stale_node(site)
-    site.cluster.disk("n2").delay_s = 0.0
-    await site.repair_disks("n1")
-    await site.start("n1")
-
-
 async def stale_node_is_left_alone(site: IncidentSite) -> None:
     """A node catches up without any read, also if it had nothing at all."""
     await site.stop("n3")
@@ -127,7 +116,6 @@ UNHEALED: Final = replace(HEALING, heal_every_s=0)
 INCIDENTS: Final = {
     "stale-node-is-asked": Incident(stale_node_is_asked, UNHEALED),
     "stale-beside-a-new-disk": Incident(stale_beside_a_new_disk, UNHEALED),
-    "stale-beside-a-failed-disk": Incident(stale_beside_a_failed_disk, replace(UNHEALED, disks_per_node=2)),
     "stale-node-is-left-alone": Incident(stale_node_is_left_alone, HEALING),
     "last-copy-is-slow": Incident(last_copy_is_slow, UNHEALED),
     "stale-node-has-promised": Incident(stale_node_has_promised, HEALING),

@@ -12,9 +12,9 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
+from tracegen.mutants import catalogue
 from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
-from tracegen.mutants import catalogue
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape, SizeRange
 from tracegen.systems.amberio.simulator import simulate
