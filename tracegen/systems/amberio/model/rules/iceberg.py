@@ -197,7 +197,7 @@ def _commit(member: Named, change: Document) -> Document:
 @rule("iceberg:MaintainTable")
 def maintain(request: Request) -> Document:
     """Each request has one step. None changes the table's rows."""
-    table, plan = named(request), request["body"]
+    table, plan = named(request).authorized("MaintainTable", "LoadTable"), request["body"]
     table.use_files("MaintainTable")
     table.use_files("LoadTable", GET)
     old, count = table.entry, 0
