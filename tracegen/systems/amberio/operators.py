@@ -5,7 +5,6 @@ They follow the scenario's `changes`, each request at a node chosen at random:
     add n4 n5, remove n1    one change; also `replace n1 n4`, `dead n2`, `weight n1 3`, `factor 5`
     factor 3 3              with a write quorum
     refuse factor 1         a change that no node may confirm
-    add n4 & remove n1      several changes at the same instant, each by an operator of its own
     auto 0.5                nodes that are down for this many seconds are declared dead
     limit 20000             bytes a second for each receiver
     pause, resume           each a step of its own
@@ -100,7 +99,7 @@ class Operators(Workload, ABC):
                 if any([await self.send("members", self._parsed(" ".join(change))) for _ in range(REFUSALS)]):
                     self.problems.append(f"`{' '.join(change)}` was confirmed")
             case _:
-                await asyncio.gather(*(self._insist("members", self._parsed(each)) for each in step.split("&")))
+                await self._insist("members", self._parsed(step))
 
     def left_unchecked(self) -> Sequence[str]:
         return self.late

@@ -253,6 +253,14 @@ async def shipment_takes_too_long(site: IncidentSite) -> None:
     site.archive.route("n1").faults.slow_s = 0.0
 
 
+async def index_has_gaps(site: IncidentSite) -> None:
+    """The archive's index has every object, also beyond pages of rows that it leaves out."""
+    for bucket in ("one", "two", "three", "four"):
+        await site.create(bucket)
+    await site.put("!", "a", "b", "c", size_bytes=1)
+    expect("the index", await site.listed(f"{STATE}/index"), [*site.bodies])
+
+
 async def directory_is_changed(site: IncidentSite) -> None:
     """Another directory in the configuration is a new archive, and not a missing mount."""
     assert site.directory is not None
@@ -302,5 +310,6 @@ INCIDENTS: Final = {
     "import-during-an-outage": Incident(import_during_an_outage, THREE, IMPORTING, EXISTING),
     "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
     "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_lifetime_s=0.5)),
+    "index-has-gaps": Incident(index_has_gaps, ONE, BACK),
     "directory-is-changed": Incident(directory_is_changed, ONE, replace(BACK, kind="directory")),
 }
