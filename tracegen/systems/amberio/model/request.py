@@ -111,12 +111,12 @@ _READS: Final = ("Get", "Head", "List", "Read", "Load", "Select", "Simulate", "D
 
 
 def rule(*operations: str, is_idempotent: bool = False) -> Callable[[RuleFunction], RuleFunction]:
-    """Declare the rule of these operations. One whose name says that it reads must not change the state."""
+    """Declare the rule of these operations. One named like a read must not change the state, unless idempotent."""
 
     def declare(function: RuleFunction) -> RuleFunction:
         for operation in operations:
             assert operation not in RULES, f"{operation} has two rules"
-            RULES[operation] = Rule(function, is_read(operation.partition(":")[2]), is_idempotent)
+            RULES[operation] = Rule(function, is_read(operation.partition(":")[2]) and not is_idempotent, is_idempotent)
         return function
 
     return declare
