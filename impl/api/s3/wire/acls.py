@@ -6,7 +6,18 @@ from typing import Final, get_args
 
 import msgspec
 
-from impl.access.acl import CANNED, FULL_CONTROL, GROUPS, OWNER, PERMISSIONS, PRIVATE, Acl, Grant, Ownership
+from impl.access.acl import (
+    CANNED,
+    FULL_CONTROL,
+    GROUPS,
+    OWNER,
+    PERMISSIONS,
+    PRIVATE,
+    PUBLIC_READ,
+    Acl,
+    Grant,
+    Ownership,
+)
 from impl.access.names import canonical_user_id
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import AccessControlPolicy, Grantee, Owner, PolicyGrant
@@ -132,4 +143,6 @@ def _of_grants(given: Iterable[Grant], bucket: Bucket, writer: str) -> Acl:
             raise InvalidArgument(
                 "A grantee is a canonical user id or a group's URI", ArgumentValue=grant.grantee[:200]
             )
-    return Acl(tuple(Grant(OWNER, one.permission) if one.grantee == owner_id else one for one in grants), writer)
+    grants = tuple(Grant(OWNER, one.permission) if one.grantee == owner_id else one for one in grants)
+    # the archive keeps only this ACL, and recognises it by its canned name
+    return Acl(PUBLIC_READ.grants if set(grants) == set(PUBLIC_READ.grants) else grants, writer)

@@ -163,8 +163,13 @@ ME, YOU = map(canonical_user_id, ("me", "you"))
 @given(st.lists(st.builds(Grant, st.sampled_from([OWNER, YOU, *GROUPS]), st.sampled_from(PERMISSIONS)), unique=True))
 def test_an_acl_survives_xml_and_storage(grants: list[Grant]) -> None:
     acl = Acl(tuple(grants))
-    assert acls.requested({}, xml.write(acls.policy_of(Owner(ME, "Me"), acl)), MINE) == acl
+    assert set(acls.requested({}, xml.write(acls.policy_of(Owner(ME, "Me"), acl)), MINE).grants) == set(grants)
     assert decode_acl(encode_acl(acl)) == acl
+
+
+def test_the_grants_of_public_read_are_that_acl_in_any_order() -> None:
+    headers = {"x-amz-grant-read": f'uri="{GROUPS[0]}"', "x-amz-grant-full-control": f'id="{ME}"'}
+    assert acls.requested(headers, b"", MINE) == PUBLIC_READ
 
 
 @pytest.mark.parametrize(
