@@ -60,11 +60,13 @@ class Owner:
 
     def forget(self) -> None:
         """The run is over: close unfinished tasks now, rather than whenever they would be garbage-collected."""
-        for task in self.tasks:
+        outer = OWNER.set(self)  # a task may start another while it is closed
+        while self.tasks:
+            task = self.tasks.pop(0)
             task._log_destroy_pending = False  # type: ignore[attr-defined]
             if not task.done():
                 _close(task.get_coro())
-        self.tasks.clear()
+        OWNER.reset(outer)
         self.working.clear()
 
 

@@ -29,6 +29,8 @@ from tracegen.systems.amberio.model.rules.iam.calls import ABSENT, authorize, ev
 from tracegen.systems.amberio.model.state import REGION, State
 from tracegen.systems.amberio.model.steps import ACCOUNTS, ROOT, Chosen, Document, Step
 
+SIMULATED_BYTES_MAX: Final = 1_000_000
+"""A little below the limit of docs/operate/iam.md, as the model only estimates the size of policies."""
 NEVER_HELD: Final = ("MFADevices", "SSHPublicKeys", "ServiceSpecificCredentials", "SigningCertificates")
 
 
@@ -166,7 +168,10 @@ def simulate(request: Request) -> Document:
     principal = _simulated(request)
     if boundary := request["PermissionsBoundaryPolicyInputList"]:
         principal = replace(principal, limits=(tuple(boundary),))
-    cases = product(request.require(request["ActionNames"], calls.UNUSABLE), request["ResourceArns"] or ["*"])
+    cases = [*product(request.require(request["ActionNames"], calls.UNUSABLE), request["ResourceArns"] or ["*"])]
+    values = max([1, *(len(each["ContextKeyValues"]) for each in request["ContextEntries"] or ())])
+    if len(str(principal.all_policies)) * len(cases) * values > SIMULATED_BYTES_MAX:
+        request.may_fail("400 InvalidInput")
     return {"EvaluationResults": [_result(request, principal, *case) for case in cases]}
 
 
