@@ -230,3 +230,15 @@ async def test_a_renamed_user_keeps_its_denials_and_its_data_filter(lake: Lake) 
     await lake.call(OWNER, "UpdateUser", UserName="ann", NewUserName="anna", NewPath="/moved/")
     assert await lake.status(f"GET {T}/tags", None, ann) == 403
     assert "/_filtered/" in (await lake.ok(f"GET {T}", None, ann))["metadata-location"]
+
+
+@with_lake
+async def test_an_earlier_filtered_copy_is_signed_for_as_long_as_the_filters_are_the_same(lake: Lake) -> None:
+    ann = await lake.user("ann", allow("iceberg:*"))
+    await lake.ok("PUT catalog/storage-key")
+    await lake.ok(f"POST {T}/data-filters", {"principals": [arn("user/ann")], "row-filter": "n > 1"})
+    asked = {"method": "GET", "uri": "http://h" + (await lake.ok(f"GET {T}", None, ann))["metadata-location"][4:]}
+    await lake.ok(f"POST {T}", setting(a="b"))
+    assert await lake.status(f"POST {T}/sign", asked, ann) == 200
+    await lake.ok(f"POST {T}/data-filters", {"principals": [arn("user/ann")], "row-filter": "n > 2"})
+    assert await lake.status(f"POST {T}/sign", asked, ann) == 403

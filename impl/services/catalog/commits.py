@@ -166,15 +166,22 @@ def _rebases_by_default(table: Resource) -> bool:
     return bool(values) and values[-1].lower() == "true"
 
 
-async def visible(resource: Resource) -> tuple[Files, str]:
-    """The directory that the caller may read, and the location of its metadata. Raises AccessDenied, Forbidden."""
+async def visible(resource: Resource, file: str = "") -> tuple[Files, str]:
+    """The directory that the caller may read, and the location of its metadata. Raises AccessDenied, Forbidden.
+
+    If `file` is in an earlier copy with the caller's filters, it is that one: a scan outlasts later commits.
+    """
     files, entry = await resource.files(f"Load{resource.kind.title()}"), resource.entry
     if not resource.filters:
         return files, entry.metadata_location
     if files.identity is resource.warehouse.identity:
         raise Forbidden(f"a data filter applies in {resource.label}, which needs a role or policy and a storage key")
-    copy = files.at(f"{copies_of(resource)}/{digest(resource.filters, entry.metadata_location)}")
+    start = f"{copies_of(resource)}/{digest(resource.filters)}-"
+    named = re.match(f"{re.escape(start)}[0-9a-f]+(?=/)", file)
+    copy = files.at(named[0] if named else start + digest(entry.metadata_location))
     location = f"{copy.directory}/metadata/filtered.metadata.json"
+    if named:
+        return copy, location
     async with resource.warehouse.catalog.copying.turn(location):
         with suppress(NoSuchFile):
             await copy.open(location)

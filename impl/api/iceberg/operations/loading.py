@@ -55,7 +55,7 @@ async def sign_request(call: IcebergCall) -> Response:
     generated = _GENERATED.match(asked.location) if table.found is None else None
     if generated and await call.catalog.store.get(call.warehouse.staged_path(table.name, generated[0])):
         table = table.having(CatalogEntry("table", location=generated[0], is_managed=True)).require("CreateTable")
-    files, _ = await visible(table)
+    files, _ = await visible(table, asked.location)
     return json_response(200, await delegation.signed(table, files, asked), (delegation.NO_STORE,))
 
 

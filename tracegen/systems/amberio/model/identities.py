@@ -8,6 +8,8 @@ from tracegen.systems.amberio.model.steps import Caller, Chosen, Document, Momen
 
 HOLDERS: Final = ("User", "Group", "Role")
 PROVIDER: Final = "OpenIDConnectProvider"
+PADDED_CHARS: Final = 20_000
+"""With `large_bodies`, clients pad each policy to this. White space is kept, so an account becomes a large object."""
 ISSUERS: Final = ("https://issuer.test", "https://unreachable.test")
 """The setting `access.oidc_issuers`."""
 BUILT_IN_ARN: Final = "arn:aws:iam::aws:policy/"

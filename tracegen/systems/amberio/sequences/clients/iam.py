@@ -4,18 +4,16 @@ import json
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
-from typing import Any, Final
+from typing import Any
 from urllib.parse import unquote, urlencode
 
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.identities import PADDED_CHARS
 from tracegen.systems.amberio.model.steps import Document, Reply
 from tracegen.systems.amberio.sequences.clients import aws
 from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, AccessKey, Sender
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sim import issuer
-
-PADDED_CHARS: Final = 20_000
-"""White space does not count towards the size of a policy, but is kept, so an account becomes a large object."""
 
 
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:

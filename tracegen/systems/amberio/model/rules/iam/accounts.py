@@ -7,6 +7,7 @@ from typing import Final
 
 from tracegen.systems.amberio.model.identities import (
     HOLDERS,
+    PADDED_CHARS,
     PROVIDER,
     AccessKey,
     Entity,
@@ -170,7 +171,8 @@ def simulate(request: Request) -> Document:
         principal = replace(principal, limits=(tuple(boundary),))
     cases = [*product(request.require(request["ActionNames"], calls.UNUSABLE), request["ResourceArns"] or ["*"])]
     values = max([1, *(len(each["ContextKeyValues"]) for each in request["ContextEntries"] or ())])
-    if len(str(principal.all_policies)) * len(cases) * values > SIMULATED_BYTES_MAX:
+    least = PADDED_CHARS if "large_bodies" in request.state.features else 0
+    if sum(max(least, len(str(each))) for each in principal.all_policies) * len(cases) * values > SIMULATED_BYTES_MAX:
         request.may_fail("400 InvalidInput")
     return {"EvaluationResults": [_result(request, principal, *case) for case in cases]}
 
