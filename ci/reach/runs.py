@@ -17,7 +17,7 @@ import typer
 from checker.progress import Progress
 from ci.reach import statements
 from ci.reach.directed import DirectedGenerator, directed_setup
-from ci.reach.goals import EXCEPTIONS, Goal, all_goals, reached_by
+from ci.reach.goals import EXCEPTIONS, SUCCEEDS, Goal, all_goals, reached_by
 from integration.support.registries import etcd_server, redis_server
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.run import run
@@ -32,6 +32,10 @@ from tracegen.systems.loading import default_scenario, load
 OUTPUT: Final = Path("build/reach").absolute()
 SEEDS: Final = {"model": 10, "cluster": 3, "erasure": 4, "store": 5, "log-tier": 1, "volumes": 1}
 """How many seeds of each target come first."""
+OTHER_APIS: Final = [
+    Setup.named(seed, 1, features) for features in ("sharing,users,sessions", "administration") for seed in (1, 2, 3)
+]
+"""Iceberg, Delta Sharing and the internal API have no goals. These runs are directed at all their operations."""
 ON_PROCESSES: Final[Mapping[str, tuple[Callable[[Path], Any], Mapping[str, str]]]] = {
     "etcd": (etcd_server, {"nodes": "3", "features": "log_tier,grpc,notifications,administration", "steps": "150"}),
     "redis": (redis_server, {"nodes": "1", "features": "select,disk_backups,restarts,key_rotation", "steps": "200"}),
@@ -76,7 +80,7 @@ def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
         with statements.measuring(OUTPUT), ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
             run_all(pool, [partial(_on_processes, name) for name in ON_PROCESSES])
             run_all(pool, [partial(_simulated, case) for case in cases])
-            run_all(pool, next_round())
+            run_all(pool, [*next_round(), *(partial(_every_operation, setup) for setup in OTHER_APIS)])
         with ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
             while wanted - tally.reached and tally.cpu_s < 60 * cpu_minutes:
                 run_all(pool, next_round())
@@ -110,6 +114,10 @@ def _simulated(case: Case) -> Tally:
 
 def _directed(missing: Set[Goal], seed: int) -> Tally:
     return _sequence(setup := directed_setup(missing, seed), DirectedGenerator(setup, missing))
+
+
+def _every_operation(setup: Setup) -> Tally:
+    return _sequence(setup, DirectedGenerator(setup, {Goal(each, SUCCEEDS) for each in Generator(setup).operations}))
 
 
 def _sequence(setup: Setup, generator: Generator) -> Tally:

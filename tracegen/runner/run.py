@@ -240,7 +240,7 @@ class _Execution:
         )
         for workload in self._workloads:
             report = replace(report, **workload.report_fields())
-        return replace(report, stopped=[node for node in report.stopped if node in report.nodes])
+        return replace(report, stopped=tuple(node for node in report.stopped if node in report.nodes))
 
     async def _report_progress(self) -> None:
         while True:
