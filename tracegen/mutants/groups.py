@@ -25,7 +25,7 @@ def grouped(ranges: Mapping[str, Sequence[SourceRange]], size_max: int) -> list[
                 break
         else:
             groups.append([mutant])
-    return [tuple(group) for group in groups]
+    return [tuple(sorted(group)) for group in groups]  # the same mutants can then run in the same process again
 
 
 def culprits(group: Group, fails: Callable[[Group], Failure | None]) -> Iterator[tuple[str, Failure]]:
