@@ -16,6 +16,8 @@ from impl.access.iam.bindings import bound
 from impl.access.policy import Policy, parse
 from impl.access.principal import Bindings
 from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
+from impl.origin import definition
+from impl.origin.definition import Origin
 from impl.s3_errors import InvalidBucketName, InvalidRequest
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.elements import Element, Stripped
@@ -111,7 +113,7 @@ class Bucket(msgspec.Struct, frozen=True):
     """A bucket. `owner` is the account whose key created it ("" if unknown), `etag` is that of its register.
 
     `versioning` is "" until it is first set. `creation_id` distinguishes the bucket from earlier and later ones of the
-    same name.
+    same name. `origin` is the bucket elsewhere that an operator has attached it to.
     """
 
     name: str
@@ -123,6 +125,12 @@ class Bucket(msgspec.Struct, frozen=True):
     acl: Acl = PRIVATE
     documents: Documents = NO_DOCUMENTS
     creation_id: str = ""
+    origin: Origin | None = None
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether its objects are those of an origin in shared mode, and have no registers here."""
+        return self.origin is not None and self.origin.is_shared
 
     @property
     def is_versioned(self) -> bool:
@@ -208,6 +216,7 @@ def of_head(name: str, head: Head) -> Bucket:
         decode_acl(kept.get(_ACL)),
         msgspec.json.decode(head.body, type=Documents) if head.body else NO_DOCUMENTS,
         kept[_CREATION_ID],
+        definition.origin_of(head),
     )
 
 
@@ -228,6 +237,8 @@ def attributes(bucket: Bucket) -> Attributes:
         pairs += ((_VERSIONING, bucket.versioning),)
     if bucket.acl != PRIVATE:
         pairs += ((_ACL, encode_acl(bucket.acl)),)
+    if bucket.origin is not None:
+        pairs += ((definition.ATTRIBUTE, definition.encode(bucket.origin)),)
     return pairs
 
 
