@@ -179,6 +179,9 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     `deleted`, there is no etag and no body: the current version is a delete marker if `marker`; otherwise there is no
     version at all, and the head is a tombstone. If `is_imported`, the current version's body is only in the archive,
     which held it under `etag` before this cluster existed.
+
+    `origin` is the id of the origin that the head is shipped to, and that may have the only copy of its body; "" for
+    none. An object moves to another origin only with a new generation, so `Register.archived` refers to one origin.
     """
 
     generation: int
@@ -196,6 +199,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     older: tuple[Version, ...] = ()
     is_imported: bool = False
     write_ids: WriteIds | None = None
+    origin: str = ""
 
     @property
     def current(self) -> Version | None:
@@ -237,7 +241,9 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
         if version_id == self.version and not (self.deleted and not self.marker):
             return msgspec.structs.replace(self, older=())
         found = next((version for version in self.older if version.id == version_id), None)
-        return None if found is None else head_of(self.generation, (found,), self.recent)
+        if found is None:
+            return None
+        return msgspec.structs.replace(head_of(self.generation, (found,), self.recent), origin=self.origin)
 
     @property
     def is_vacant(self) -> bool:
@@ -342,15 +348,17 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """Is a deletion accepted here, or the absence that a read of a path that was never written got accepted?"""
         return bool(self.accepted) and (self.head is None or not self.head.version_ids)
 
-    def waits_for_archive(self, is_tiered: bool) -> bool:
-        """Is there a head that should be archived, but is not known to be?
+    @property
+    def origin(self) -> str:
+        """The origin of the head accepted here; "" if there is none."""
+        return self.head.origin if self.head else ""
 
-        `is_tiered` is whether the path's mode asks for it. Once archived, even on demand, a path is kept up to date:
-        otherwise the archive would show objects long gone.
-        """
-        if self.head is None or self.head.is_vacant or self.head.is_imported or self.quarantined is not None:
+    @property
+    def waits_for_archive(self) -> bool:
+        """Is there a head with an origin that is not known to hold it?"""
+        if self.head is None or not self.head.origin or self.head.is_imported or self.quarantined is not None:
             return False
-        return self.generation > self.archived and (is_tiered or self.archived > 0)
+        return self.generation > self.archived
 
 
 UNPROMISED: Final = Register()

@@ -24,7 +24,7 @@ from impl.config.schema import (
     Section,
 )
 from impl.config.source import Source
-from impl.model import BUCKETS_START, PATH_BYTES_MAX, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, stays_in_bucket
+from impl.model import BUCKETS_START, PATH_BYTES_MAX, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START
 
 KEY_BYTES_MAX: Final = 1024
 """The longest key of any archive, as in S3."""
@@ -130,35 +130,6 @@ class ArchiveSettings(Section, frozen=True):
             return "none"
         matching = [rule for rule in self.rules if path.startswith(rule.prefix)]
         return max(matching, key=lambda rule: len(rule.prefix)).mode if matching else self.mode
-
-    def key_of(self, path: str) -> str:
-        """The key of a path in the archive."""
-        return self.key_prefix + path
-
-    def escapes(self, path: str) -> bool:
-        """Could an S3 store that normalises URLs take this path's key for one outside the path's bucket?"""
-        key = path.partition("/")[2]
-        return self.kind == "s3" and ".." in key and not stays_in_bucket(key)
-
-    def can_hold(self, path: str) -> bool:
-        """Does the path have a key in the archive? If not, no request is sent for it, and `no_key` says why."""
-        return self.excess_bytes(path) <= 0 and not self.escapes(path)
-
-    def excess_bytes(self, path: str) -> int:
-        """By how many bytes a path's key exceeds the limit of every archive; 0 or less if it fits."""
-        return len(self.key_of(path).encode()) - KEY_BYTES_MAX
-
-
-def no_key(settings: ArchiveSettings, path: str) -> str:
-    """The error message for a path that the archive cannot hold."""
-    if settings.escapes(path):
-        return "this path goes to an S3 archive, where its '..' segments could lead out of its bucket: use another key"
-    size_bytes = len(path.encode())
-    prefix = f" after archive.key_prefix, {settings.key_prefix!r}" if settings.key_prefix else ""
-    return (
-        f"this path goes to the archive, whose keys have at most {KEY_BYTES_MAX} bytes; bucket and key have "
-        f"{size_bytes}{prefix}: shorten the key by {settings.excess_bytes(path)} bytes"
-    )
 
 
 class ScanSettings(Section, frozen=True):

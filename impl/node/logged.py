@@ -55,9 +55,9 @@ class LoggedNode(Node):
     async def await_log_shipped(self) -> None:
         await self.log.await_shipped()
 
-    def check_free_space(self, path: str) -> None:
+    async def check_free_space(self, path: str) -> None:
         if not self.is_logged(path):  # the log itself says when it is full
-            super().check_free_space(path)
+            await super().check_free_space(path)
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
         if not self.is_logged(path):

@@ -1,6 +1,6 @@
 """The node as its APIs see it: put, delete, head, body, list. Linearizable per path; no protocols, no wiring."""
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -57,7 +57,7 @@ class RequestHandlers:
 
 
 class Node:
-    """The operations of one node. `tiering` is None if it has no archive."""
+    """The operations of one node. `tiering` is None only in tests of the layers above."""
 
     def __init__(self, context: NodeContext, requests: RequestHandlers, tiering: Tiering | None) -> None:
         self.node_id = context.topology.node_id
@@ -90,8 +90,8 @@ class Node:
         return self._context.epochs.current
 
     def lag(self) -> Lag | None:
-        """This node's backlog for the archive; None without an archive."""
-        return None if self._tiering is None else self._tiering.lag()
+        """This node's backlog for all exclusive origins; None if it knows of none."""
+        return None if self._tiering is None or not self._tiering.resolver.tiers() else self._tiering.lag()
 
     @property
     def cold_tier(self) -> Tiering | None:
@@ -134,7 +134,7 @@ class Node:
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
         """Make a body durable in the path's slot, for `write` to refer to; a small body is only returned."""
-        self.check_free_space(path)
+        await self.check_free_space(path)
         slot, group = self._locate(path)
         return await self._uploads.store(body, slot, group, inline_bytes_max, path)
 
@@ -153,11 +153,12 @@ class Node:
 
     def is_importing(self) -> bool:
         """Whether an import from the archive is not known to be done."""
-        return self._tiering is not None and not self._tiering.importer.progress.is_done
+        return self._tiering is not None and not self._tiering.progress.is_done
 
     async def awaits_import(self, prefix: str) -> bool:
         """Whether the archive may have objects with this prefix that lists do not show yet. Raises ArchiveError."""
-        return self._tiering is not None and await self._tiering.importer.may_import(prefix)
+        importer = self._tiering.importer if self._tiering else None
+        return importer is not None and await importer.may_import(prefix)
 
     async def archived_envelope(self, path: str) -> str:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
@@ -180,13 +181,13 @@ class Node:
     async def await_log_shipped(self) -> None:
         """Wait until the archive has all entries of the log so far, if there is a log. Raises NotReady."""
 
-    def check_free_space(self, path: str) -> None:
+    async def check_free_space(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the archive.
 
         Deletes free space, and so they are never refused.
         """
         if self._tiering is not None:
-            self._tiering.check_free_space(path)
+            await self._tiering.check_free_space(path)
 
     async def write(
         self,
@@ -200,7 +201,8 @@ class Node:
         versioned: bool = False,
     ) -> Written:
         """Write an object whose body is already durable in the path's slot; as a new version if `versioned`."""
-        self.check_free_space(path)  # not after `_bring_back`, whose own write may fill the backlog at every attempt
+        # not after `_bring_back`, whose own write may fill the backlog at every attempt
+        await self.check_free_space(path)
         change = Change(
             operation="put",
             write_id=write_id or self._random.token(),
@@ -268,7 +270,7 @@ class Node:
     ) -> Written:
         """Replace the attributes of a version; `unchanged` if it does not exist."""
         if self._tiering is not None and not self.is_logged(path):
-            self._tiering.check_backlog(path)  # not the key's length: the object may be older than the archive
+            await self._tiering.check_backlog(path)  # not the key's length: the object may be older than the archive
         change = Change(
             operation="amend",
             write_id=write_id or self._random.token(),
@@ -314,7 +316,7 @@ class Node:
 
         Returns the change to make: if it expects the generation that was found, it now expects the next one.
         """
-        if not change.versioned or self._tiering is None or not self._tiering.may_be_elsewhere(path):
+        if not change.versioned or self._tiering is None or not await self._tiering.may_be_elsewhere(path):
             return change
         for _ in range(BRING_BACK_ATTEMPTS):
             head = await self.head(path)
@@ -352,7 +354,8 @@ class Node:
             attributes=head.attributes,
             is_rewrite=True,
         )
-        chosen = await self._coordinator.run(path, change)
+        assert self._tiering is not None, "the body was at an origin"
+        chosen = await self._coordinator.run(path, await self._tiering.before_change(path, change))
         applied = chosen.result.applied
         return applied.generation if chosen.outcome == "applied" and applied is not None else None
 
@@ -385,9 +388,13 @@ class Node:
     async def head(self, path: str) -> Head | None:
         """The path's head, with its inline body if it has one: None if never written, `deleted` for a tombstone."""
         if path.startswith(LEASED):
-            return await self._leases.head(path, self._read_with_lease)
+            return await self.leased(path)
         with self.load:
             return await (self._reader.head(path) if self._tiering is None else self._tiering.head_or_import(path))
+
+    def leased(self, path: str) -> Awaitable[Head | None]:
+        """The head of a bucket's or control register, usually from memory; never from the log."""
+        return self._leases.head(path, self._read_with_lease)
 
     async def _read_with_lease(self, path: str) -> ChosenHead:
         return await self._reader.known(path, with_lease=self._context.settings.limits.read_leases)
@@ -432,7 +439,7 @@ class Node:
 
     async def _change(self, path: str, change: Change) -> Written:
         if self._tiering is not None:
-            await self._tiering.before_change(path, change)
+            change = await self._tiering.before_change(path, change)
         began_s = self._clock.monotonic_s()
         with self.load:
             chosen = await self._coordinator.run(path, change)

@@ -9,10 +9,12 @@ from impl import metrics
 from impl.background import BackgroundTask, JobGroup, every
 from impl.cluster.serving import NodeHandlers, PeerServer
 from impl.cluster.watermarks import WatermarkPacer
+from impl.node.cache.assigner import Assigner
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.importer import Importer, OnBucket
+from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import ArchiveMonitor, open_tier
+from impl.node.cache.tier import ArchiveTier, open_tier
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
@@ -77,7 +79,7 @@ class NodeRuntime(JobGroup):
     def __init__(
         self,
         context: NodeContext,
-        archive: ArchiveMonitor | None,
+        archive: ArchiveTier | None,
         log_tier: "LogService | None",
         on_bucket: OnBucket,
         end_uploads: EndUploads,
@@ -90,6 +92,7 @@ class NodeRuntime(JobGroup):
         self.flush = context.tracer.flush
         self.replica = LocalReplica(context.store, context.parts, context.settings.advanced)
         self._striping: Striping
+        self.node: Node
 
         # Bodies. A node's calls about shards may go to itself, so they lead back up, as those of other nodes do.
         stripes = StripeStore(context, lambda call: self._striping.respond(call))
@@ -97,11 +100,8 @@ class NodeRuntime(JobGroup):
         self._uploads = uploads = Uploads(
             context, stripes.stripes, object_bytes_max=limits.object_bytes_max, memory=memory
         )
-        fetcher = (
-            Fetcher(archive.tier, context.store.queries, context.parts, archive, context.settings.advanced)
-            if archive
-            else None
-        )
+        resolver = Resolver(context, archive, lambda path: self.node.leased(path))
+        fetcher = Fetcher(resolver, context.store.queries, context.parts, context.settings.advanced)
 
         # The replica
         self._leases = ReadLeases(clock, context.settings.advanced)
@@ -121,8 +121,7 @@ class NodeRuntime(JobGroup):
         lister = Lister(context, reader)
         context.epochs.follow(lambda _: lister.follow())
         requests = RequestHandlers(coordinator, reader, lister, uploads, self._leases)
-        tiering = _build_tiering(context, archive, fetcher, requests, on_bucket) if archive and fetcher else None
-        self.tiering: Tiering | None = tiering
+        self.tiering = tiering = _build_tiering(context, resolver, fetcher, requests, on_bucket)
         self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
 
         # Maintenance and membership
@@ -153,7 +152,7 @@ class NodeRuntime(JobGroup):
             self._striping,
             self.moves,
             log_tier,
-            tiering.importer if tiering else None,
+            tiering.importer,
         )
 
     def start(self) -> None:
@@ -175,7 +174,7 @@ class NodeRuntime(JobGroup):
             **self._striping.in_use(),
             "held_parts": self.context.parts.uses.held,
             "parts_for_nodes": self._peer_server.parts_in_progress,
-            **({"ships": self.tiering.ships()} if self.tiering else {}),
+            "ships": self.tiering.ships(),
         }
 
     def collect(self) -> Iterator[Metric]:
@@ -187,7 +186,7 @@ class NodeRuntime(JobGroup):
         yield metrics.SLOTS_WITHOUT_QUORUM.of(slots_without_quorum(context))
         yield metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
 
-    def _build_replica(self, stripes: StripeStore, fetcher: Fetcher | None) -> tuple[PartPinning, Replica]:
+    def _build_replica(self, stripes: StripeStore, fetcher: Fetcher) -> tuple[PartPinning, Replica]:
         context, clock = self.context, self.context.clock
         grants = Grants(context.topology.nodes, self._recall_lease, context.tracer, clock, context.settings.advanced)
         context.epochs.follow(lambda membership: grants.admit(membership.nodes()))
@@ -196,7 +195,7 @@ class NodeRuntime(JobGroup):
             self._uploads,
             stripes.names,
             grants,
-            in_archive=lambda path, head: fetcher.source(path, head) if fetcher else None,
+            in_archive=fetcher.source,
             on_accepted=lambda path, head: self._striping.on_accepted(path, head),
         )
         return pinning, Replica(context, pinning, grants)
@@ -234,13 +233,19 @@ class NodeRuntime(JobGroup):
 
     def _is_import_done(self) -> bool:
         """The import cannot tell a forgotten deletion from a path never written, and would bring the object back."""
-        return self.tiering is None or self.tiering.importer.progress.is_done
+        return self.tiering.progress.is_done
 
 
 def _build_tiering(
-    context: NodeContext, archive: ArchiveMonitor, fetcher: Fetcher, requests: RequestHandlers, on_bucket: OnBucket
+    context: NodeContext, resolver: Resolver, fetcher: Fetcher, requests: RequestHandlers, on_bucket: OnBucket
 ) -> Tiering:
     reader, scan = requests.reader, context.settings.init_scan
-    shipper = Shipper(context, archive.tier, reader, requests.uploads, fetcher)
-    importer = Importer(context, archive.tier, reader, requests.coordinator, scan=scan, on_bucket=on_bucket)
-    return Tiering(context, archive, fetcher, shipper, importer, requests.lister)
+    assigner = Assigner(context, resolver, reader, requests.coordinator, requests.uploads, fetcher)
+    shipper = Shipper(context, resolver, assigner, reader, requests.uploads, fetcher)
+    default = resolver.default
+    importer = (
+        None
+        if default is None
+        else Importer(context, default, reader, requests.coordinator, scan=scan, on_bucket=on_bucket)
+    )
+    return Tiering(context, resolver, assigner, fetcher, shipper, importer, reader, requests.lister)

@@ -19,6 +19,11 @@ SECRET_CONTEXT: Final = "origin credentials"
 OriginMode = Literal["shared", "write_through", "write_back"]
 """In `shared`, the origin decides the order of writes. The other two are exclusive: this cluster's registers decide."""
 
+Transfer = Literal["", "attach", "move", "fetch", "leave"]
+"""What is being done with the objects of an exclusive bucket. `attach`: those that it had are shipped. `move`: all
+go from the previous location to the new one. The last two detach the origin: they fetch what is only there, or remove
+from the cluster what is there."""
+
 
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):
     """An S3 bucket, and the prefix in it that precedes our keys. Without `endpoint_url`, it is at AWS."""
@@ -64,6 +69,11 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The bandwidth of each node to and from the origin; 0 is unlimited."""
     pins: tuple[str, ...] = ()
     """The prefixes of keys that are evicted only if nothing else is left."""
+    attached_ms: int = 0
+    """When this location was attached."""
+    transfer: Transfer = ""
+    previous: "Origin | None" = None
+    """During a `move`, where the objects come from."""
 
     @property
     def is_shared(self) -> bool:

@@ -49,6 +49,9 @@ class Change(msgspec.Struct, frozen=True):
     its body has been in the archive since before this cluster existed. One that `is_rewrite` stores the null version
     again as it is, and so removes nothing. A read with `parts` puts them in the place of those with the same bytes: it
     changes how a body is coded, and nothing that a client can see. `attempt` is set if a client may repeat the write.
+
+    `origin` becomes that of a head which has none (`_with_origin`). A read or an amend that `reassigns` the generation
+    that it finds replaces the head's origin.
     """
 
     operation: Operation
@@ -67,6 +70,8 @@ class Change(msgspec.Struct, frozen=True):
     is_rewrite: bool = False
     clearance: Clearance = NO_CLEARANCE
     attempt: Attempt | None = None
+    origin: str = ""
+    reassigns: int = 0
 
     @property
     def makes(self) -> bool:
@@ -108,7 +113,7 @@ def apply(change: Change, found: Head | None) -> Result:
     """Apply `change` to the head it found (None: never written)."""
     change = resolved(change, found)
     if change.operation == "read":
-        return Result(_recoded(found, change.parts), "unchanged", None)
+        return Result(_reassigned(change, _recoded(found, change.parts)), "unchanged", None)
     earlier = recorded(found, change.write_id)
     if earlier is not None:
         return Result(found, "replayed", earlier)
@@ -119,7 +124,7 @@ def apply(change: Change, found: Head | None) -> Result:
     lock = _lock_at_stake(change, found)
     if lock is not NO_LOCK and not _passes(change, lock):
         return Result(found, "unchanged", None, lock, is_forbidden=True)
-    head = _written(change, found)
+    head = _with_origin(change, found, _written(change, found))
     assert head.generation == (found.generation if found else 0) + 1, "each change makes the next generation"
     assert 0 < len(head.recent) <= RECENT_WRITES_MAX, "a head remembers its last writes, and no more"
     return Result(head, "applied", head.recent[-1], lock)
@@ -227,6 +232,24 @@ def _recoded(found: Head | None, parts: tuple[PartRef, ...]) -> Head | None:
 
     older = tuple(msgspec.structs.replace(version, parts=recoded(version.parts)) for version in found.older)
     return msgspec.structs.replace(found, parts=recoded(found.parts), older=older)
+
+
+def _reassigned(change: Change, found: Head | None) -> Head | None:
+    """A read keeps the generation, so it must not move an object: the record of its former origin would still count."""
+    if found is None or found.generation != change.reassigns or found.is_vacant or (found.origin and not found.deleted):
+        return found
+    return msgspec.structs.replace(found, origin=change.origin)
+
+
+def _with_origin(change: Change, found: Head | None, head: Head) -> Head:
+    """A path keeps the origin that it was shipped to, which would otherwise go on showing a replaced object.
+
+    So a write that began before its bucket's origin was changed does not undo the move of its path.
+    """
+    origin = change.origin
+    if found is not None and found.origin and found.generation != change.reassigns and not change.is_imported:
+        origin = origin if found.is_imported and not head.is_imported else found.origin
+    return msgspec.structs.replace(head, origin=origin) if origin else head
 
 
 def _lock_at_stake(change: Change, found: Head | None) -> ObjectLock:

@@ -144,7 +144,7 @@ class Adopt(Found, frozen=True, tag="Adopt", kw_only=True):
 class Collect(Found, frozen=True, tag="Collect", kw_only=True):
     """A replica forgets a deletion, as all replicas (`counted`) have reported their states to `read`.
 
-    It also forgets what it had recorded about the archive. `is_tiered`: the path goes there.
+    It also forgets what it had recorded about the archive. `is_tiered`: the deletion has an origin.
     """
 
     is_durable = True

@@ -17,21 +17,21 @@ from impl.protocol.acceptor import Step, known
 from impl.protocol.messages import State
 
 
-def is_forgettable(register: Register, is_tiered: bool) -> bool:
-    """Is this a tombstone that the archive does not need any more? `is_tiered`: the path goes to the archive.
+def is_forgettable(register: Register) -> bool:
+    """Is this a tombstone that the archive does not need any more?
 
     It never needs one left by a request that found nothing: the path was never written, or its deletion is forgotten.
     """
-    return register.is_tombstone and (present(register.head) is None or _may_forget_record(register, is_tiered))
+    return register.is_tombstone and (present(register.head) is None or _may_forget_record(register))
 
 
-def _may_forget_record(register: Register, is_tiered: bool) -> bool:
-    """Is the deletion finalized in the archive, or is the path not archived? (spec: ForgetRecord of Tiering)
+def _may_forget_record(register: Register) -> bool:
+    """Is the deletion finalized in the archive, or does it have no origin? (spec: ForgetRecord of Tiering)
 
     The record is forgotten with the tombstone, and then no node would ship the deletion again.
     """
-    if not register.archived:
-        return not is_tiered
+    if not register.origin:
+        return True
     is_shipped = register.archived >= register.generation
     return is_shipped and register.is_finalized
 
@@ -65,13 +65,12 @@ def on_collect(
     read: str,
     accepted: Ballot,
     states: Mapping[str, State],
-    is_tiered: bool,
 ) -> Step:
     """Forget what every replica has reported, if it is still here (spec: Collect).
 
     The row is deleted. The promise and the highest generation are kept in the slot's floor.
     """
-    if register.accepted != accepted or not is_forgettable(register, is_tiered):
+    if register.accepted != accepted or not is_forgettable(register):
         return Step(register, False, None)
     collect = events.Collect(
         path=path,
@@ -83,7 +82,7 @@ def on_collect(
         was_generation=register.generation,
         was_archived=register.archived,
         was_finalized=register.is_finalized,
-        is_tiered=is_tiered,
+        is_tiered=bool(register.origin),
     )
     assert register.head is None or not register.head.versions, "no version is ever forgotten"
     left = Register(register.promised, NO_BALLOT, vacant(register.generation))

@@ -254,7 +254,7 @@ class Server(Collector):
             metrics_route((self,)),
             *admin_routes(admin, self._relay),
             *self.health.routes(),
-            *(ArchiveApi(node, runtime.tiering).routes() if runtime.tiering else ()),
+            *ArchiveApi(node, runtime.tiering).routes(),
         )
         nodes_only = NodesOnly(Secret(settings.auth.cluster_secret), clock, random)
         in_flight, shared = self._environment.listeners.in_flight, config.shared.with_members

@@ -81,12 +81,11 @@ class Backlog:
     `quarantined` counts the registers whose head the archive refuses; the other totals leave them out.
     """
 
-    def __init__(self, is_tiered: Callable[[str], bool]) -> None:
+    def __init__(self) -> None:
         self.registers = 0
         self.size_bytes = 0
         self.quarantined = 0
         self.grew = asyncio.Event()
-        self._is_tiered = is_tiered
 
     def load(self, registers: int, size_bytes: int, quarantined: int) -> None:
         """Add the totals of one disk, read when it is opened."""
@@ -107,14 +106,13 @@ class Backlog:
             self.registers -= 1
             self.size_bytes -= unshipped_bytes
 
-    def change(self, path: str, before: Register, after: Register) -> None:
+    def change(self, before: Register, after: Register) -> None:
         """Update the totals for a register that changed from `before` to `after`."""
         self.quarantined += (after.quarantined is not None) - (before.quarantined is not None)
-        is_tiered = self._is_tiered(path)
-        if before.head is not None and before.waits_for_archive(is_tiered):
+        if before.head is not None and before.waits_for_archive:
             self.registers -= 1
             self.size_bytes -= before.head.size_bytes
-        if after.head is not None and after.waits_for_archive(is_tiered):
+        if after.head is not None and after.waits_for_archive:
             self.registers += 1
             self.size_bytes += after.head.size_bytes
             self.grew.set()

@@ -37,7 +37,6 @@ class GroupCommits:
         watermarks: StoredWatermarks,
         tracer: Tracer,
         *,
-        is_tiered: Callable[[str], bool],
         publish: Callable[[DataDisk, list[PendingStep], float], None],
         refuse: Callable[[DataDisk, list[PendingStep], AmberioError, bool], None],
         advanced: AdvancedSettings,
@@ -47,7 +46,6 @@ class GroupCommits:
         self._disk = disk
         self._watermarks = watermarks
         self._tracer = tracer
-        self._is_tiered = is_tiered
         self._publish = publish
         self._refuse = refuse
         self.jobs = 0
@@ -157,7 +155,7 @@ class GroupCommits:
         if promised_round > state.number(PROMISED):
             numbers[PROMISED] = promised_round + self._advanced.rounds_batch
         batch = Batch(
-            puts=[Put(job.path, job.slot, job.step.register, self._is_tiered(job.path)) for job in kept],
+            puts=[Put(job.path, job.slot, job.step.register) for job in kept],
             gone=gone,
             floors=raised_floors(state.floors, left),  # with `gone`, so that a promise is never missing
             events=events,

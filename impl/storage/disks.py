@@ -58,8 +58,6 @@ class StoreOptions:
     node_id: str
     cache_bytes: int
     total_slots: int = TOTAL_SLOTS
-    is_tiered: Callable[[str], bool] = lambda path: False
-    """Does this path go to the archive?"""
     is_only_copy: Callable[[], bool] = lambda: False
     """True while no other node has a replica of any slot. A corrupt row is then lost permanently, and lists omit it."""
     advanced: AdvancedSettings = ADVANCED_DEFAULTS

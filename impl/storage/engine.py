@@ -48,12 +48,11 @@ log = structlog.get_logger(__name__)
 
 
 class Put(msgspec.Struct, frozen=True, gc=False):
-    """A register to store. `is_tiered` is the argument of `Register.waits_for_archive` for its path."""
+    """A register to store."""
 
     path: str
     slot: int
     register: Register
-    is_tiered: bool = False
 
 
 class Batch(msgspec.Struct, frozen=True, kw_only=True):

@@ -81,6 +81,7 @@ def without_body(head: Head) -> Head:
         head.older,
         head.is_imported,
         write_ids=head.write_ids,
+        origin=head.origin,
     )
 
 

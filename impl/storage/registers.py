@@ -65,10 +65,9 @@ class Registers(Collector):
     def __init__(self, disks: DiskSet, watermarks: StoredWatermarks, options: StoreOptions) -> None:
         self._advanced = options.advanced
         self.digests = SlotDigests(disks)
-        self.backlog = Backlog(options.is_tiered)
+        self.backlog = Backlog()
         self._disks = disks
         self._watermarks = watermarks
-        self._is_tiered = options.is_tiered
         self._slot_of = options.slot_of
         # for each slot in which something was forgotten: the register of a path without a row
         self._floors = {slot: floor for disk in disks.all for slot, floor in disk.state.floors.items()}
@@ -98,7 +97,6 @@ class Registers(Collector):
                 disk,
                 self._watermarks,
                 tracer,
-                is_tiered=self._is_tiered,
                 publish=self._publish,
                 refuse=self._refuse,
                 advanced=self._advanced,
@@ -359,7 +357,7 @@ class Registers(Collector):
             if step.taken:
                 self._lost.pop(job.path, None)
                 self.digests.change(job.path, job.slot, job.found.accepted, step.register.accepted)
-                self.backlog.change(job.path, job.found, step.register)
+                self.backlog.change(job.found, step.register)
             if step.taken:
                 self._cache.put(job.path, step.register)
             self._finish(disk, job, step.register)

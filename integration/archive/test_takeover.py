@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
@@ -60,8 +61,8 @@ async def taken_over(of: Opened, keys: list[str], on_bucket: OnBucket = is_bucke
     """Put these objects into the archive of a new cluster, and import them; return the cluster's registers."""
     cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
     for key in keys:
-        await of.archive.put(settings.key_of(key), key.encode())
-    importer = importer_of(cluster, ArchiveTier(of.archive, settings), 7, on_bucket)
+        await of.archive.put(PREFIX + key, key.encode())
+    importer = importer_of(cluster, ArchiveTier("o", of.archive, settings, Mock()), 7, on_bucket)
     importer.start()
     while not importer.progress.is_done:  # noqa: ASYNC110
         await asyncio.sleep(0.001)
@@ -159,9 +160,9 @@ def test_what_no_client_could_ask_for_is_counted_and_named(moto: Moto) -> None:
 def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) -> None:
     async def scenario(of: Opened) -> None:
         cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
-        await of.archive.put(settings.key_of("photos/private"), b"body")
+        await of.archive.put(f"{PREFIX}photos/private", b"body")
         moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
-        importer = importer_of(cluster, ArchiveTier(of.archive, settings), 7, is_bucket)
+        importer = importer_of(cluster, ArchiveTier("o", of.archive, settings, Mock()), 7, is_bucket)
         importer.start()
         try:
             await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)

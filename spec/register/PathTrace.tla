@@ -42,6 +42,9 @@ ReplayRestart(e) ==
 
 Deletion(h) == IF IsVacant(h) THEN 0 ELSE h.generation
 
+(* A deletion without an origin is not shipped; any record is of one that was detached. *)
+DeletionToShip(e) == IF Collect_is_tiered(e) THEN Deletion(head[Collect_node(e)]) ELSE 0
+
 ReplayCollect(e) ==
     /\ Collect_was_promised(e) = promised[Collect_node(e)]
     /\ Collect_was_accepted(e) = accepted[Collect_node(e)]
@@ -49,7 +52,7 @@ ReplayCollect(e) ==
     /\ Collect_was_archived(e) = archived[Collect_node(e)]
     /\ Collect_was_finalized(e) = finalized[Collect_node(e)]
     /\ Collect(Collect_node(e), Collect_read(e), Collect_was_accepted(e), Collect_counted(e))
-    /\ ForgetRecord(Collect_node(e), Deletion(head[Collect_node(e)]), Collect_is_tiered(e))
+    /\ ForgetRecord(Collect_node(e), DeletionToShip(e), Collect_is_tiered(e))
 
 (* `Found` determines what is taken over: for a path of which *)
 (* nothing is accepted, only the number of generations.       *)

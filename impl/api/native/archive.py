@@ -1,6 +1,6 @@
 """The operator's API for the archive, next to the native API (rows A5, B4): its state, and changes on demand.
 
-Served only if the node has an archive. Paths are exact: `a//b` and `a/b` are two keys of S3.
+Paths are exact: `a//b` and `a/b` are two keys of S3.
 """
 
 from typing import Final

@@ -161,7 +161,7 @@ class NodeDouble:
         )
         return self._change(path, change)
 
-    def check_free_space(self, path: str) -> None:
+    async def check_free_space(self, path: str) -> None:
         pass
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:

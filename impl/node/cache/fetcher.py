@@ -27,8 +27,8 @@ from impl.errors import (
     NotInArchive,
     RangeNotSatisfiable,
 )
-from impl.model import ARCHIVED_ETAG, SYSTEM_START, Head, PartRef
-from impl.node.cache.tier import ArchiveMonitor, ArchiveTier
+from impl.model import ARCHIVED_ETAG, Head, PartRef
+from impl.node.cache.resolver import Resolver
 from impl.node.parts.uploads import Source
 from impl.storage.parts import PartStore, sha256
 from impl.storage.queries import Queries
@@ -41,30 +41,26 @@ log = structlog.get_logger(__name__)
 class Fetcher(Collector):
     """Fetches from the archive for one node."""
 
-    def __init__(
-        self, tier: ArchiveTier, queries: Queries, parts: PartStore, reach: ArchiveMonitor, advanced: AdvancedSettings
-    ) -> None:
+    def __init__(self, resolver: Resolver, queries: Queries, parts: PartStore, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
-        self._settings = tier.settings
-        self._archive = tier.archive
+        self._resolver = resolver
         self._queries = queries
         self._kept = parts
-        self._reach = reach
         self._fetching: dict[tuple[str, str], asyncio.Task[bytes]] = {}
         self._parts = 0
         self._size_bytes = 0
         self._shared = 0
 
     def source(self, path: str, head: Head) -> Source | None:
-        """A source for the parts of a path's current version; None if it has no parts or is never archived."""
-        if path.startswith(SYSTEM_START) or not head.parts:
+        """A source for the parts of a path's current version; None if it has no parts or no origin."""
+        if not head.origin or not head.parts:
             return None
         offsets: dict[str, int] = {}
         offset = 0
         for ref in head.parts:
             offsets.setdefault(ref.digest, offset)
             offset += ref.size_bytes
-        return partial(self._part, path, offsets)
+        return partial(self._part, path, head, offsets)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the fetcher, for Prometheus."""
@@ -87,8 +83,9 @@ class Fetcher(Collector):
         An imported body has no digest here; it is checked by its etag, and by the archive's checksum if it has one.
         Raises NotInArchive, ArchiveChanged or ArchiveCorrupted if it is not intact; other ArchiveErrors if unknown.
         """
-        key = self._settings.key_of(path)
-        fetched = await self._archive.get(key, if_match=_archived_etag(head) if head.is_imported else None)
+        tier = await self._resolver.holding(path, head)
+        key = tier.key_of(path)
+        fetched = await tier.archive.get(key, if_match=_archived_etag(head) if head.is_imported else None)
         if head.is_imported:
             async for _ in fetched.chunks:
                 pass
@@ -118,7 +115,8 @@ class Fetcher(Collector):
                 cached = await self._kept.get(slot, digest)
                 if len(cached) == last - first:  # else it was cached with another `part_bytes`
                     return cached
-        fetched = await self._archive.get(self._settings.key_of(path), first, last, if_match=etag)
+        tier = await self._resolver.holding(path, head)
+        fetched = await tier.archive.get(tier.key_of(path), first, last, if_match=etag)
         chunks = [chunk async for chunk in fetched.chunks]
         self._parts += 1
         self._size_bytes += last - first
@@ -136,11 +134,11 @@ class Fetcher(Collector):
             task.cancel()
         await asyncio.gather(*self._fetching.values(), return_exceptions=True)
 
-    async def _part(self, path: str, offsets: Mapping[str, int], ref: PartRef) -> bytes:
+    async def _part(self, path: str, head: Head, offsets: Mapping[str, int], ref: PartRef) -> bytes:
         if ref.digest not in offsets:
             raise NotInArchive(f"part {ref.digest} is not of the current version of {path!r}")
         offset = offsets[ref.digest]
-        return await self._once((path, f"{ref.digest} {offset}"), self._fetch, path, ref, offset)
+        return await self._once((path, f"{ref.digest} {offset}"), self._fetch, path, head, ref, offset)
 
     async def _once(
         self, key: tuple[str, str], fetch: Callable[P, Coroutine[Any, Any, bytes]], *given: P.args, **named: P.kwargs
@@ -158,13 +156,14 @@ class Fetcher(Collector):
         del self._fetching[key]
         error = None if task.cancelled() else task.exception()  # the readers got it, if any were left
         if isinstance(error, ArchiveUnavailable | ArchiveRefused):
-            self._reach.failed(error)
+            self._resolver.failed(key[0], error)
 
-    async def _fetch(self, path: str, ref: PartRef, offset: int) -> bytes:
+    async def _fetch(self, path: str, head: Head, ref: PartRef, offset: int) -> bytes:
         """The bytes of one part. The archive may hold a newer object by now, so the digest is checked."""
-        key = self._settings.key_of(path)
+        tier = await self._resolver.holding(path, head)
+        key = tier.key_of(path)
         try:
-            fetched = await self._archive.get(key, offset, offset + ref.size_bytes)
+            fetched = await tier.archive.get(key, offset, offset + ref.size_bytes)
         except RangeNotSatisfiable as error:  # the range is ours, not the client's
             raise NotInArchive(f"{key} ends before byte {offset}, where part {ref.digest} was") from error
         chunks = [chunk async for chunk in fetched.chunks]

@@ -78,6 +78,7 @@ class Importer(Job):
         self._locate = context.topology.locate
         self._settings = tier.settings
         self._scan = scan
+        self._tier = tier
         self._archive = tier.archive
         self._reader = reader
         self._coordinator = coordinator
@@ -102,10 +103,10 @@ class Importer(Job):
         head = await self._reader.head(path)
         if head is not None or was_done or path.startswith(SYSTEM_START):
             return head
-        if not self._settings.can_hold(path):
+        if not self._tier.can_hold(path):
             return None
         try:
-            about = await self._archive.head(self._settings.key_of(path))
+            about = await self._archive.head(self._tier.key_of(path))
         except NotInArchive:
             pass  # it may have been imported and deleted since the read
         else:
@@ -116,7 +117,7 @@ class Importer(Job):
         """Whether the import is unfinished, and the archive has an object with this prefix. Raises ArchiveError."""
         if self.progress.is_done:
             return False
-        return bool((await self._archive.list(self._settings.key_of(prefix), None, 1)).objects)
+        return bool((await self._archive.list(self._tier.key_of(prefix), None, 1)).objects)
 
     async def _run_pass(self) -> None:
         """Import page after page while this node is responsible, from the recorded progress. Raises AmberioError."""
@@ -228,7 +229,7 @@ class Importer(Job):
         bucket, slash, _ = path.partition("/")
         if slash:
             await self._is_bucket(bucket)
-        seen = await labels.imported(self._archive, self._settings.key_of(path), about)
+        seen = await labels.imported(self._archive, self._tier.key_of(path), about)
         change = Change(
             operation="put",
             write_id=f"import-{about.etag}",
@@ -239,5 +240,6 @@ class Importer(Job):
             updated_at_ms=about.modified_at_ms,
             attributes=(*labels.attributes(about), *seen.attributes),
             is_imported=True,
+            origin=self._tier.id,
         )
         await self._coordinator.run(path, change)

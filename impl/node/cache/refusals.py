@@ -30,8 +30,8 @@ from impl.errors import (
     PeerError,
 )
 from impl.model import Quarantine
+from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper, ShipResult
-from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.protocol.messages import Refused
 from impl.protocol.tiering import on_quarantine
@@ -53,12 +53,11 @@ log = structlog.get_logger(__name__)
 class ArchiveQuarantine:
     """Decides what one node quarantines, and retries or drops it."""
 
-    def __init__(self, context: NodeContext, tier: ArchiveTier, shipper: Shipper) -> None:
+    def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper) -> None:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
-        self._settings = tier.settings
-        self._archive = tier.archive
+        self._resolver = resolver
         self._store = context.store
         self._shipper = shipper
         self._peers = context.peers
@@ -80,22 +79,29 @@ class ArchiveQuarantine:
             return False
         if isinstance(error, ObjectRefused) or not isinstance(error, ArchiveError):
             return True
-        if not await self._takes_writes():
-            self._failures.clear()
+        if not await self._takes_writes(path):
+            origin = self._origin_of(path)
+            self._failures = {each: count for each, count in self._failures.items() if self._origin_of(each) != origin}
             return False
         if len(self._failures) >= WATCHED_MAX:
             self._failures.clear()
         self._failures[path] = self._failures.get(path, 0) + 1
         return isinstance(error, ArchiveRefused) or self._failures[path] >= FAILURES_MAX
 
-    async def _takes_writes(self) -> bool:
+    async def _takes_writes(self, path: str) -> bool:
+        if (tier := self._resolver.latest(path)) is None:
+            return False
         try:
-            await self._archive.put(self._settings.key_prefix + PROBE, b"", if_match=NEVER)
+            await tier.archive.put(tier.settings.key_prefix + PROBE, b"", if_match=NEVER)
         except ArchiveChanged:
             return True
         except ArchiveError:
             return False
         return True
+
+    def _origin_of(self, path: str) -> str:
+        tier = self._resolver.latest(path)
+        return "" if tier is None else tier.id
 
     def shipped(self, path: str) -> None:
         """Forget the failures of a path: the archive has taken it."""
@@ -140,17 +146,20 @@ class ArchiveQuarantine:
         return register.generation
 
     async def retry_due(self) -> None:
-        """Retry all that this node has to ship, until the archive is in trouble. Raises InternalError.
+        """Retry all that this node has to ship, until its origin is in trouble. Raises InternalError.
 
         The rest is only probed. Another node may have shipped it: its report can get lost, and one that is no replica
         sends none.
         """
         after = ""
+        in_trouble: set[str] = set()
         while page := await self._store.queries.quarantined(after, self._advanced.job_page_rows):
             for path, why in page:
+                if self._origin_of(path) in in_trouble:
+                    continue
                 is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
                 if not await self._is_over(path, may_send=is_ours and not why.is_dropped):
-                    return
+                    in_trouble.add(self._origin_of(path))
             after = page[-1][0]
 
     async def _is_over(self, path: str, may_send: bool) -> bool:
@@ -158,7 +167,7 @@ class ArchiveQuarantine:
         try:
             shipped = await self._shipper.ship(path, may_send)
         except ArchiveError as error:
-            return isinstance(error, ObjectRefused) or await self._takes_writes()
+            return isinstance(error, ObjectRefused) or await self._takes_writes(path)
         except AmberioError as error:
             return not isinstance(error, OF_THE_CLUSTER)
         except Exception:  # that may be why it was quarantined, and must not block the paths after it

@@ -14,10 +14,11 @@ from typing import Final, Literal
 import msgspec
 
 from impl.archive import labels
-from impl.config.tiers import no_key
 from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
 from impl.model import Head, present
+from impl.node.cache.assigner import Assigner
 from impl.node.cache.fetcher import Fetcher
+from impl.node.cache.resolver import Resolver
 from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
@@ -57,13 +58,20 @@ class Shipper:
     """Ships for one node, one shipment at a time for each path."""
 
     def __init__(
-        self, context: NodeContext, tier: ArchiveTier, reader: Reader, uploads: Uploads, fetcher: Fetcher
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        assigner: Assigner,
+        reader: Reader,
+        uploads: Uploads,
+        fetcher: Fetcher,
     ) -> None:
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
         self._cluster_id = context.topology.identity.cluster_id
-        self._settings = tier.settings
-        self._archive = tier.archive
+        self._settings = context.settings.archive
+        self._resolver = resolver
+        self._assigner = assigner
         self._registers = context.store.registers
         self._peers = context.peers
         self._reader = reader
@@ -111,7 +119,7 @@ class Shipper:
         """
         async with self._turn(path):
             known = await self._known(path)
-            if known.head is None or known.head.generation != archived:
+            if known.head is None or known.head.generation != archived or not known.head.origin:
                 return None
             probed = await self._probe(path, known, known.head)
             if probed is None:
@@ -136,7 +144,7 @@ class Shipper:
 
     async def is_held(self, path: str, head: Head) -> bool:
         """Does the archive hold this very head now? Nothing is recorded. Raises what Archive does."""
-        return holds(head, as_ours(head, await self._seen(path)))
+        return holds(head, as_ours(head, await self._seen(path, head)))
 
     async def _ship(self, path: str, known: ChosenHead | None, may_send: bool) -> ShipResult | None:
         is_in_doubt = False
@@ -146,6 +154,9 @@ class Shipper:
             if known.head is None:
                 return ShipResult(0, "")
             if known.head.is_imported:  # its body is there, and nowhere else
+                return ShipResult(known.head.generation, "")
+            if not known.head.origin:  # a replica that has queued it is behind, or has a head that was not chosen
+                await self.resolve(path)
                 return ShipResult(known.head.generation, "")
             probed = await self._probe(path, known, known.head)
             known = None
@@ -169,6 +180,9 @@ class Shipper:
     async def _known(self, path: str) -> ChosenHead:
         """The head of a path. A deletion that only this replica remembers would wait for the archive forever."""
         known = await self._reader.known(path)
+        if known.head and known.head.origin and await self._resolver.find(path, known.head) is None:
+            await self._assigner.assign(path)  # its origin was detached meanwhile
+            known = await self._reader.known(path)
         if known.head is not None:
             return known
         own = present((await self._registers.read(path)).head)
@@ -181,7 +195,7 @@ class Shipper:
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the archive holds for this head; None if there is a newer head, which must be read first."""
         register = await self._registers.read(path)  # also traces the register as this incarnation found it
-        seen = await self._seen(path)
+        seen = await self._seen(path, head)
         if seen.generation > head.generation:
             # read after the probe: whatever the archive holds was chosen before
             newest = await self._reader.known(path)
@@ -202,18 +216,20 @@ class Shipper:
         )
         return ProbeResult(head, seen, event, known.began_s)
 
-    async def _seen(self, path: str) -> Seen:
-        if not self._settings.can_hold(path):
+    async def _seen(self, path: str, head: Head) -> Seen:
+        tier = await self._resolver.holding(path, head)
+        if not tier.can_hold(path):
             return NOTHING  # and it never will hold anything, so a deletion needs no request
         try:
-            return labels.seen(await self._archive.head(self._settings.key_of(path)), self._cluster_id)
+            return labels.seen(await tier.archive.head(tier.key_of(path)), self._cluster_id)
         except NotInArchive:
             return NOTHING
 
     async def _send(self, path: str, probed: ProbeResult) -> ShipResult:
         head, seen = probed.head, probed.seen
-        if not self._settings.can_hold(path):
-            raise ObjectRefused(no_key(self._settings, path))
+        tier = await self._resolver.holding(path, head)
+        if not tier.can_hold(path):
+            raise ObjectRefused(tier.no_key(path))
         left_s = self._left_s(probed.began_s)
         if left_s <= 0:  # an expired timeout would still let the request start
             raise self._too_slow(path)
@@ -236,9 +252,9 @@ class Shipper:
         try:
             async with asyncio.timeout(left_s):
                 if way_of(head, seen) == "delete":
-                    await self._archive.delete(self._settings.key_of(path), if_match=seen.etag)
+                    await tier.archive.delete(tier.key_of(path), if_match=seen.etag)
                 else:
-                    await self._put(path, head, seen, ship)
+                    await self._put(tier, path, head, seen, ship)
         except TimeoutError:
             raise self._too_slow(path) from None
         self.objects += 1
@@ -252,12 +268,12 @@ class Shipper:
             "raise archive.request_lifetime_s for objects that take this long"
         )
 
-    async def _put(self, path: str, head: Head, seen: Seen, ship: str) -> None:
+    async def _put(self, tier: ArchiveTier, path: str, head: Head, seen: Seen, ship: str) -> None:
         label = labels.label(head, self._cluster_id, ship)
         trailer = labels.trailer(head)
         async with contextlib.aclosing(self._parts(path, head)) as parts:  # they hold memory, also if the put fails
-            await self._archive.put(
-                self._settings.key_of(path),
+            await tier.archive.put(
+                tier.key_of(path),
                 head.body + trailer if head.body is not None else parts,
                 content_type=label.content_type,
                 metadata=label.metadata,

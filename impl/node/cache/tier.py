@@ -1,31 +1,81 @@
-"""The archive as a tier of this cluster's storage, and whether it is reachable.
+"""An exclusive origin as a tier of this cluster's storage: its keys, its modes, and whether it is reachable.
 
 A node starts and serves without its archive. Writes wait on disk, and only bodies that no disk has cannot be read. It
 probes the archive at the start until that responds, and again after a failure.
 """
 
+import os
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
+from zlib import crc32
 
 import structlog
 
 from impl.archive.interface import Archive
-from impl.config.tiers import ArchiveSettings
+from impl.config.tiers import KEY_BYTES_MAX, ArchiveSettings, Mode
 from impl.errors import ArchiveError
+from impl.model import stays_in_bucket
 from impl.node.context import NodeContext
+from impl.origin.definition import Origin
 from impl.storage.records import NodeRecords
 
 PROBE_EVERY_S: Final = 5.0
+DEFAULT_START: Final = "archive-"
+"""The prefix of the ids of default origins: those that the section `archive` defines, or once defined."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True)
 class ArchiveTier:
-    """An archive, and the settings that say which paths go there, how soon, and under which keys."""
+    """An origin, and the settings that say which paths go there, how soon, and under which keys.
 
+    `origin` is that of `bucket`. The default origin has neither, and its keys begin with the names of their buckets.
+    """
+
+    id: str
     archive: Archive
     settings: ArchiveSettings
+    monitor: "ArchiveMonitor"
+    bucket: str = ""
+    origin: Origin | None = None
+
+    def mode_of(self, path: str) -> Mode:
+        """When a write to this path is shipped."""
+        return self.settings.mode_of(path)
+
+    def key_of(self, path: str) -> str:
+        """The key of a path at the origin."""
+        return self.settings.key_prefix + (path.partition("/")[2] if self.bucket else path)
+
+    def escapes(self, path: str) -> bool:
+        """Could an S3 store that normalises URLs take this path's key for one outside the path's bucket?"""
+        key = path.partition("/")[2]
+        return (self.settings.kind == "s3" and ".." in key and not stays_in_bucket(key)) or not self.key_of(path)
+
+    def excess_bytes(self, path: str) -> int:
+        """By how many bytes a path's key exceeds the limit of every origin; 0 or less if it fits."""
+        return len(self.key_of(path).encode()) - KEY_BYTES_MAX
+
+    def can_hold(self, path: str) -> bool:
+        """Does the path have a key at the origin? If not, no request is sent for it, and `no_key` says why."""
+        return self.excess_bytes(path) <= 0 and not self.escapes(path)
+
+    def no_key(self, path: str) -> str:
+        """The error message for a path that the origin cannot hold."""
+        if self.escapes(path):
+            return "this path goes to an S3 origin, where '..' segments could lead out of its bucket: use another key"
+        return (
+            f"this path goes to an origin, whose keys have at most {KEY_BYTES_MAX} bytes; with its prefix, the key has "
+            f"{len(self.key_of(path).encode())}: shorten the key by {self.excess_bytes(path)} bytes"
+        )
+
+
+def default_id(settings: ArchiveSettings) -> str:
+    """The id of the default origin. It leaves out the endpoint, which may differ between nodes."""
+    place = settings.s3.bucket if settings.s3 else os.path.normpath(Path(settings.directory or "/").absolute())
+    return f"{DEFAULT_START}{crc32(f'{place} {settings.key_prefix}'.encode()):08x}"
 
 
 def key_of(settings: ArchiveSettings) -> str:
@@ -36,10 +86,9 @@ def key_of(settings: ArchiveSettings) -> str:
 class ArchiveMonitor:
     """Whether the archive is reachable; `trouble` says why it does not answer, None if it does."""
 
-    def __init__(self, tier: ArchiveTier, records: NodeRecords, was_there: bool) -> None:
-        self.tier = tier
-        self._settings = tier.settings
-        self._archive = tier.archive
+    def __init__(self, archive: Archive, settings: ArchiveSettings, records: NodeRecords, was_there: bool) -> None:
+        self._settings = settings
+        self._archive = archive
         self._records = records
         self._was_there = was_there
         self._has_responded = False
@@ -68,8 +117,8 @@ class ArchiveMonitor:
         self.trouble = str(error)
 
 
-async def open_tier(context: NodeContext) -> ArchiveMonitor:
-    """Open the configured archive. Raises ConfigError."""
+async def open_tier(context: NodeContext) -> ArchiveTier:
+    """Open the default origin. Raises ConfigError."""
     wanted, store, topology = context.settings.archive, context.store, context.topology
     was_there = bool(await store.records.counter(key_of(wanted)))
     is_added = context.settings.node(topology.node_id).is_added
@@ -77,6 +126,5 @@ async def open_tier(context: NodeContext) -> ArchiveMonitor:
     if not was_there and (store.disks.behind or is_joining):  # only a founding node begins an archive
         await store.records.set_counter(key_of(wanted), 1)
         was_there = True
-    return ArchiveMonitor(
-        ArchiveTier(await context.environment.open_archive(wanted, was_there), wanted), store.records, was_there
-    )
+    archive = await context.environment.open_archive(wanted, was_there)
+    return ArchiveTier(default_id(wanted), archive, wanted, ArchiveMonitor(archive, wanted, store.records, was_there))

@@ -1,19 +1,15 @@
-"""How the archive affects client requests: which writes wait for it, and which bodies may come from it.
-
-A node without an archive has none of this.
-"""
+"""How exclusive origins affect client requests: which writes wait for one, and which bodies may come from one."""
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine, Iterator
-from typing import Final
+from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from typing import Any, Final
 
-import structlog
+from msgspec.structs import replace
 from prometheus_client import Metric
 
 from impl import metrics
 from impl.archive import labels
 from impl.background import BackgroundTask, Job, every
-from impl.config.tiers import no_key
 from impl.errors import (
     AmberioError,
     ArchiveChanged,
@@ -22,6 +18,7 @@ from impl.errors import (
     ChecksumMismatch,
     InvalidArgument,
     KeyTooLong,
+    NoSuchRoute,
     NotArchived,
     NotInArchive,
     OutcomeUnknown,
@@ -29,106 +26,104 @@ from impl.errors import (
     ReplacedMeanwhile,
 )
 from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
+from impl.node.cache.assigner import Assigner
 from impl.node.cache.evictor import Evictor
 from impl.node.cache.fetcher import Fetcher
-from impl.node.cache.importer import Importer
+from impl.node.cache.importer import Importer, ImportProgress
+from impl.node.cache.lanes import Lanes
 from impl.node.cache.refusals import ArchiveQuarantine
+from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import PROBE_EVERY_S, ArchiveMonitor
-from impl.node.cache.write_back import WriteBackScheduler
+from impl.node.cache.tier import PROBE_EVERY_S
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.lister import Lister
-from impl.node.coordinator.reader import ChosenHead
+from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.node.interface import ArchiveRecord, Lag
 from impl.node.parts.uploads import Source
-from impl.node.replica.records import ArchiveRecords
 from impl.protocol.change import Change
 
 THROUGH_S: Final = 30.0
 """How long a client waits for the archive."""
 
 
-CLOSE_S: Final = 5.0
-"""How long a closing node waits for the archive."""
-
-log = structlog.get_logger(__name__)
-
-
 class Tiering(Job):
-    """The archive's part in the requests of one node."""
+    """The origins' part in the requests of one node."""
 
     def __init__(
         self,
         context: NodeContext,
-        reach: ArchiveMonitor,
+        resolver: Resolver,
+        assigner: Assigner,
         fetcher: Fetcher,
         shipper: Shipper,
-        importer: Importer,
+        importer: Importer | None,
+        reader: Reader,
         lister: Lister,
     ) -> None:
-        tier, settings, clock = reach.tier, reach.tier.settings, context.clock
+        settings, clock = context.settings.archive, context.clock
         self._settings = settings
-        self._archive = tier.archive
+        self.resolver = resolver
+        self._assigner = assigner
         self._shipper = shipper
-        self._reach = reach
         self._fetcher = fetcher
         self.importer = importer
-        self.refusals = refusals = ArchiveQuarantine(context, tier, shipper)
-        self._write_back = write_back = WriteBackScheduler(
-            context, settings, shipper, refusals, ArchiveRecords(context), reach=reach
-        )
-        self._evictor = Evictor(context, lister, above_bytes=settings.evict_above_bytes, is_held=shipper.is_held)
+        self._reader = reader
+        self.refusals = refusals = ArchiveQuarantine(context, resolver, shipper)
+        self._lanes = Lanes(context, resolver, shipper, refusals)
+        self._evictor = Evictor(context, lister, above_bytes=settings.evict_above_bytes, is_held=self._may_evict)
+        self._backlog = context.store.registers.backlog
         self._queries = context.store.queries
         self._parts = context.parts
         self._locate = context.topology.locate
         self._waiting: set[asyncio.Task[object]] = set()
         self.tasks = (
-            BackgroundTask("shipping", write_back.ship_due, write_back.until_more, waits_first=False),
-            BackgroundTask("reaching the archive", reach.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
+            BackgroundTask("reaching the archive", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
-            BackgroundTask(
-                "finalizing", write_back.finalize_due, every(clock, write_back.finalize_every_s), waits_first=True
-            ),
             *(self._evictor.tasks if self.evicts else ()),
         )
 
+    def all_tasks(self) -> Sequence[BackgroundTask]:
+        return (*self.tasks, *self._lanes.all_tasks())
+
+    def start(self) -> None:
+        self._lanes.start()
+        super().start()
+
     def ships(self) -> int:
         """Shipments in progress."""
-        return self._write_back.ships
+        return self._lanes.total(lambda lane: lane.ships)
 
     async def close(self) -> None:
-        """Stop the background tasks, and close the archive."""
-        await self.importer.close()
+        """Stop the background tasks, and close the origins."""
         await super().close()
-        await self._write_back.close()
+        await self._lanes.close()
         for waiting in self._waiting:
             waiting.cancel()
         await asyncio.gather(*self._waiting, return_exceptions=True)
         await self._fetcher.close()
-        try:
-            async with asyncio.timeout(CLOSE_S):
-                await self._archive.close()
-        except TimeoutError:
-            log.warning("the archive does not respond; abandoning requests in progress", waited_s=CLOSE_S)
+        await self.resolver.close()
 
-    def check_free_space(self, path: str) -> None:
-        """Raises KeyTooLong if the path can never be archived, Overloaded while the backlog is too large."""
-        mode = self._settings.mode_of(path)
-        if mode != "none" and self._settings.excess_bytes(path) > 0:
-            raise KeyTooLong(f"{no_key(self._settings, path)}; nothing was written")
-        if mode != "none" and self._settings.escapes(path):
-            raise InvalidArgument(f"{no_key(self._settings, path)}; nothing was written")
-        self.check_backlog(path)
+    async def check_free_space(self, path: str) -> None:
+        """Raises KeyTooLong if the path can never be shipped, Overloaded while its origin's backlog is too large."""
+        tier = (await self.resolver.route(path)).target
+        if tier is None or tier.mode_of(path) == "none":
+            return
+        if tier.excess_bytes(path) > 0:
+            raise KeyTooLong(f"{tier.no_key(path)}; nothing was written")
+        if tier.escapes(path):
+            raise InvalidArgument(f"{tier.no_key(path)}; nothing was written")
+        await self.check_backlog(path)
 
-    def check_backlog(self, path: str) -> None:
-        """Raises Overloaded if the path is written back, and the backlog is too large."""
-        if self._settings.mode_of(path) == "write_back":
-            self._write_back.check_free_space()
+    async def check_backlog(self, path: str) -> None:
+        """Raises Overloaded if the path is written back, and its origin's backlog is too large."""
+        tier = (await self.resolver.route(path)).target
+        if tier is not None and tier.mode_of(path) == "write_back":
+            self._lanes.scheduler_of(path).check_free_space(self._lanes.pending(path)[1])
 
-    def may_be_elsewhere(self, path: str) -> bool:
-        """May a body be in the archive and on no disk?"""
-        return self._settings.kind != "none" and not path.startswith(SYSTEM_START)
+    async def may_be_elsewhere(self, path: str) -> bool:
+        """May a body be at an origin and on no disk?"""
+        return bool((await self.resolver.route(path)).tiers)
 
     def source(self, path: str, head: Head) -> Source | None:
         """A source for those parts of a path's current version that no replica has."""
@@ -154,12 +149,19 @@ class Tiering(Job):
 
     async def head_or_import(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet."""
-        return await self.importer.head_or_import(path)
+        return await (self.importer.head_or_import if self.importer else self._reader.head)(path)
 
-    async def before_change(self, path: str, change: Change) -> None:
-        """Import the path's object first, if it has one: a precondition or a delete may depend on it."""
-        if not self.importer.progress.is_done and not path.startswith(SYSTEM_START):
+    @property
+    def progress(self) -> ImportProgress:
+        """The progress of the import from the default origin."""
+        return self.importer.progress if self.importer else ImportProgress(is_done=True)
+
+    async def before_change(self, path: str, change: Change) -> Change:
+        """The change with its origin. Imports the path's object first: a precondition or a delete may depend on it."""
+        if self.importer and not self.importer.progress.is_done and not path.startswith(SYSTEM_START):
             await self.importer.head_or_import(path)
+        origin = (await self.resolver.route(path)).origin_for(path)
+        return replace(change, origin=origin) if origin else change
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
         """If the path's mode is write-through, return once the archive has what was written, or something newer.
@@ -170,18 +172,29 @@ class Tiering(Job):
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the archive
         # a change of an imported object's tags stays here, as its body is only in the archive
-        if self._settings.mode_of(path) != "write_through" or head is None or head.is_imported:
+        if head is None or head.is_imported:
             return
         # a retried delete may find that the first attempt, whose outcome was unknown, did delete
         is_again = chosen.outcome == "unchanged" and change.operation in ("delete", "mark")
         if chosen.outcome not in ("applied", "replayed") and not is_again:
             return
+        try:
+            route = await self.resolver.route(path)
+            is_misplaced = not head.deleted and head.origin != route.origin_for(path, head.origin)
+            if is_misplaced:  # the bucket's origin has changed, and its transfer may have passed this path
+                await self._assigner.assign(path)
+        except AmberioError as error:
+            raise OutcomeUnknown(f"{path!r} is written, but perhaps not queued for its origin: {error}") from error
+        if route.target is None or route.target.mode_of(path) != "write_through":
+            return
         known = ChosenHead(head, chosen.ballot, chosen.event, began_s)
-        await self._await_shipment(path, head, self._shipper.through(path, known))
+        shipment = self._shipper.through(path, known) if head.origin == route.target.id else self._shipper.ship(path)
+        await self._await_shipment(path, head, shipment)
 
     async def through_again(self, path: str, head: Head) -> None:
         """Like `through`, for a retry that is answered from a head that was read."""
-        if self._settings.mode_of(path) == "write_through":
+        tier = (await self.resolver.route(path)).target
+        if tier is not None and tier.mode_of(path) == "write_through":
             await self._await_shipment(path, head, self._shipper.ship(path))
 
     async def _await_shipment(self, path: str, head: Head, shipment: Coroutine[None, None, object]) -> None:
@@ -217,12 +230,18 @@ class Tiering(Job):
 
     async def archive(self, path: str) -> tuple[int, str]:
         """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
+        if (tier := (await self.resolver.route(path)).target) is None:
+            raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/archive.md")
+        await self._assigner.assign(path, on_demand=True)
         shipped = await self.refusals.retry(path)
-        return shipped.generation, self._settings.key_of(path)
+        return shipped.generation, tier.key_of(path)
+
+    async def _may_evict(self, path: str, head: Head) -> bool:
+        return await self.resolver.may_release(path, head) and await self.is_held(path, head)
 
     async def is_held(self, path: str, head: Head) -> bool:
         """Whether the archive's copy of a path is labelled as this head's. Raises ArchiveError."""
-        return await self._shipper.is_held(path, head)
+        return bool(head.origin) and await self._shipper.is_held(path, head)
 
     async def verify(self, path: str, generation: int) -> bool:
         """Read the archive's copy of this generation of a path. False if the path has been changed or deleted since.
@@ -242,11 +261,12 @@ class Tiering(Job):
 
     async def envelope(self, path: str) -> str:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
-        if not self.may_be_elsewhere(path) or not self._settings.can_hold(path):
+        tier = (await self.resolver.route(path)).target
+        if tier is None or not tier.can_hold(path):
             return ""
-        key = self._settings.key_of(path)
+        key = tier.key_of(path)
         try:
-            found = await labels.imported(self._archive, key, await self._archive.head(key))
+            found = await labels.imported(tier.archive, key, await tier.archive.head(key))
         except NotInArchive:
             return ""
         return attribute(found.attributes, ENVELOPE)
@@ -271,36 +291,42 @@ class Tiering(Job):
             digests = [ref.digest for ref in head.parts]
             missing = await self._parts.missing(self._locate(path)[0], digests) if digests else ()
             here = frozenset(digests) - frozenset(missing)
-            target = self._settings.key_of(path)
+            tier = await self.resolver.find(path, head) or self.resolver.latest(path)
+            target = "" if tier is None else tier.key_of(path)
             found.append(ArchiveRecord(path, head, register.archived, register.is_finalized, target, here))
         return found, _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
 
     def lag(self) -> Lag:
         """The backlog and the import's progress on this node."""
-        registers, size_bytes = self._write_back.pending
-        progress = self.importer.progress
+        progress = self.progress
         return Lag(
-            pending=registers,
-            pending_bytes=size_bytes,
-            oldest_s=self._write_back.oldest_s,
-            quarantined=self._write_back.quarantined,
-            shipping_failures=self._write_back.failures,
+            pending=self._backlog.registers,
+            pending_bytes=self._backlog.size_bytes,
+            oldest_s=max(lane.oldest_s for lane in self._lanes.schedulers()),
+            quarantined=self._backlog.quarantined,
+            shipping_failures=self._lanes.total(lambda lane: lane.failures),
             circuit=self._circuit(),
-            trouble=self._reach.trouble,
+            trouble=next(filter(None, (tier.monitor.trouble for tier in self.resolver.tiers())), None),
             mode=self._settings.mode,
             is_import_done=progress.is_done,
             imported=progress.imported,
             left_out=progress.left_out,
             not_imported=progress.named,
-            import_trouble=None if progress.is_done else self.importer.trouble,
+            import_trouble=None if progress.is_done or not self.importer else self.importer.trouble,
         )
 
+    def _request_metrics(self) -> Any:
+        """Those of the default origin."""
+        return self.resolver.default and getattr(self.resolver.default.archive, "metrics", None)
+
     def _circuit(self) -> str:
-        metrics = getattr(self._archive, "metrics", None)
+        metrics = self._request_metrics()
         return "closed" if metrics is None else str(metrics.source.circuit)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of tiering, for Prometheus."""
+        if not self.resolver.tiers():
+            return
         lag = self.lag()
         yield metrics.ARCHIVE_UP.of(float(lag.trouble is None))
         yield metrics.UNSHIPPED.of(lag.pending)
@@ -310,9 +336,9 @@ class Tiering(Job):
         yield metrics.SHIPPED.of(self._shipper.objects)
         yield metrics.SHIPPED_BYTES.of(self._shipper.size_bytes)
         yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
-        yield metrics.FINALIZED.of(self._write_back.finalized)
-        yield metrics.INVALIDATED.of(self._write_back.invalidated)
-        for each in filter(None, (self._fetcher, self._evictor, getattr(self._archive, "metrics", None))):
+        yield metrics.FINALIZED.of(self._lanes.total(lambda lane: lane.finalized))
+        yield metrics.INVALIDATED.of(self._lanes.total(lambda lane: lane.invalidated))
+        for each in filter(None, (self._fetcher, self._evictor, self._request_metrics())):
             yield from each.collect()
 
 

@@ -4,21 +4,23 @@ The registers themselves are the queue, so it is as durable as they are, and eve
 live node of the slot's replica set ships. If two nodes both believe they are the first, both may ship (`shipper.py`).
 The other replicas wait for its report, then ask it for one, then check the archive for what is still unreported, and
 finally ship it themselves. Spec: Finalize, Invalidate.
+
+Each origin has a scheduler of its own (`lanes.py`), which skips the registers of the others.
 """
 
 import asyncio
 import contextlib
+from collections.abc import Callable
 from functools import partial
 from typing import Final, NamedTuple
 
 import structlog
 
-from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
-from impl.model import NOTHING_AFTER, Unshipped
+from impl.model import NOTHING_AFTER, Register, Unshipped
 from impl.node.cache.refusals import ArchiveQuarantine
+from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import ArchiveMonitor
 from impl.node.context import NodeContext
 from impl.node.replica.records import ArchiveRecords
 
@@ -62,26 +64,27 @@ class CountingSemaphore(asyncio.Semaphore):
 
 
 class WriteBackScheduler:
-    """Ships and finalizes for one node."""
+    """Ships and finalizes, for one node, the paths for which `is_in_lane` is true."""
 
     def __init__(
         self,
         context: NodeContext,
-        settings: ArchiveSettings,
+        resolver: Resolver,
         shipper: Shipper,
         refusals: ArchiveQuarantine,
         records: ArchiveRecords,
         *,
-        reach: ArchiveMonitor,
+        is_in_lane: Callable[[str], bool],
     ) -> None:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
-        self._settings = settings
+        self._settings = settings = context.settings.archive
         self._store = context.store
         self._shipper = shipper
         self._refusals = refusals
-        self._reach = reach
+        self._resolver = resolver
+        self._is_in_lane = is_in_lane
         self._liveness = context.liveness
         self._clock = context.clock
         self._records = records
@@ -121,19 +124,8 @@ class WriteBackScheduler:
         age_s = max(0.0, (self._clock.now_ms() - self._oldest_ms) / 1000)
         return age_s if self._is_left_over else min(age_s, self._clock.monotonic_s() - self._waiting_since_s)
 
-    @property
-    def pending(self) -> tuple[int, int]:
-        """Number of registers here that are not shipped yet, by any node, and their bytes."""
-        return self._store.registers.backlog.registers, self._store.registers.backlog.size_bytes
-
-    @property
-    def quarantined(self) -> int:
-        """Number of registers quarantined here."""
-        return self._store.registers.backlog.quarantined
-
-    def check_free_space(self) -> None:
-        """Raises Overloaded if the backlog is too large or too old to take more writes."""
-        size_bytes = self._store.registers.backlog.size_bytes
+    def check_free_space(self, size_bytes: int) -> None:
+        """Raises Overloaded if the lane's backlog, of this size, is too large or too old to take more writes."""
         if size_bytes > self._settings.lag_bytes_max:
             raise Overloaded(
                 f"{size_bytes} bytes wait for the archive, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
@@ -156,12 +148,13 @@ class WriteBackScheduler:
         after = NOTHING_AFTER
         waiting: set[str] = set()
         # under steady writes the queue has no end, yet what is skipped must get another turn
-        # (the total falls below 0 as registers change that were written before their path had a mode)
-        for _ in range(max(0, self._store.registers.backlog.registers) // self._advanced.job_page_rows + 2):
+        for _ in range(self._store.registers.backlog.registers // self._advanced.job_page_rows + 2):
             page = await self._store.queries.unshipped(after, self._advanced.job_page_rows)
-            oldest = await self._store.queries.unshipped(NOTHING_AFTER, 1) if waiting else page
-            self._oldest_ms = oldest[0].since_ms if oldest else None
-            for row in page:
+            first = await self._store.queries.unshipped(NOTHING_AFTER, 1) if waiting else []
+            own = [row for row in page if self._is_in_lane(row.path)]
+            if oldest := [row for row in first if self._is_in_lane(row.path)] if waiting else own:
+                self._oldest_ms = oldest[0].since_ms
+            for row in own:
                 waiting.add(row.path)
                 if not self._is_due(row):
                     continue
@@ -174,6 +167,7 @@ class WriteBackScheduler:
                 break
             after = page[-1].since_ms, page[-1].path
         if not waiting:
+            self._oldest_ms = None
             self._waiting_since_s, self._is_left_over = self._clock.monotonic_s(), False
         for gone in (self._waits_since_s.keys() | self._again.keys() | self._left | self._asked) - waiting:
             self._waits_since_s.pop(gone, None)
@@ -190,6 +184,8 @@ class WriteBackScheduler:
 
     async def until_more(self) -> None:
         """Wait until there may be something to ship and any pause for the archive is over."""
+        if not self._resolver.tiers() and not self._store.registers.backlog.registers:
+            await self._store.registers.backlog.grew.wait()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(POLL_S):
                 await self._store.registers.backlog.grew.wait()
@@ -202,13 +198,14 @@ class WriteBackScheduler:
 
     def _is_due(self, row: Unshipped) -> bool:
         """Is it time to ship this, or to check whether another node has?"""
-        if row.path in self._shipping:
+        if row.path in self._shipping or not self._is_in_lane(row.path):
             return False
         now_s = self._clock.monotonic_s()
         if row.path in self._again and now_s < self._again[row.path].at_s:
             return False
         if self._is_ours(row):
-            wait_s = THROUGH_S if self._settings.mode_of(row.path) == "write_through" else 0.0
+            tier = self._resolver.latest(row.path)
+            wait_s = THROUGH_S if tier and tier.mode_of(row.path) == "write_through" else 0.0
         else:
             wait_s = LEFT_S if row.path in self._asked else REPORT_S
         if not wait_s:
@@ -238,7 +235,10 @@ class WriteBackScheduler:
     async def _ship(self, path: str, is_ours: bool) -> None:
         generation = 0
         try:
-            generation = (await self._store.registers.read(path)).generation
+            register = await self._store.registers.read(path)
+            generation = register.generation
+            if not await self._has_origin_in_lane(path, register):
+                return
             # the node that should ship may not have this head, if it was down when it was written
             shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left)
             if shipped is not None and shipped.generation < generation:
@@ -261,6 +261,13 @@ class WriteBackScheduler:
             if shipped is None and len(self._left) < self._advanced.shipment_timers_max:
                 self._left.add(path)
 
+    async def _has_origin_in_lane(self, path: str, register: Register) -> bool:
+        """A bucket gets its lane when its origin is first resolved on this node. Raises NoQuorum."""
+        if register.head is None or not register.head.origin:
+            return False
+        await self._resolver.find(path, register.head)
+        return self._is_in_lane(path)
+
     async def _resolve_if_abandoned(self, path: str, generation: int) -> None:
         """The head here is newer than the chosen one. If its write has failed, no shipment takes it off the queue."""
         now_s = self._clock.monotonic_s()
@@ -280,7 +287,7 @@ class WriteBackScheduler:
             return
         if isinstance(error, (ArchiveError, NoQuorum)):
             if isinstance(error, ArchiveError):
-                self._reach.failed(error)
+                self._resolver.failed(path, error)
             self._pause(error)
         else:
             log.warning("not shipped", path=path, error=str(error))
@@ -313,6 +320,8 @@ class WriteBackScheduler:
         while True:
             page = await self._store.queries.unfinalized(after, self._advanced.job_page_rows)
             for path, archived in page:
+                if not await self._may_finalize(path):
+                    continue
                 seen.add(path)
                 now_s = self._clock.monotonic_s()
                 since = self._confirmed_since.get(path)
@@ -332,6 +341,14 @@ class WriteBackScheduler:
             after = page[-1][0]
         for gone in self._confirmed_since.keys() - seen:
             del self._confirmed_since[gone]
+
+    async def _may_finalize(self, path: str) -> bool:
+        try:
+            return self._is_in_lane(path) and await self._has_origin_in_lane(
+                path, await self._store.registers.read(path)
+            )
+        except AmberioError:
+            return path in self._confirmed_since  # a failure of one path must not block the others
 
     async def _finalize(self, path: str, archived: int, waited_s: float) -> None:
         is_held = await self._shipper.finalize(path, archived, waited_s)

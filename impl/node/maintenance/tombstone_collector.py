@@ -40,7 +40,7 @@ class TombstoneTotals(msgspec.Struct):
 class TombstoneCollector(Job):
     """Forgets one node's tombstones.
 
-    `is_tiered` returns whether a path goes to the archive, `may_forget` whether anything may be forgotten yet.
+    `may_forget` returns whether anything may be forgotten yet.
     """
 
     def __init__(
@@ -56,7 +56,6 @@ class TombstoneCollector(Job):
         self._clock = context.clock
         self._timing = context.timing
         self._grace_s = grace_s
-        self._archive = context.settings.archive
         self._may_forget = may_forget
         # when each tombstone was first seen, by this process's monotonic clock; a restart begins again
         self._seen_s: dict[str, tuple[Ballot, float]] = {}
@@ -106,7 +105,7 @@ class TombstoneCollector(Job):
     def _is_due(self, path: str, register: Register, before: dict[str, tuple[Ballot, float]]) -> bool:
         """May this be forgotten, and has the grace period passed since it was first seen?"""
         is_ours = self._node_id in self._locate(path)[1].nodes
-        if not is_ours or not is_forgettable(register, self._archive.mode_of(path) != "none"):
+        if not is_ours or not is_forgettable(register):
             return False
         now_s = self._clock.monotonic_s()
         known, since_s = before.get(path, (None, now_s))
@@ -144,7 +143,6 @@ class TombstoneCollector(Job):
             read=request.read,
             accepted=accepted,
             states=states,
-            is_tiered=self._archive.mode_of(path) != "none",
         )
         with self._fence.forgetting():
             return (await self._store.registers.apply(path, slot, decide)).taken

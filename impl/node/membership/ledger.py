@@ -144,7 +144,7 @@ class Ledger:
         """Fill `latest` with a pass over all registers, and then with these checks."""
         found = self.latest
         found.kinds = {kind: KindTotals() for kind in KINDS if kind not in ("log", "keys")}
-        if self._tiering is not None and not self._tiering.importer.progress.is_done:
+        if self._tiering is not None and not self._tiering.progress.is_done:
             found.kinds["archive"].add(is_unchecked=True, note="the objects that are not imported yet")
         try:
             slots = range(len(self._epochs.current.groups))

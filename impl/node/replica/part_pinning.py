@@ -221,7 +221,10 @@ def _invalidated(own: Register, head: Head) -> list[PartRef]:
 def _keeps_body(own: Head, head: Head) -> bool:
     """Is `head` the replica's own head or the one right after it, with the same body as its null version?
 
-    After a gap, the archive may have had another body in between, and no longer have this one.
+    After a gap, the archive may have had another body in between, and no longer have this one. Another
+    origin does not have it yet.
     """
+    if head.origin != own.origin:
+        return False
     is_next = bool(own.recent) and own.recent[-1] in head.recent[-2:]
     return is_next and head.version == NULL_VERSION and head.parts == own.parts

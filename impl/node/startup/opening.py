@@ -151,7 +151,6 @@ def _open_disks(start: _Startup, undo: ExitStack, *, may_lose: bool = False) -> 
         start.node_id,
         settings.limits.cache_bytes,
         start.cluster.wanted.total_slots,
-        is_tiered=lambda path: settings.archive.mode_of(path) != "none",
         is_only_copy=lambda: start.record.epochs.current.placement.factor == 1,
         advanced=settings.advanced,
     )

@@ -90,16 +90,17 @@ class Tiering:
         self._lags = lags
         self._register, self._shipped = register, register.head_now
 
-    def check_free_space(self, path: str) -> None:
+    async def check_free_space(self, path: str) -> None:
         if self._lags or self._register.head_now != self._shipped:
             raise Overloaded("too much waits for the archive")
 
-    def may_be_elsewhere(self, path: str) -> bool:
+    async def may_be_elsewhere(self, path: str) -> bool:
         return True
 
     def source(self, path: str, head: Head) -> None: ...
 
-    async def before_change(self, path: str, change: Change) -> None: ...
+    async def before_change(self, path: str, change: Change) -> Change:
+        return change
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None: ...
 

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final, cast
+from unittest.mock import Mock
 
 from impl.archive.interface import Archive, ArchivedObject, ArchiveEntry, ArchivePage
 from impl.archive.tests.rig import Clock
@@ -75,7 +76,7 @@ def importer_of(cluster: Cluster, tier: ArchiveTier, page_size: int, on_bucket: 
 
 async def imported(cluster: Cluster, bucket: Bucket) -> Importer:
     """Run an importer to its end, and close it."""
-    tier = ArchiveTier(cast(Archive, bucket), ArchiveSettings(kind="s3", mode="write_back"))
+    tier = ArchiveTier("o", cast(Archive, bucket), ArchiveSettings(kind="s3", mode="write_back"), Mock())
     importer = importer_of(cluster, tier, PAGE_SIZE)
     importer.start()
     try:
@@ -154,7 +155,7 @@ def test_an_object_that_is_deleted_while_it_is_looked_for_is_deleted_and_not_unh
         cluster.heads[key] = tombstone
         raise NotInArchive(key)
 
-    tier = ArchiveTier(cast(Archive, Bucket(delete)), ArchiveSettings(kind="s3", mode="write_back"))
+    tier = ArchiveTier("o", cast(Archive, Bucket(delete)), ArchiveSettings(kind="s3", mode="write_back"), Mock())
     head = asyncio.run(importer_of(cluster, tier, PAGE_SIZE).head_or_import(KEYS[0]))
     assert head is not None and head.deleted
 
@@ -165,13 +166,13 @@ def test_an_object_is_found_if_the_import_ends_while_its_head_is_read() -> None:
             importer.progress = ImportProgress(is_done=True)
             return await super().head(path)
 
-    tier = ArchiveTier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
+    tier = ArchiveTier("o", cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"), Mock())
     importer = importer_of(Overtaken(), tier, PAGE_SIZE)
     assert asyncio.run(importer.head_or_import(KEYS[0])) is not None
 
 
 def test_a_prefix_of_the_archive_is_taken_until_the_import_is_done() -> None:
     """Or a tenant could create a bucket over objects that have yet to arrive."""
-    tier = ArchiveTier(cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"))
+    tier = ArchiveTier("o", cast(Archive, Bucket()), ArchiveSettings(kind="s3", mode="write_back"), Mock())
     importers = importer_of(Cluster(), tier, PAGE_SIZE), asyncio.run(imported(Cluster(), Bucket()))
     assert [asyncio.run(importer.may_import(KEYS[0])) for importer in importers] == [True, False]

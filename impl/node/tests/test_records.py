@@ -4,9 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import AsyncMock, Mock
 
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.config.tiers import ArchiveSettings
 from impl.errors import PeerError
 from impl.model import Ballot, Quarantine, ReplicaSet
 from impl.node.cache.write_back import REPORT_S, WriteBackScheduler
@@ -48,7 +48,7 @@ def run(directory: Path, scenario: Callable[[Store], Awaitable[None]]) -> None:
     """Run a scenario on n1, where one head waits for the archive."""
 
     async def main() -> None:
-        async with asyncio.timeout(20), opened(directory, is_tiered=True) as store:
+        async with asyncio.timeout(20), opened(directory) as store:
             await store.registers.apply("p", SLOT, accepting("p", 1))
             assert store.registers.backlog.registers == 1
             await scenario(store)
@@ -66,14 +66,13 @@ def write_back(
     """An WriteBackScheduler as in start.py; without `doubles`, it must not get as far as the archive."""
     given: Any = others
     records = ArchiveRecords(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
-    settings = ArchiveSettings(kind="directory", mode="write_back")
     return WriteBackScheduler(
         context_of(advanced, topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
-        settings,
+        Mock(find=AsyncMock()),
         doubles,
         doubles,
         records,
-        reach=doubles,
+        is_in_lane=lambda path: True,
     )
 
 

@@ -3,18 +3,19 @@
 import asyncio
 from types import SimpleNamespace
 from typing import Any, Final
-from unittest.mock import MagicMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
 from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotArchived, OutcomeUnknown
 from impl.model import NO_BALLOT, Head
-from impl.node.cache import tiering
+from impl.node.cache import resolver
 from impl.node.cache.tier import ArchiveTier
 from impl.node.cache.tiering import Tiering
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import ChosenHead
+from impl.node.tests.rig import SETTINGS
 from impl.protocol.change import Change, Result
 from impl.tests.waiting import run_in_idle_time
 
@@ -36,7 +37,7 @@ class Part:
 
 
 def _context() -> MagicMock:
-    context = MagicMock()
+    context = MagicMock(settings=SETTINGS)
     context.store.registers.backlog.registers = 0
     return context
 
@@ -44,31 +45,31 @@ def _context() -> MagicMock:
 def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     """A Tiering with only those parts that have to be closed."""
     parts: list[Any] = [
-        Part(name, closed, is_silent=is_silent and name == "archive")
-        for name in ("archive", "write-back", "fetcher", "importer")
+        Part(name, closed, is_silent=is_silent and name == "archive") for name in ("archive", "write-back", "fetcher")
     ]
-    archive, write_back, fetcher, importer = parts
-    built = Tiering(_context(), Mock(tier=ArchiveTier(archive, ArchiveSettings())), fetcher, Mock(), importer, Mock())
-    built._write_back = write_back
+    archive, write_back, fetcher = parts
+    origins = resolver.Resolver(_context(), ArchiveTier("o", archive, ArchiveSettings(), Mock()), AsyncMock())
+    built = Tiering(_context(), origins, Mock(), fetcher, Mock(), Mock(), Mock(), Mock())
+    built._lanes = write_back
     return built
 
 
 def test_an_archive_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tiering, "CLOSE_S", 0.05)
+    monkeypatch.setattr(resolver, "CLOSE_S", 0.05)
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=True).close(), WAIT_S))
-    assert closed == ["importer", "write-back", "fetcher"]
+    assert closed == ["write-back", "fetcher"]
 
 
 def test_what_uses_the_archive_ends_before_it() -> None:
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=False).close(), WAIT_S))
-    assert closed == ["importer", "write-back", "fetcher", "archive"]
+    assert closed == ["write-back", "fetcher", "archive"]
 
 
 # -- write-through
 
-HEAD = Head(3, False, "e", 1, "", 0, b"x", (), ())
+HEAD = Head(3, False, "e", 1, "", 0, b"x", (), (), origin="o")
 CHANGE = Change("put", "w")
 
 
@@ -104,8 +105,9 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
     async def scenario() -> None:
         absent: Any = SimpleNamespace()
         refusing: Any = Refusing(error, is_of_object)
-        tier = ArchiveTier(absent, ArchiveSettings(kind="s3", mode="write_through"))
-        tiering = Tiering(_context(), Mock(tier=tier), absent, Mock(through=refusing.through), absent, absent)
+        tier = ArchiveTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
+        origins, shipper = resolver.Resolver(_context(), tier, AsyncMock()), Mock(through=refusing.through)
+        tiering = Tiering(_context(), origins, absent, absent, shipper, absent, absent, absent)
         tiering.refusals = refusing
         result = Result(HEAD, "applied", None)
         await tiering.through("b/k", CHANGE, Chosen(result, "applied", None, 2, NO_BALLOT, ""), 0.0)

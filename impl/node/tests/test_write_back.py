@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
+from impl.config.limits import AdvancedSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
 from impl.model import Unshipped
@@ -75,20 +75,6 @@ def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits
         await ships.ship_due()
         await ships.close()
         assert ships._oldest_ms == oldest_ms[0] > 2
-
-    run(tmp_path, scenario)
-
-
-def test_shipping_goes_on_after_objects_were_overwritten_that_are_older_than_their_mode(tmp_path: Path) -> None:
-    async def scenario(store: Store) -> None:
-        store.registers.backlog.lose(
-            2 * ADVANCED_DEFAULTS.job_page_rows, 0, 0
-        )  # each is subtracted, and was never added
-        here = Here(0.0)
-        ships = write_back(store, here, here)
-        await ships.ship_due()
-        await asyncio.gather(*ships._shipping.values())
-        assert here.tried_s
 
     run(tmp_path, scenario)
 

@@ -20,7 +20,7 @@ HAS_IT = State(TOMB, TOMB, TOMBSTONE, "e1")
 
 
 def collected() -> Register:
-    step = on_collect(DELETED, "p", "r", TOMB, dict.fromkeys(GROUP.nodes, HAS_IT), is_tiered=False)
+    step = on_collect(DELETED, "p", "r", TOMB, dict.fromkeys(GROUP.nodes, HAS_IT))
     assert step.taken and step.forgets
     return step.register
 
@@ -45,10 +45,10 @@ def test_the_reports_of_all_replicas_decide_whether_a_tombstone_may_be_forgotten
 
 
 def test_only_what_nothing_is_left_of_is_forgotten() -> None:
-    assert is_forgettable(DELETED, False) and is_forgettable(Register(OLD, OLD, None), False)
-    assert not is_forgettable(Register(OLD, OLD, OBJECT), False)
-    assert not is_forgettable(UNPROMISED, False)
-    assert not on_collect(Register(NEW, NEW, OBJECT), "p", "r", TOMB, {}, False).taken, "it was written meanwhile"
+    assert is_forgettable(DELETED) and is_forgettable(Register(OLD, OLD, None))
+    assert not is_forgettable(Register(OLD, OLD, OBJECT))
+    assert not is_forgettable(UNPROMISED)
+    assert not on_collect(Register(NEW, NEW, OBJECT), "p", "r", TOMB, {}).taken, "it was written meanwhile"
 
 
 @pytest.mark.parametrize(
@@ -58,7 +58,7 @@ def test_only_what_nothing_is_left_of_is_forgotten() -> None:
         (0, False, True, False),  # the archive may have the deleted object, and no other node would delete it there
         (1, True, True, False),
         (2, False, True, False),  # a request that ships the deleted object may still arrive
-        (2, False, False, False),  # archived on demand
+        (1, False, False, True),  # the record is of an origin that was detached
         (2, True, True, True),
         (2, True, False, True),
         (3, True, True, True),
@@ -67,9 +67,10 @@ def test_only_what_nothing_is_left_of_is_forgotten() -> None:
 def test_a_deletion_is_forgotten_when_the_archive_has_it_for_good(
     archived: int, is_finalized: bool, is_tiered: bool, may: bool
 ) -> None:
-    register = Register(TOMB, TOMB, TOMBSTONE, archived, is_finalized)
-    assert is_forgettable(register, is_tiered) == may
-    step = on_collect(register, "p", "r", TOMB, dict.fromkeys(GROUP.nodes, HAS_IT), is_tiered)
+    tombstone = apply(Change("delete", "w2", origin="o" if is_tiered else ""), OBJECT).head
+    register = Register(TOMB, TOMB, tombstone, archived, is_finalized)
+    assert is_forgettable(register) == may
+    step = on_collect(register, "p", "r", TOMB, dict.fromkeys(GROUP.nodes, HAS_IT))
     assert step.taken == may
     assert not may or (step.register.archived, step.register.is_finalized) == (0, False)
 
@@ -77,7 +78,7 @@ def test_a_deletion_is_forgotten_when_the_archive_has_it_for_good(
 @pytest.mark.parametrize("archived", [0, 1, 7])
 @pytest.mark.parametrize("floor", [0, 7])
 def test_what_found_nothing_needs_no_archive_to_be_forgotten(floor: int, archived: int) -> None:
-    assert is_forgettable(Register(OLD, OLD, vacant(floor), archived), True)
+    assert is_forgettable(Register(OLD, OLD, vacant(floor), archived))
 
 
 def test_what_is_forgotten_has_no_record_again() -> None:

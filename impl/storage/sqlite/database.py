@@ -172,7 +172,7 @@ def cut_log(connection: apsw.Connection) -> None:
 def write_batch(connection: apsw.Connection, batch: Batch) -> None:
     """Write all of a batch; within the caller's transaction."""
     if batch.puts:
-        connection.executemany(PUT, [row_of(put.path, put.slot, put.register, put.is_tiered) for put in batch.puts])
+        connection.executemany(PUT, [row_of(put.path, put.slot, put.register) for put in batch.puts])
     if batch.gone:
         connection.executemany("DELETE FROM registers WHERE path = ?", [(path,) for path in batch.gone])
     if batch.prune:

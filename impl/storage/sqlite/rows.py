@@ -67,14 +67,14 @@ decode_quarantine = msgspec.msgpack.Decoder(Quarantine).decode
 _hash: Final = xxhash.xxh3_64_digest
 
 
-def row_of(path: str, slot: int, register: Register, is_tiered: bool = False) -> SqlRow:
-    """A register as a row, with the body in its own column. It waits to be shipped if its path goes to the archive."""
+def row_of(path: str, slot: int, register: Register) -> SqlRow:
+    """A register as a row, with the body in its own column."""
     head, promised, accepted = register.head, register.promised, register.accepted
     body = encoded = since_ms = size_bytes = None
     if head is not None:
         body = head.body
         encoded = _encode(head if body is None else without_body(head))
-        if register.waits_for_archive(is_tiered):
+        if register.waits_for_archive:
             since_ms, size_bytes = head.updated_at_ms, head.size_bytes
     quarantined = None if register.quarantined is None else _encode(register.quarantined)
     name = path.encode()

@@ -38,7 +38,7 @@ def slot(path: str) -> int:
 
 
 def _store(cache_bytes: int, *opened: Engine) -> Store:
-    options = StoreOptions("n1", cache_bytes, SLOTS, is_tiered=lambda _: True)
+    options = StoreOptions("n1", cache_bytes, SLOTS)
     return Store([DataDisk(engine, options) for engine in opened], options)
 
 

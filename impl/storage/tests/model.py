@@ -37,10 +37,10 @@ _STRIPE: Final = PartRef("e" * 64, 200_000, Code(4, 0, 2, "zfec"))
 _VERSIONS: Final = head(1, b"\xff\n").versions
 HEADS: Final = (
     None,
-    head(2, b""),
+    _replace(head(2, b""), origin=""),
     _replace(head(3, b"\n\x00" * 3000), updated_at_ms=5, attributes=(("é", '"'),)),
     _replace(head(4, None), parts=(PartRef("d" * 64, 100_000), _STRIPE), version=4, older=_VERSIONS),
-    head(5, None, deleted=True),
+    _replace(head(5, None, deleted=True), origin="o"),
     _replace(head(6, None, deleted=True), marker=True, version=6, older=_VERSIONS),
 )
 QueryResults = dict[object, object]
@@ -68,7 +68,7 @@ def batches(draw: st.DrawFn) -> Batch:
     changed = draw(st.dictionaries(_paths, st.none() | registers | registers, max_size=5))
     floors = st.builds(Register, _promises, st.just(NO_BALLOT), st.sampled_from((None, vacant(7))))
     return Batch(
-        puts=[Put(path, slot_of(path), each, len(path) < 4) for path, each in changed.items() if each is not None],
+        puts=[Put(path, slot_of(path), each) for path, each in changed.items() if each is not None],
         gone=[path for path, each in changed.items() if each is None],
         agreed=list(product(draw(st.sampled_from(((), (), PATHS, PATHS[:3]))), [draw(st.sampled_from(BALLOTS))])),
         imported=[
@@ -181,7 +181,7 @@ class Model(msgspec.Struct, frozen=True):
         waiting = [
             Unshipped(each.head.updated_at_ms, path, slot_of(path), each.head.size_bytes)
             for path, each in rows.items()
-            if each.head and each.waits_for_archive(self.puts[path].is_tiered)
+            if each.head and each.waits_for_archive
         ]
         waiting.sort(key=lambda each: each.since_ms)
         refused = [(path, each.quarantined) for path, each in rows.items() if each.quarantined]

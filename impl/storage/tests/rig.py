@@ -113,7 +113,6 @@ async def opened(
     directory: Path,
     tracer: Tracer | None = None,
     cache_bytes: int = CACHE_BYTES,
-    is_tiered: bool = False,
     reserve: Reserve | None = None,
     engine: Engine | None = None,
     *,
@@ -121,9 +120,7 @@ async def opened(
     advanced: AdvancedSettings = ADVANCED_DEFAULTS,
 ) -> AsyncIterator[Store]:
     """The store of a directory, closed cleanly at the end."""
-    options = StoreOptions(
-        "n1", cache_bytes, is_tiered=lambda _: is_tiered, is_only_copy=lambda: is_only_copy, advanced=advanced
-    )
+    options = StoreOptions("n1", cache_bytes, is_only_copy=lambda: is_only_copy, advanced=advanced)
     store = Store([DataDisk(engine or Sqlite(directory / "registers.db"), options, reserve=reserve)], options)
     store.records.begin()
     store.start(asyncio.get_running_loop(), tracer or Remembering())
@@ -150,7 +147,10 @@ def head(generation: int, body: bytes | None = b"x", deleted: bool = False) -> H
     etag = None if deleted else f"etag{generation}"
     size_bytes = len(body) if body is not None else 0
     applied = Applied(f"w{generation}", generation, etag, size_bytes, deleted)
-    return Head(generation, deleted, etag, size_bytes, "text/plain", 1_700_000_000_000, body, (), (applied,))
+    origin = "" if deleted else "o"
+    return Head(
+        generation, deleted, etag, size_bytes, "text/plain", 1_700_000_000_000, body, (), (applied,), origin=origin
+    )
 
 
 def accepting(path: str, round: int, body: bytes | None = b"x") -> Decide:

@@ -65,7 +65,7 @@ _BEGUN: Final = "x-amz-if-match-initiated-time"
 
 async def create(call: S3Call) -> Response:
     """CreateMultipartUpload. Refused like a PutObject of the same key, as its parts would be."""
-    call.node.check_free_space(call.path)
+    await call.node.check_free_space(call.path)
     attributes = metadata.of_request(call.headers, call.acl)
     kind = checksums.of_new_upload(call.headers)
     bucket = call.found

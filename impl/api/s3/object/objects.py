@@ -292,7 +292,7 @@ async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum 
     if is_whole and rides:
         return Stored(head.body or b"", (), head.size_bytes, etag), checksum
     is_same_slot = call.node.locate(source.path)[0] == call.node.locate(call.path)[0]
-    if is_whole and head.parts and is_same_slot and call.node.lag() is None:
+    if is_whole and head.parts and is_same_slot and call.node.lag() is None and not head.origin:
         return Stored(None, head.parts, head.size_bytes, etag), checksum
     body = reading(source, (0, head.size_bytes), algorithm)
     return await store(call, body), body.checksum

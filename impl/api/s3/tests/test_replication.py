@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections.abc import Mapping
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import example, given
@@ -16,6 +17,7 @@ from impl.api.s3.tests.rig import BUCKET, S3Rig
 from impl.config.apis import RuleSettings, TargetSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import TargetUnavailable
+from impl.node.cache.tier import ArchiveTier
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message
 from impl.services.jobs.dispatcher import Dispatcher
@@ -151,4 +153,4 @@ def test_no_request_is_signed_for_a_key_that_could_leave_its_bucket(key: str) ->
 
     path = f"{BUCKET[1:]}/{key}"
     asyncio.run(check())
-    assert ArchiveSettings("s3").can_hold(path) == (".." not in key)
+    assert ArchiveTier("o", Mock(), ArchiveSettings("s3"), Mock()).can_hold(path) == (".." not in key)

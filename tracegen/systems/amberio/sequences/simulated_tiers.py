@@ -63,7 +63,7 @@ class SimTiers:
         access = self._directory.access(f"log of {node}", True) if self._directory else bucket.access(node)
         archive, prefix = (
             RemoteArchive(access, ArchiveLimits(), clock, rng),
-            settings.archive.key_of(settings.log.prefix),
+            settings.archive.key_prefix + settings.log.prefix,
         )
         client = _LaggingClient if node in settings.log.followers else SimLogClient
         return LogEnvironment(client(self.log, node), archive, prefix, files, clock, rng, sizes=SIZES)

@@ -187,9 +187,9 @@ class Inside:
         held["changes of leased paths"] = len(node._coordinator._pinning._grants._changes)
         held["recalls of memory"] = node._uploads._write_budget._is_recalling + node._uploads._read_budget._is_recalling
         held["registers to recover"] = len(self.running.recoverer._lost)
-        if (tiering := self.running.tiering) is not None:
-            held["fetches from the archive"] = len(tiering._fetcher._fetching)
-            held["places in the queue for the archive"] = cast(RemoteArchive, tiering._archive)._requests.waiting
+        held["fetches from the archive"] = len(self.running.tiering._fetcher._fetching)
+        archives = [cast(RemoteArchive, tier.archive) for tier in self.running.tiering.resolver.tiers()]
+        held["places in the queue for the archive"] = sum(archive._requests.waiting for archive in archives)
         for disk in self._all:
             queue = self._registers._commits[disk]
             held[f"jobs of disk {disk.number}"], held[f"bytes of jobs of disk {disk.number}"] = (

@@ -80,9 +80,7 @@ class StoreContents:
 async def started(directory: Path, *, is_only_copy: bool = False) -> AsyncIterator[Store]:
     """The store in this directory. Raises AmberioError."""
     engine = open_engine("sqlite", directory, EngineOptions(RealDisk(), MemoryQuota(0)))
-    options = StoreOptions(
-        "n1", CACHE_BYTES, is_tiered=lambda path: path.startswith(TIERED), is_only_copy=lambda: is_only_copy
-    )
+    options = StoreOptions("n1", CACHE_BYTES, is_only_copy=lambda: is_only_copy)
     store = Store([DataDisk(engine, options)], options)
     try:
         if not store.records.is_initialised:
@@ -112,7 +110,10 @@ async def fill(directory: Path, rng: Random) -> StoreContents:
 def writing(path: str, round: int, body: bytes | None) -> Decide:
     """The step that accepts this body, or a deletion for None."""
     etag = None if body is None else f"etag{round}"
-    head = Head(round, body is None, etag, len(body or b""), "text/plain", 1_700_000_000_000, body, (), ())
+    origin = "o" if path.startswith(TIERED) else ""
+    head = Head(
+        round, body is None, etag, len(body or b""), "text/plain", 1_700_000_000_000, body, (), (), origin=origin
+    )
     return partial(on_accept, request=Accept(path, Ballot(round, "n1"), head, NO_BALLOT))
 
 

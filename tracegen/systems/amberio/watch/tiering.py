@@ -76,10 +76,10 @@ class Tiering:
         if wrong := self._other_record(event) or self._register.collect(event):
             return wrong
         archived, finalized = self._record(event.node)
-        if is_vacant:
+        if is_vacant or not event.is_tiered:
             self.lose_record(event.node)
             return ""
-        if not archived and event.is_tiered:
+        if not archived:
             return "archived[n] = 0 => (generation = 0 \\/ ~isTiered)"
         if archived and not archived >= event.was_generation:
             return "archived[n] > 0 => archived[n] >= generation"

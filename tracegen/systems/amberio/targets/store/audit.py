@@ -21,7 +21,7 @@ from tracegen.systems.amberio.sim.audits.queries import QueryAudit
 from tracegen.systems.amberio.sim.environment import TOTAL_BYTES
 from tracegen.systems.amberio.sim.inside import StoredRow
 from tracegen.systems.amberio.targets.store.machine import StoreProcess
-from tracegen.systems.amberio.targets.store.model import PATHS, TIERED, FloorModel
+from tracegen.systems.amberio.targets.store.model import PATHS, FloorModel
 
 SHORT_LOG_PAGES: Final = TOTAL_BYTES // 32 // PAGE_BYTES
 """A quarter of the reserve, which is an eighth of the disk."""
@@ -91,7 +91,7 @@ def _audit_totals(process: StoreProcess, rows: dict[str, Register], cache_bytes:
     model.expect_equal(
         "the digests of slots", store.registers.digests.all(), {slot: at for slot, at in digests.items() if at}
     )
-    heads = [row.head for path, row in model.rows.items() if row.waits_for_archive(path.startswith(TIERED))]
+    heads = [row.head for row in model.rows.values() if row.waits_for_archive]
     refused = sum(row.quarantined is not None for row in model.rows.values())
     expected = len(heads), sum(head.size_bytes for head in heads if head), refused
     backlog = store.registers.backlog

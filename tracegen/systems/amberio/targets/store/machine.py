@@ -23,7 +23,7 @@ from impl.storage.watermarks import first_watermark
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import SimSpace
-from tracegen.systems.amberio.targets.store.model import TIERED, CheckedTrace, StoreModel
+from tracegen.systems.amberio.targets.store.model import CheckedTrace, StoreModel
 
 NODE: Final = "n1"
 OTHERS: Final = ("n2", "n3")
@@ -169,7 +169,6 @@ class StoreMachine:
             setup.node_id,
             self.cache_bytes,
             self._model.total_slots,
-            is_tiered=lambda path: path.startswith(TIERED),
             is_only_copy=lambda: self.is_only_copy,
             advanced=self.advanced,
         )

@@ -11,9 +11,8 @@ from impl.protocol import events
 from impl.protocol.acceptor import Step
 from impl.storage.store import Store
 
-TIERED: Final = "tiered/"
 PATHS: Final = (
-    *(f"{start}{name}" for start in ("a", "a/", TIERED) for name in ("1", "10", 'é"%', "z.rec", "\U0001f600")),
+    *(f"{start}{name}" for start in ("a", "a/", "tiered/") for name in ("1", "10", 'é"%', "z.rec", "\U0001f600")),
     *("a/" + "é" * 210, "a/" * 20, "a//../.tmp"),
 )
 """Some continue others, and some need escaping in JSON, or are not valid file names."""

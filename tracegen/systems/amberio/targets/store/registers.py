@@ -85,9 +85,8 @@ def _written(kind: StepKind, found: Register, ballot: Ballot, rng: random.Random
         content_type = "text/plain".ljust(rng.choice(TYPE_BYTES), "n")
         versions = (*older, Version(version_id, not etag, etag, size_bytes, content_type, at_ms, body, parts, ()))
     applied = Applied(f"w{ballot.round}", generation, etag, size_bytes, not etag)
-    return Register(
-        ballot, ballot, head_of(generation, versions, (applied,), at_ms), found.archived, found.is_finalized
-    )
+    head = replace(head_of(generation, versions, (applied,), at_ms), origin="o" if ballot.round % 3 else "")
+    return Register(ballot, ballot, head, found.archived, found.is_finalized)
 
 
 # -- the calls

@@ -1,0 +1,79 @@
+"""Gives a head the origin that its path has now, which queues it for shipping there on every replica.
+
+A head without an origin gets one in place. An object that has one moves by a new generation, which no record calls
+archived, and which a replica accepts only with the whole body on its disk (impl/node/replica/part_pinning.py).
+"""
+
+from typing import Final
+
+from impl.errors import Overloaded
+from impl.model import Head
+from impl.node.cache.fetcher import Fetcher
+from impl.node.cache.resolver import Resolver
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.node.parts.uploads import Uploads
+from impl.protocol.change import Change, Condition
+
+ATTEMPTS_MAX: Final = 10
+
+
+class Assigner:
+    """Assigns heads to origins. Any node may do so at any time."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        reader: Reader,
+        coordinator: Coordinator,
+        uploads: Uploads,
+        fetcher: Fetcher,
+    ) -> None:
+        self._context = context
+        self._resolver = resolver
+        self._reader = reader
+        self._coordinator = coordinator
+        self._uploads = uploads
+        self._fetcher = fetcher
+
+    async def assign(self, path: str, *, on_demand: bool = False) -> None:
+        """Bring a path's head in line with its route; `on_demand`, even in the mode `none`.
+
+        An imported head stays: `Node.restore` moves it. Raises what reading the body and writing the head do.
+        """
+        for _ in range(ATTEMPTS_MAX):
+            head = await self._reader.head(path)  # before the route, which then is not older than the head's origin
+            if head is None or head.is_imported or (origin := await self._wanted(path, head, on_demand)) == head.origin:
+                return
+            if head.origin and not head.deleted:
+                await self._move(path, head, origin)
+            else:
+                await self._coordinator.run(path, Change("read", origin=origin, reassigns=head.generation))
+        raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def _wanted(self, path: str, head: Head, on_demand: bool) -> str:
+        """A deletion stays with the origin that has the object: at another, the key may be somebody else's."""
+        route = await self._resolver.route(path)
+        if head.deleted and await self._resolver.find(path, head) is not None:
+            return head.origin
+        if on_demand and route.target is not None:
+            return route.target.id
+        return "" if head.deleted else route.origin_for(path, head.origin)
+
+    async def _move(self, path: str, head: Head, origin: str) -> None:
+        context, source = self._context, self._fetcher.source(path, head)
+        for ref in head.parts:
+            await self._uploads.spread_again(*context.topology.locate(path), ref, source)
+        change = Change(
+            operation="amend",
+            write_id=context.random.token(),
+            condition=Condition("generation_is", generation=head.generation),
+            updated_at_ms=context.clock.now_ms(),
+            version=head.version,
+            attributes=head.attributes,
+            origin=origin,
+            reassigns=head.generation,
+        )
+        await self._coordinator.run(path, change)
