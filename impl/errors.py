@@ -300,6 +300,16 @@ class NotArchived(OutcomeUnknown):
     remedy = "Use another key, or have an operator see why the archive refuses it ([archive](../operate/archive.md))."
 
 
+class OriginConflict(OutcomeUnknown):
+    """Someone else has replaced the object at the origin of an exclusive bucket. Their object is kept.
+
+    A write that raises this is on the disks, and can be read. A read raises it if only the origin had the body.
+    """
+
+    code, status, retry_after_s = "OriginConflict", 409, None
+    remedy = "Have an operator choose one of the two objects ([conflicts](../operate/archive.md#conflicts))."
+
+
 class DiskFull(AmberioError):
     """The disks of too many replicas are full; nothing was written."""
 
@@ -441,6 +451,12 @@ class ArchiveRefused(ArchiveError):
 
     code, status = "ArchiveRefused", 502
     remedy = "Check the archive's settings, and its keys' permissions."
+
+
+class ArchiveDenied(ArchiveRefused):
+    """The archive answers 403: the cluster's credentials are not valid, or do not allow this. Nothing was done."""
+
+    code, status = "ArchiveDenied", 403
 
 
 class ObjectRefused(ArchiveRefused):

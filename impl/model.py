@@ -6,7 +6,7 @@ terms are those of `spec/register/Register.tla`.
 
 import posixpath
 import unicodedata
-from collections.abc import Callable, Container, Iterable
+from collections.abc import AsyncIterator, Callable, Container, Iterable
 from typing import Final, Literal
 
 import msgspec
@@ -182,6 +182,9 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     `origin` is the id of the origin that the head is shipped to, and that may have the only copy of its body; "" for
     none. An object moves to another origin only with a new generation, so `Register.archived` refers to one origin.
+
+    `origin_etag` is the origin's etag of the one object of another writer that shipments may replace (spec: Admit of
+    Tiering.tla). Every later head of the path inherits it.
     """
 
     generation: int
@@ -200,6 +203,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     is_imported: bool = False
     write_ids: WriteIds | None = None
     origin: str = ""
+    origin_etag: str = ""
 
     @property
     def current(self) -> Version | None:
@@ -308,11 +312,13 @@ class Quarantine(msgspec.Struct, frozen=True, array_like=True):
     """Why a head is not shipped: the archive refuses it for a reason that will not go away by itself.
 
     `since_ms` is when that was found. `is_dropped`: an operator has decided that the archive can do without it.
+    `is_conflict`: someone else has changed the object there. That may also befall a head that was shipped.
     """
 
     reason: str
     since_ms: int
     is_dropped: bool = False
+    is_conflict: bool = False
 
 
 class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -534,3 +540,17 @@ class WholeBody:
         """The whole body at the first call, then b""."""
         rest, self._rest = self._rest, b""
         return rest
+
+
+class StreamedBody:
+    """Adapts an iterator of pieces to a BodySource."""
+
+    def __init__(self, pieces: AsyncIterator[bytes | memoryview], size_bytes: int) -> None:
+        self.size_bytes: int | None = size_bytes
+        self._pieces = pieces
+
+    async def read(self) -> bytes:
+        async for piece in self._pieces:
+            if piece:
+                return bytes(piece)
+        return b""

@@ -26,6 +26,7 @@ from impl.errors import (
     AmberioError,
     ArchiveChanged,
     ArchiveCorrupted,
+    ArchiveDenied,
     ArchiveError,
     ArchiveRefused,
     ArchiveThrottled,
@@ -70,10 +71,13 @@ BY_CODE: Final[Mapping[str, type[AmberioError]]] = {
     "XMinioInvalidResourceName": ObjectRefused,
     "XMinioObjectExistsAsDirectory": ObjectRefused,
     "XMinioParentIsObject": ObjectRefused,
+    # a 403 that is not about permissions
+    "RequestTimeTooSkewed": ArchiveRefused,
     # a 404 that is not about the object
     "NoSuchBucket": ArchiveRefused,
 }
 BY_STATUS: Final[Mapping[int, type[AmberioError]]] = {
+    403: ArchiveDenied,
     404: NotInArchive,
     408: ArchiveUnavailable,
     412: ArchiveChanged,
@@ -132,6 +136,6 @@ def _of_response(response: Mapping[str, Any], what: str, operation: str) -> Ambe
         return ArchiveThrottled(text, float(after) if after.isdecimal() else None)
     if kind is ObjectRefused:
         return ObjectRefused(f"{text}; the archive accepts other objects")
-    if kind is ArchiveRefused:
-        return ArchiveRefused(f"{text}; check the archive's settings, and its keys' permissions")
+    if issubclass(kind, ArchiveRefused):
+        return kind(f"{text}; check the archive's settings, and its keys' permissions")
     return kind(text)

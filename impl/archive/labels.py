@@ -77,6 +77,7 @@ GENERATION: Final = "amberio-generation"
 SHIP: Final = "amberio-ship"
 ETAG: Final = "amberio-etag"
 WRITE: Final = "amberio-write"
+"""`write_of` the head's last write, and the object's size: some tools keep the metadata of an object that they edit."""
 KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-redirect-location")}
 """Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
@@ -102,7 +103,8 @@ def label(head: Head, cluster_id: str, ship: str) -> ObjectLabel:
     metadata first, starting with the last names.
     """
     metadata = {CLUSTER: cluster_id, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
-    metadata |= {WRITE: write_of(head), **encryption_metadata(head)}
+    write = write_of(head.recent[-1]) if head.recent else ""
+    metadata |= {WRITE: f"{write}-{head.stored_bytes + len(trailer(head))}", **encryption_metadata(head)}
     headers: dict[str, str] = {}
     attributes = dict(head.attributes)
     for kept_as, (name, form) in RIGHTS.items():
@@ -127,9 +129,11 @@ def seen(about: ArchivedObject, cluster_id: str) -> Seen:
     """Convert an archived object for the protocol. Objects shipped by another cluster count as foreign."""
     metadata = about.metadata
     generation = metadata.get(GENERATION, "")
-    if metadata.get(CLUSTER) != cluster_id or not (generation.isascii() and generation.isdigit()):
+    write, _, size = metadata.get(WRITE, "").partition("-")
+    is_ours = metadata.get(CLUSTER) == cluster_id and size == str(about.size_bytes)
+    if not is_ours or not (generation.isascii() and generation.isdigit()):
         return Seen(True, 0, about.etag)
-    ship, head_etag, write = (metadata.get(name, "") for name in (SHIP, ETAG, WRITE))
+    ship, head_etag = metadata.get(SHIP, ""), metadata.get(ETAG, "")
     return Seen(True, int(generation), about.etag, ship, unquote(head_etag), write)
 
 

@@ -16,8 +16,9 @@ from impl.cli.session import Session
 from impl.host.progress import progress
 
 ObjectPath = Annotated[str, typer.Argument(help="BUCKET/KEY; if it ends with a slash, all objects below.")]
+ConflictPath = Annotated[str, typer.Argument(help="BUCKET/KEY, as `amberio archive conflicts` lists it.")]
 
-app = group("Ship objects to the archive, and restore them.")
+app = group("Ship objects to the archive, restore them, and resolve conflicts there.")
 
 
 @command(app, "archive lag")
@@ -48,6 +49,33 @@ def ship(session: Session, path: ObjectPath) -> None:
 def restore(session: Session, path: ObjectPath) -> None:
     """Bring objects back from the archive to the disks, verified. Exits with 1 unless all succeed."""
     _for_each(session, path, archive.RESTORE, "restored")
+
+
+@command(app, "archive conflicts")
+def conflicts(session: Session) -> None:
+    """List the objects that someone else has changed at an exclusive origin. Exits with 1 if there are any.
+
+    A node lists those of which it is a replica. `amberio archive lag` counts them on each node, among the refused.
+    """
+    found, after = [], ""
+    while page := msgspec.json.decode(session.send("GET", archive.PREFIX, {"after": after}))["refused"]:
+        found += [each for each in page if each["is_conflict"]]
+        after = page[-1]["path"]
+    rows = [(each["path"], each["reason"]) for each in found]
+    session.show(found, table(("path", "conflict"), rows) if rows else "no conflicts")
+    raise typer.Exit(1 if found else 0)
+
+
+@command(app, "archive keep-ours photos/cat.jpg")
+def keep_ours(session: Session, path: ConflictPath) -> None:
+    """Resolve a conflict: replace the origin's object by the cluster's, or delete it if that is deleted."""
+    session.show(msgspec.json.decode(session.send("POST", archive.KEEP_OURS + path)), f"{path}: kept ours")
+
+
+@command(app, "archive take-theirs photos/cat.jpg")
+def take_theirs(session: Session, path: ConflictPath) -> None:
+    """Resolve a conflict: replace the cluster's object by the origin's, or delete it if that is deleted."""
+    session.show(msgspec.json.decode(session.send("POST", archive.TAKE_THEIRS + path)), f"{path}: took theirs")
 
 
 def _for_each(session: Session, named: str, route: str, verb: str) -> None:

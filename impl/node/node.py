@@ -18,6 +18,7 @@ from impl.model import (
     Head,
     ReplicaSet,
     Stored,
+    StreamedBody,
     present,
     replicated,
 )
@@ -338,7 +339,7 @@ class Node:
         Returns the new generation, or None if another write came first.
         """
         slot, group = self._locate(path)
-        body = _Pieces(self.body(path, head, 0, head.stored_bytes), head.stored_bytes)
+        body = StreamedBody(self.body(path, head, 0, head.stored_bytes), head.stored_bytes)
         # whatever waits for the archive: a delete may need it
         stored = await self._uploads.store(body, slot, group, path=path)
         change = Change(
@@ -406,6 +407,8 @@ class Node:
             return self._tiering.imported(path, slot, head, start, end)
         source = None if self._tiering is None else self._tiering.source(path, head)
         body = self._uploads.read(slot, group, head, start, end, source)
+        if self._tiering is not None and source is not None:
+            body = self._tiering.conflicts.watching(path, head, body)
         return unless_replaced(path, head, body, self._reader.head)
 
     async def list(
@@ -477,20 +480,6 @@ class Node:
         if result.outcome != "replayed" or applied is None:
             return False
         return not is_attempt_of(change, applied)
-
-
-class _Pieces:
-    """Adapts an iterator of pieces to a BodySource."""
-
-    def __init__(self, pieces: AsyncIterator[bytes | memoryview], size_bytes: int) -> None:
-        self.size_bytes: int | None = size_bytes
-        self._pieces = pieces
-
-    async def read(self) -> bytes:
-        async for piece in self._pieces:
-            if piece:
-                return bytes(piece)
-        return b""
 
 
 def _attempt(write_id: str | None, etag: str = "") -> Attempt | None:

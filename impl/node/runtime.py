@@ -10,8 +10,10 @@ from impl.background import BackgroundTask, JobGroup, every
 from impl.cluster.serving import NodeHandlers, PeerServer
 from impl.cluster.watermarks import WatermarkPacer
 from impl.node.cache.assigner import Assigner
+from impl.node.cache.conflicts import Conflicts
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.importer import Importer, OnBucket
+from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import ArchiveTier, open_tier
@@ -248,4 +250,14 @@ def _build_tiering(
         if default is None
         else Importer(context, default, reader, requests.coordinator, scan=scan, on_bucket=on_bucket)
     )
-    return Tiering(context, resolver, assigner, fetcher, shipper, importer, reader, requests.lister)
+    quarantine = ArchiveQuarantine(context, resolver, shipper)
+    conflicts = Conflicts(
+        context,
+        resolver,
+        shipper,
+        quarantine,
+        reader=reader,
+        coordinator=requests.coordinator,
+        uploads=requests.uploads,
+    )
+    return Tiering(context, resolver, assigner, fetcher, shipper, importer, reader, requests.lister, conflicts)

@@ -10,6 +10,7 @@ from zlib import crc32
 import msgspec
 
 from impl.model import (
+    ARCHIVED_ETAG,
     NULL_VERSION,
     RECENT_WRITES_MAX,
     WHOLE_OBJECT,
@@ -18,6 +19,7 @@ from impl.model import (
     Head,
     PartRef,
     Version,
+    attribute,
     head_of,
 )
 from impl.protocol.events import ConditionKind, Operation, Outcome
@@ -52,6 +54,8 @@ class Change(msgspec.Struct, frozen=True):
 
     `origin` becomes that of a head which has none (`_with_origin`). A read or an amend that `reassigns` the generation
     that it finds replaces the head's origin.
+
+    `origin_etag` replaces that of the head; a read sets it, too, if its condition holds.
     """
 
     operation: Operation
@@ -72,6 +76,14 @@ class Change(msgspec.Struct, frozen=True):
     attempt: Attempt | None = None
     origin: str = ""
     reassigns: int = 0
+    origin_etag: str = ""
+
+    @property
+    def admits(self) -> str:
+        """The etag of the origin's object that it records in the head, or ""."""
+        if self.is_imported and not self.origin_etag:
+            return attribute(self.attributes, ARCHIVED_ETAG) or self.etag or ""
+        return self.origin_etag
 
     @property
     def makes(self) -> bool:
@@ -113,6 +125,8 @@ def apply(change: Change, found: Head | None) -> Result:
     """Apply `change` to the head it found (None: never written)."""
     change = resolved(change, found)
     if change.operation == "read":
+        if change.origin_etag and found is not None and holds(change, found):
+            found = msgspec.structs.replace(found, origin_etag=change.origin_etag)
         return Result(_reassigned(change, _recoded(found, change.parts)), "unchanged", None)
     earlier = recorded(found, change.write_id)
     if earlier is not None:
@@ -125,6 +139,8 @@ def apply(change: Change, found: Head | None) -> Result:
     if lock is not NO_LOCK and not _passes(change, lock):
         return Result(found, "unchanged", None, lock, is_forbidden=True)
     head = _with_origin(change, found, _written(change, found))
+    if origin_etag := change.admits or (found and found.origin_etag):
+        head = msgspec.structs.replace(head, origin_etag=origin_etag)
     assert head.generation == (found.generation if found else 0) + 1, "each change makes the next generation"
     assert 0 < len(head.recent) <= RECENT_WRITES_MAX, "a head remembers its last writes, and no more"
     return Result(head, "applied", head.recent[-1], lock)
@@ -151,7 +167,7 @@ class Described(TypedDict):
 def described(change: Change, result: Result) -> Described:
     """The trace fields of a change and its result; etag, deleted, versions and generation are those of the new head."""
     change = resolved(change, result.head)
-    if result.is_forbidden:
+    if result.is_forbidden or change.operation == "read":
         change = READ
     return Described(
         operation=change.operation,

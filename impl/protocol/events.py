@@ -367,6 +367,20 @@ class Probe(Event, frozen=True, tag="Probe", kw_only=True):
     found_etag: str | None
 
 
+class Presume(Event, frozen=True, tag="Presume", kw_only=True):
+    """In place of a probe, a node presumes what the archive holds: nothing, if `found_etag` is null."""
+
+    accepted: Ballot
+    found_generation: Count
+    found_etag: str | None
+
+
+class Admit(Event, frozen=True, tag="Admit", kw_only=True):
+    """The archive's object with this etag is about to be recorded in the register, so that shipments may replace it."""
+
+    etag: str
+
+
 class Ship(Event, frozen=True, tag="Ship", kw_only=True):
     """The node sends the head to the archive, to replace what it found there: a put, or a delete for a deleted head.
 
@@ -542,6 +556,8 @@ TraceEvent = (
     | Copy
     | Drop
     | Probe
+    | Presume
+    | Admit
     | Ship
     | Shipped
     | Confirm

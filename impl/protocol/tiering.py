@@ -6,6 +6,9 @@ compares the ETag of its bytes. The same bytes may be written again, and then th
 hold. So what is recorded as archived may be evicted only once no older request can be alive (`is_finalized`): at once
 for a path's first generation, for others after a second probe, one maximum request lifetime later. A request's lifetime
 begins when the head that it ships is read.
+
+A shipment replaces only an object that this register's own writes made, or the one that its head has admitted. Any
+other is a conflict.
 """
 
 from typing import Final, Literal
@@ -13,7 +16,17 @@ from zlib import crc32
 
 import msgspec
 
-from impl.model import NULL_VERSION, STATE_START, Attributes, Head, Quarantine, Register, attribute
+from impl.model import (
+    NULL_VERSION,
+    RECENT_WRITES_MAX,
+    STATE_START,
+    Applied,
+    Attributes,
+    Head,
+    Quarantine,
+    Register,
+    attribute,
+)
 from impl.protocol import events
 from impl.protocol.acceptor import Step
 
@@ -22,7 +35,7 @@ class Seen(msgspec.Struct, frozen=True):
     """What the archive holds under a key; `etag` is the archive's own.
 
     `generation` is 0 for an object that this cluster did not write. For one that it did, `ship` is the id of the event
-    (Ship) that wrote it, `head_etag` is the ETag of its head, and `write` is `write_of` that head; each "" if unknown.
+    (Ship) that wrote it, `head_etag` is the ETag of its head, and `write` is `write_of` the write that made it.
     """
 
     is_present: bool
@@ -44,25 +57,44 @@ EVICT_AFTER: Final = STATE_START + "evict-after-ms"
 Way = Literal["put", "delete", "nothing"]
 
 
-def write_of(head: Head) -> str:
-    """Tells apart two writes of the same bytes, which have the same ETag but, if encrypted, different ciphertexts."""
-    write_id = head.recent[-1].write_id if head.recent else ""
-    return f"{crc32(f'{write_id} {head.updated_at_ms}'.encode(errors='replace')):08x}"
+def write_of(applied: Applied) -> str:
+    """Tells apart two writes that made the same generation: of two paths, or in two clusters of the same name."""
+    return f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
 
 
-def as_ours(head: Head, seen: Seen, archived: int = 0) -> Seen:
-    """`seen`, or the same object as foreign if it may not come from this register; `head` was read after the probe.
+def as_ours(head: Head, seen: Seen) -> Seen:
+    """`seen`, or the same object as foreign if it does not come from this register; `head` was read after the probe.
 
-    Only chosen heads are shipped, and a read is not older than what was chosen before it. So a generation above the
-    head's, or another head of the same generation, comes from an earlier cluster of the same name that lost its data.
-    So may a lower generation, unless one was recorded as `archived` before the probe. It is replaced in either case.
+    A label may be of another cluster of the same name, or be copied with an object. Only chosen heads are shipped, so
+    ours name a write that the head remembers, or one that is too old for that.
     """
-    if 0 < seen.generation < head.generation and not archived:
-        return Seen(True, 0, seen.etag)
-    is_other = seen.head_etag != (head.etag or "") or seen.write not in ("", write_of(head))
-    if seen.generation > head.generation or (seen.generation == head.generation and is_other):
-        return Seen(True, 0, seen.etag)
-    return seen
+    is_recent = any((each.generation, write_of(each)) == (seen.generation, seen.write) for each in head.recent)
+    is_older = len(head.recent) == RECENT_WRITES_MAX and seen.generation < head.recent[0].generation
+    if is_recent or (is_older and seen.etag != head.origin_etag):
+        return seen
+    return msgspec.structs.replace(seen, generation=0, ship="")
+
+
+def is_conflict(head: Head, seen: Seen) -> bool:
+    """Is this another writer's object, which must not be replaced? `seen` is from `as_ours`. (spec: IsConflict)"""
+    return seen.is_present and not seen.generation and seen.etag != head.origin_etag
+
+
+def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
+    """What the archive most likely holds before this head is shipped; None if it must be probed (spec: Presume).
+
+    `archived` is this node's record. `has_our_etags`: the archive gives objects the etags of their heads. A wrong guess
+    costs sending the body twice, so it must be small.
+    """
+    if head.body is None or archived >= head.generation:
+        return None
+    if not archived:
+        return Seen(True, 0, head.origin_etag) if head.origin_etag else NOTHING
+    shipped = next((each for each in head.recent if each.generation == archived), None)
+    if shipped is not None and shipped.deleted:
+        return NOTHING
+    is_put = shipped is not None and shipped.content_type_crc32 != 0
+    return Seen(True, archived, shipped.etag) if shipped and is_put and has_our_etags else None
 
 
 def holds(head: Head, seen: Seen) -> bool:
@@ -148,10 +180,17 @@ def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
     Not an action of the spec: the head is not recorded as archived, so its parts are not evicted, nor its tombstone
     forgotten.
     """
-    is_held = register.archived >= register.generation
+    is_held = register.archived >= register.generation and not why.is_conflict
     if register.generation != generation or is_held or register.quarantined == why:
         return Step(register, False, None)
     return Step(msgspec.structs.replace(register, quarantined=why), True, None)
+
+
+def on_conflict_over(register: Register, generation: int) -> Step:
+    """Stop reporting a conflict of this head: the archive has its object again. Not an action of the spec."""
+    if register.generation != generation or register.quarantined is None or not register.quarantined.is_conflict:
+        return Step(register, False, None)
+    return Step(msgspec.structs.replace(register, quarantined=None), True, None)
 
 
 def may_evict(register: Register) -> bool:

@@ -82,6 +82,7 @@ def without_body(head: Head) -> Head:
         head.is_imported,
         write_ids=head.write_ids,
         origin=head.origin,
+        origin_etag=head.origin_etag,
     )
 
 

@@ -115,7 +115,7 @@ def test_what_only_an_earlier_archive_has_is_not_evicted(tmp_path: Path) -> None
     with running(nodes := Importing(tmp_path / "nodes", 1)):
         assert nodes.put("n1", "bucket/key", BODY).status == 201
         nodes.stop("n1")
-        nodes.archive = {"key_prefix": "other/", "evict_above_bytes": 1}
+        nodes.archive = {"key_prefix": "other/", "evict_above_bytes": 1, "request_lifetime_s": 2}
         nodes.start("n1")
         wait_until(lambda: not nodes.has_parts() or "not evicted" in nodes.log("n1"))
         assert nodes.get("n1", "bucket/key").body == BODY

@@ -119,6 +119,7 @@ def test_a_write_through_that_the_archive_does_not_take_is_unknown_and_shipped_l
 
     wait_until(answered, "the retry does not find its write")
     assert body_in_archive(moto, through, "doubt") == b"once"
+    wait_until(lambda: through.ask("n1", "PUT", blob("after"), b"").status == 201, "the circuit of n1 stays open")
 
 
 def test_a_lost_response_of_the_archive_is_no_second_object_and_no_lost_one(moto: Moto, through: TieredNodes) -> None:

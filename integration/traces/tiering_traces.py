@@ -217,6 +217,15 @@ class TraceBuilder:
         self.nodes[node].head = {**fields, "etag": self._head["etag"]}
         return self.add(node, "Probe", *causes, **fields)
 
+    def presume(self, node: str, head: TraceEntry, generation: int = 0, etag: str | None = None) -> TraceEntry:
+        """Presume that the archive holds this generation under this etag; by default, nothing."""
+        fields = {"accepted": self._chosen, "found_generation": generation, "found_etag": etag}
+        self.nodes[node].head = {**self._head, **fields, "found_present": etag is not None}
+        return self.add(node, "Presume", head, **fields)
+
+    def admit(self, etag: str) -> TraceEntry:
+        return self.add("n1", "Admit", etag=etag)
+
     def ship(self, node: str, probe: TraceEntry, **instead: Any) -> TraceEntry:
         """Send the head of that probe, to replace what the probe found."""
         seen = self.nodes[node].head or {}
@@ -383,7 +392,8 @@ def same_bytes_again(trace: TraceBuilder) -> TraceBuilder:
 
 
 def taken_away_from_outside(trace: TraceBuilder) -> TraceBuilder:
-    """A finalized object is deleted from outside, and is shipped again. One put there from outside is replaced."""
+    """A finalized object is deleted from outside, and is shipped again. One that was looked up is replaced."""
+    trace.admit(FOREIGN)
     first = trace.write(A)
     trace.archive(first, FOREIGN)
     probe = trace.probe("n1", trace.read("n1"))
@@ -401,6 +411,7 @@ def taken_away_from_outside(trace: TraceBuilder) -> TraceBuilder:
 def another_writer_replaces_what_is_deleted(trace: TraceBuilder) -> TraceBuilder:
     ship, _ = trace.archive(trace.write(A))
     deleted = trace.write(None)
+    trace.admit(FOREIGN)
     probe = trace.probe("n1", deleted, FOREIGN)
     sent = trace.ship("n1", probe)
     trace.confirm("n1", trace.shipped(sent))
@@ -411,7 +422,15 @@ def another_writer_replaces_what_is_deleted(trace: TraceBuilder) -> TraceBuilder
     return trace
 
 
+def shipped_without_a_probe(trace: TraceBuilder) -> TraceBuilder:
+    for found, etag in (((0, None), A), ((1, A), B), ((2, B), A)):
+        ship = trace.ship("n1", trace.presume("n1", trace.write(etag), *found))
+        trace.confirm("n1", trace.shipped(ship))
+    return trace
+
+
 _VALID: Final = (
+    shipped_without_a_probe,
     written_confirmed_and_evicted,
     deleted_in_the_end,
     deleted_and_forgotten,

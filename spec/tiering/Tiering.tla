@@ -15,6 +15,11 @@
 (* a node that read a head long ago and probes only now would send an old  *)
 (* request, too.                                                           *)
 (*                                                                         *)
+(* Others may write to the archive, though they should not.  Their object  *)
+(* is replaced only if the cluster has admitted it: it was looked up, so   *)
+(* that clients saw it, or an operator has given it up.  Any other is a    *)
+(* conflict: no step ships the head, and so none evicts it.                *)
+(*                                                                         *)
 (* The archive itself is not here, nor is the register.  An action changes *)
 (* only what one node knows, and facts that nodes report to each other, so *)
 (* a probe may find anything.  That is sound for a replay, as the archive  *)
@@ -37,10 +42,11 @@ VARIABLES
     finalized,     \* [node -> BOOLEAN]     durable: no request of an older generation is alive any
                    \* more
     sent,          \* the generations of all bodies ever sent: those that an object of ours may have
+    admitted,      \* the etags of the objects of other writers that may be replaced
     recorded       \* [generation, finalized]: all that any node has recorded, and may report to the
                    \* others
 
-tieringVars == <<probed, shipping, knows, archived, finalized, sent, recorded>>
+tieringVars == <<probed, shipping, knows, archived, finalized, sent, recorded, admitted>>
 
 -----------------------------------------------------------------------------
 (* A head as a quorum reported it, and an object as found. *)
@@ -77,8 +83,17 @@ TieringInit(nodes) ==
     /\ finalized = [n \in nodes |-> FALSE]
     /\ sent = {}
     /\ recorded = {}
+    /\ admitted = {}
 
 -----------------------------------------------------------------------------
+(* The etag of an object in the archive goes into the register, *)
+(* and stays there through all later changes of the path.       *)
+Admit(etag) ==
+    /\ admitted' = admitted \cup {etag}
+    /\ UNCHANGED <<probed, shipping, knows, archived, finalized, sent, recorded>>
+
+IsConflict(found) == found.present /\ found.generation = 0 /\ found.etag \notin admitted
+
 (* Probe the archive, with the head that a quorum reported before.  An object    *)
 (* that claims one of our generations was sent by one of our nodes.  A probe     *)
 (* abandons whatever this node is still waiting for: that answer may never come. *)
@@ -90,7 +105,16 @@ Probe(n, head, found) ==
     /\ probed' = [probed EXCEPT ![n] = [head |-> head, found |-> found, record |-> archived[n]]]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
     /\ knows' = [knows EXCEPT ![n] = Shows([head |-> head, found |-> found])]
-    /\ UNCHANGED <<archived, finalized, sent, recorded>>
+    /\ UNCHANGED <<archived, finalized, sent, recorded, admitted>>
+
+(* Save the probe: presume what the archive holds, and leave it to the request's condition  *)
+(* to check that.  The node learns nothing by presuming, so nothing can be recorded.  Never *)
+(* for a deletion, as some stores ignore its condition.                                     *)
+Presume(n, head, found) ==
+    /\ ~head.deleted
+    /\ found.generation \in sent \cup {0}
+    /\ probed' = [probed EXCEPT ![n] = [head |-> head, found |-> found, record |-> 0]]
+    /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded, admitted>>
 
 (* Send the head that was read: only over something older, and on condition that the     *)
 (* archive still holds what was seen.  A probe is good for one request: after that, only *)
@@ -101,16 +125,17 @@ Ship(n, condition, inTime) ==
     /\ inTime
     /\ probed[n].head.generation > probed[n].found.generation
     /\ probed[n].head.deleted => probed[n].found.present
+    /\ ~IsConflict(probed[n].found)
     /\ condition = Unchanged(probed[n].found)
     /\ shipping' = [shipping EXCEPT ![n] = probed[n].head.generation]
     /\ sent' = IF probed[n].head.deleted THEN sent ELSE sent \cup {probed[n].head.generation}
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
-    /\ UNCHANGED <<knows, archived, finalized, recorded>>
+    /\ UNCHANGED <<knows, archived, finalized, recorded, admitted>>
 
 (* A probe that leads to nothing is forgotten: there was nothing to do, or it is too old. *)
 GiveUp(n) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
-    /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded>>
+    /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded, admitted>>
 
 (* The archive answers that it has executed the request. *)
 Shipped(n, generation) ==
@@ -118,7 +143,7 @@ Shipped(n, generation) ==
     /\ generation = shipping[n]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
     /\ knows' = [knows EXCEPT ![n] = generation]
-    /\ UNCHANGED <<probed, archived, finalized, sent, recorded>>
+    /\ UNCHANGED <<probed, archived, finalized, sent, recorded, admitted>>
 
 -----------------------------------------------------------------------------
 (* Record what the archive holds, because of a response, a probe, or another node's   *)
@@ -134,7 +159,7 @@ Confirm(n, generation, by, isFinalized) ==
     /\ archived' = [archived EXCEPT ![n] = generation]
     /\ finalized' = [finalized EXCEPT ![n] = isFinalized]
     /\ recorded' = recorded \cup {[generation |-> generation, finalized |-> isFinalized]}
-    /\ UNCHANGED <<probed, shipping, knows, sent>>
+    /\ UNCHANGED <<probed, shipping, knows, sent, admitted>>
 
 (* Another probe, a request's maximum lifetime after the record was   *)
 (* made: every request for a head that was read before is dead, and   *)
@@ -148,7 +173,7 @@ Finalize(n, generation, waited) ==
     /\ probed[n].record = generation
     /\ finalized' = [finalized EXCEPT ![n] = TRUE]
     /\ recorded' = recorded \cup {[generation |-> generation, finalized |-> TRUE]}
-    /\ UNCHANGED <<probed, shipping, knows, archived, sent>>
+    /\ UNCHANGED <<probed, shipping, knows, archived, sent, admitted>>
 
 (* The archive holds something older, or nothing: an old       *)
 (* request arrived after all.  The head must be shipped again. *)
@@ -157,7 +182,7 @@ Invalidate(n) ==
     /\ Shows(probed[n]) < archived[n]
     /\ archived' = [archived EXCEPT ![n] = 0]
     /\ finalized' = [finalized EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<probed, shipping, knows, sent, recorded>>
+    /\ UNCHANGED <<probed, shipping, knows, sent, recorded, admitted>>
 
 (* The body of the head that this replica has accepted may be deleted from *)
 (* its disk.  Something newer in the archive is enough: only what a quorum *)
@@ -182,7 +207,7 @@ ForgetRecord(n, generation, isTiered) ==
     /\ archived[n] > 0 => (generation = 0 \/ finalized[n])
     /\ archived' = [archived EXCEPT ![n] = 0]
     /\ finalized' = [finalized EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<probed, shipping, knows, sent, recorded>>
+    /\ UNCHANGED <<probed, shipping, knows, sent, recorded, admitted>>
 
 (* Acknowledge a write-through to its client. *)
 Respond(n, generation) ==
@@ -196,13 +221,13 @@ Forget(n) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ shipping' = [shipping EXCEPT ![n] = 0]
     /\ knows' = [knows EXCEPT ![n] = 0]
-    /\ UNCHANGED <<archived, finalized, sent, recorded>>
+    /\ UNCHANGED <<archived, finalized, sent, recorded, admitted>>
 
 (* The row of one path is lost, and its archive record with it. *)
 LoseRecord(n) ==
     /\ archived' = [archived EXCEPT ![n] = 0]
     /\ finalized' = [finalized EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<probed, shipping, knows, sent, recorded>>
+    /\ UNCHANGED <<probed, shipping, knows, sent, recorded, admitted>>
 
 (* A node's disk is lost, and its archive records with it: it probes the archive again. *)
 ForgetAll(n) ==
@@ -211,14 +236,15 @@ ForgetAll(n) ==
     /\ knows' = [knows EXCEPT ![n] = 0]
     /\ archived' = [archived EXCEPT ![n] = 0]
     /\ finalized' = [finalized EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<sent, recorded>>
+    /\ UNCHANGED <<sent, recorded, admitted>>
 
 -----------------------------------------------------------------------------
 (* Nodes are those that have a record.  A node that says that it has waited may be wrong here: *)
 (* whether it is right depends on the requests that are alive (TieringMC).                     *)
 TieringNext ==
     \E n \in DOMAIN archived :
-        \/ \E read \in HeadRead, found \in ObjectFound : Probe(n, read, found)
+        \/ \E read \in HeadRead, found \in ObjectFound :
+               Probe(n, read, found) \/ Presume(n, read, found) \/ Admit(found.etag)
         \/ Ship(n, Unchanged(probed[n].found), TRUE)
         \/ Shipped(n, shipping[n]) \/ GiveUp(n)
         \/ \E by \in {"ship", "probe"} : Confirm(n, knows[n], by, knows[n] = 1)
@@ -241,6 +267,7 @@ TieringTypeOK ==
     /\ archived \in [nodes -> Nat]
     /\ finalized \in [nodes -> BOOLEAN]
     /\ sent \subseteq Nat
+    /\ admitted \subseteq Nat
     /\ recorded \subseteq [generation : Nat, finalized : BOOLEAN]
 
 THEOREM EachVariableOfTieringHasItsType == TieringSpec => []TieringTypeOK

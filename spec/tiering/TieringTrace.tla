@@ -27,6 +27,16 @@ ReplayProbe(e) ==
               generation |-> Probe_found_generation(e),
               etag       |-> Probe_found_etag(e)])
 
+ReplayPresume(e) ==
+    /\ Presume(Presume_node(e), HeadProbed(Presume_accepted(e)),
+               [present    |-> Presume_found_etag(e) # 0,
+                generation |-> Presume_found_generation(e),
+                etag       |-> Presume_found_etag(e)])
+
+(* It precedes the proposal that has the etag, and so every read of a head with it. *)
+ReplayAdmit(e) ==
+    /\ Admit(Admit_etag(e))
+
 ReplayShip(e) ==
     /\ Ship_generation(e) = probed[Ship_node(e)].head.generation
     /\ Ship_deleted(e) = probed[Ship_node(e)].head.deleted
@@ -70,6 +80,8 @@ ReplayRespond(e) ==
 
 TieringStep(e) ==
     \/ Kind(e) = K_Probe /\ ReplayProbe(e)
+    \/ Kind(e) = K_Presume /\ ReplayPresume(e)
+    \/ Kind(e) = K_Admit /\ ReplayAdmit(e)
     \/ Kind(e) = K_Ship /\ ReplayShip(e)
     \/ Kind(e) = K_Shipped /\ ReplayShipped(e)
     \/ Kind(e) = K_Confirm /\ ReplayConfirm(e)

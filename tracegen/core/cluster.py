@@ -11,7 +11,7 @@ from abc import abstractmethod
 from collections import Counter
 from collections.abc import Awaitable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Literal, Protocol
+from typing import Literal, Protocol, runtime_checkable
 
 import msgspec
 
@@ -149,6 +149,7 @@ class ArchiveChange(msgspec.Struct, frozen=True):
     clock; 0 if unknown. `etag` depends only on the bytes; None means that the object is gone. `condition` is the
     precondition of the request: none, absent, or etag_is with `condition_etag`. If it did not hold, `is_refused` is
     set, and nothing changed. `ship` names the event that sent the write; deletions do not carry it.
+    `is_foreign`: the harness has written it, as another writer; with a generation, it has put back what was there.
     """
 
     at_s: float
@@ -161,6 +162,7 @@ class ArchiveChange(msgspec.Struct, frozen=True):
     is_delete: bool = False
     is_refused: bool = False
     sent_at_s: float = 0.0
+    is_foreign: bool = False
 
     @property
     def is_there(self) -> bool:
@@ -191,6 +193,18 @@ class ControlledArchive(Protocol):
     def changes(self) -> Sequence[ArchiveChange]:
         """All writes that have arrived so far, including refused ones."""
         ...
+
+
+@runtime_checkable
+class ArchiveWithOtherWriters(Protocol):
+    """An archive in which the harness can write behind the nodes' backs."""
+
+    def write_foreign(self, share: float) -> int:
+        """Put another writer's object under this share of the keys that were ever written; returns how many."""
+        ...
+
+    def revert_foreign(self) -> None:
+        """Put back what those objects have replaced."""
 
 
 class Cluster(Protocol):

@@ -3,7 +3,7 @@
 import asyncio
 from typing import ClassVar, Final
 
-from tracegen.core.cluster import Cluster, ControlledArchive, ProbeResult, RouteFaults
+from tracegen.core.cluster import ArchiveWithOtherWriters, Cluster, ControlledArchive, ProbeResult, RouteFaults
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import PROBE_TIMEOUT_S, Capability, Effect, Nemesis, per_node
 
@@ -151,6 +151,29 @@ class ArchiveRefuse(_RequestFault):
     setting = "refuse"
 
 
+class ForeignWriter(_ArchiveFault):
+    """Someone else writes some of the keys, and reverts that in the end. Until then, no node may replace them."""
+
+    name = "foreign_writer"
+    predicate = "finds another writer's objects in the archive"
+    needs = Capability.SIMULATION
+    parameters = ("share",)
+
+    @property
+    def writable(self) -> ArchiveWithOtherWriters:
+        archive = self.archive
+        assert isinstance(archive, ArchiveWithOtherWriters), "the simulator's archive has them"
+        return archive
+
+    async def hold(self) -> Effect:
+        written = self.writable.write_foreign(self.spec.share)
+        await self.wait_out()
+        return Effect(written > 0, f"objects written: {written}")
+
+    async def heal(self) -> None:
+        self.writable.revert_foreign()
+
+
 NEMESES: Final = (
     ArchiveDown,
     ArchiveSlow,
@@ -159,4 +182,5 @@ NEMESES: Final = (
     ArchiveCut,
     ArchiveLate,
     ArchiveRefuse,
+    ForeignWriter,
 )

@@ -30,7 +30,9 @@ UNREACHABLE: Final[dict[Branch, str]] = {
 }
 """Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""
 
-OF_THE_ARCHIVE: Final = frozenset(("Probe", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond"))
+OF_THE_ARCHIVE: Final = frozenset(
+    ("Probe", "Presume", "Admit", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond")
+)
 """The actions of Tiering.tla, which only runs with an archive have."""
 
 WITH_AN_ARCHIVE: Final = frozenset({("Collect", "was_finalized=true")})

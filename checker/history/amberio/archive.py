@@ -3,12 +3,13 @@
 Each write must have the condition that its `Ship` event claims. A deletion must not remove anything newer than itself,
 unless the bytes were the same as those that the node had seen. And each `Invalidate`, which reports that the archive
 has lost what was on record, must be explained by a late write; otherwise the record or the archive was wrong. An object
-that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken.
+that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken. An object
+of another writer may be replaced only if a trace has admitted it.
 """
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -19,7 +20,7 @@ from checker.trace.load import run_events
 
 RECORD: Final = "archive.ndjson"
 LINES_MAX: Final = 20
-_KINDS: Final = ("Ship", "Shipped", "Probe", "Invalidate", "Finalize")
+_KINDS: Final = ("Ship", "Shipped", "Probe", "Invalidate", "Finalize", "Admit")
 
 
 class ArchiveKeys(msgspec.Struct, frozen=True):
@@ -47,6 +48,7 @@ class Arrival(msgspec.Struct, frozen=True):
     ship: str = ""
     is_delete: bool = False
     is_refused: bool = False
+    is_foreign: bool = False
 
 
 class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
@@ -60,6 +62,7 @@ class ArchiveEvent(msgspec.Struct, frozen=True, kw_only=True):
     cause: tuple[str, ...] = ()
     generation: int = 0
     deleted: bool = False
+    etag: str | None = None
     condition: str = ""
     condition_etag: str | None = None
     was_archived: int = 0
@@ -102,9 +105,11 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], ke
         if write.key.startswith(keys.prefix + keys.paths):
             arrived[write.key.removeprefix(keys.prefix)].append(write)
     yield from _never_taken(writes, [each for each in events if each.path.startswith(keys.paths)])
+    admitted = {(each.path, each.etag) for each in events if each.event == "Admit"}
     for path, own in sorted(arrived.items()):
         sent = {ship.id: ship for ship in ships[path]}
-        yield from filter(None, (_is_as_sent(path, write, sent) for write in own))
+        yield from filter(None, (_is_as_sent(path, write, sent) for write in own if not write.is_foreign))
+        yield from _destroyed(path, own, admitted)
     for path in sorted(arrived.keys() | invalidations.keys()):
         done = list(_done(arrived[path], ships[path]))
         yield from (f"the archive went back: {path} {step}" for step in _removed_newer(done))
@@ -134,6 +139,13 @@ def _is_as_sent(path: str, write: Arrival, sent: Mapping[str, ArchiveEvent]) -> 
     what = "a deletion" if write.is_delete else "a write"
     claims = ", ".join(f"{ship.id} says {_condition_text(ship.condition, ship.condition_etag)}" for ship in claimed)
     return f"{path}: {what} arrived with the condition {_condition_text(*asked)}; {claims or 'no trace has sent one'}"
+
+
+def _destroyed(path: str, writes: Sequence[Arrival], admitted: set[tuple[str, str | None]]) -> Iterator[str]:
+    for before, after in pairwise(write for write in writes if not write.is_refused):
+        is_theirs = before.is_foreign and before.etag and not before.generation
+        if is_theirs and not after.is_foreign and (path, before.etag) not in admitted:
+            yield f"{path}: a node has destroyed the object {before.etag} of another writer, which none had admitted"
 
 
 def _never_taken(writes: Sequence[Arrival], events: Sequence[ArchiveEvent]) -> Iterator[str]:

@@ -15,7 +15,10 @@ def arrived(arrivals: list[Arrival], *events: ArchiveEvent) -> Records:
 ONE, TWO, FOUR = put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")
 SHIPPED = ArchiveEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
 
+THEIRS = Arrival(ONE.key, None, "e1", is_foreign=True)
+
 WRONG = {
+    "a write over the object of another writer": arrived([THEIRS, TWO]),
     "a write that arrived without its condition": arrived([put(FIRST, "e1", condition="none")]),
     "a write that no node shipped": arrived([put(FIRST, "e1", ship="n2.1.7")]),
     "a write that names no Ship": arrived([put(FIRST, "e1", ship="")]),

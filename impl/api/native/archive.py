@@ -18,6 +18,8 @@ from impl.services.registers import Page, visible_page
 PREFIX: Final = "/_/api/v1/archive"
 BLOBS: Final = PREFIX + "/blobs/"
 RESTORE: Final = PREFIX + "/restore/"
+KEEP_OURS: Final = PREFIX + "/keep-ours/"
+TAKE_THEIRS: Final = PREFIX + "/take-theirs/"
 REFUSED_MAX: Final = 100
 """How many of the refused paths are listed at a time, from the one `after`; `quarantined` counts them all."""
 
@@ -66,15 +68,19 @@ class RestoredResponse(msgspec.Struct, frozen=True):
 
 
 class RefusedItem(msgspec.Struct, frozen=True):
-    """A path that the archive refuses while it accepts others. `is_dropped`: an operator chose not to archive it."""
+    """A path that the archive refuses while it accepts others. `is_dropped`: an operator chose not to archive it.
+
+    `is_conflict`: someone else has changed the object there.
+    """
 
     path: str
     reason: str
     since_ms: int
     is_dropped: bool
+    is_conflict: bool
 
 
-class DroppedResponse(msgspec.Struct, frozen=True):
+class DecidedResponse(msgspec.Struct, frozen=True):
     path: str
     generation: int
 
@@ -97,6 +103,8 @@ class ArchiveApi:
             Route(BLOBS + ".+", {"POST": Operation("archive_put", self.archive, may_ship)}),
             Route(PREFIX + "/retry/.+", {"POST": Operation("archive_retry", self.retry)}),
             Route(PREFIX + "/drop/.+", {"POST": Operation("archive_drop", self.drop)}),
+            Route(KEEP_OURS + ".+", {"POST": Operation("archive_keep_ours", self.keep_ours)}),
+            Route(TAKE_THEIRS + ".+", {"POST": Operation("archive_take_theirs", self.take_theirs)}),
             Route(RESTORE + ".+", {"POST": Operation("archive_restore", self.restore, may_restore)}),
         )
 
@@ -104,7 +112,7 @@ class ArchiveApi:
         """What is waiting on this node to be shipped, what the archive refuses, and the progress of the import."""
         after = arguments.query_arguments(request.query).get("after", "")
         named = await self._operations.refusals.named(after, REFUSED_MAX)
-        refused = [RefusedItem(path, why.reason, why.since_ms, why.is_dropped) for path, why in named]
+        refused = [RefusedItem(path, why.reason, why.since_ms, why.is_dropped, why.is_conflict) for path, why in named]
         return json_response(200, {**msgspec.to_builtins(self._operations.lag()), "refused": refused})
 
     async def index(self, request: Request) -> Response:
@@ -141,7 +149,17 @@ class ArchiveApi:
     async def drop(self, request: Request) -> Response:
         """Give up on archiving a refused path. It stays in the cluster, and is neither retried nor reported again."""
         path = arguments.raw_path(request.path.removeprefix(f"{PREFIX}/drop/"))
-        return json_response(200, DroppedResponse(path, await self._operations.refusals.drop(path)))
+        return json_response(200, DecidedResponse(path, await self._operations.refusals.drop(path)))
+
+    async def keep_ours(self, request: Request) -> Response:
+        """Resolve a conflict by shipping the cluster's object, or its deletion, over the other writer's."""
+        path = arguments.raw_path(request.path.removeprefix(KEEP_OURS))
+        return json_response(200, DecidedResponse(path, await self._operations.conflicts.keep_ours(path)))
+
+    async def take_theirs(self, request: Request) -> Response:
+        """Resolve a conflict by making what the origin has the current version."""
+        path = arguments.raw_path(request.path.removeprefix(TAKE_THEIRS))
+        return json_response(200, DecidedResponse(path, await self._operations.conflicts.take_theirs(path)))
 
     async def restore(self, request: Request) -> Response:
         """Bring the whole body of a path back from the archive to the disks of its replicas."""

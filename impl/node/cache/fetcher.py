@@ -6,7 +6,7 @@ on this disk as a part, under its digest, which a table records. The cache may b
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from typing import Any, ParamSpec
 
@@ -68,7 +68,9 @@ class Fetcher(Collector):
         yield metrics.FETCHED_BYTES.of(self._size_bytes)
         yield metrics.FETCHES_SHARED.of(self._shared)
 
-    async def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[memoryview]:
+    async def imported(
+        self, path: str, slot: int, head: Head, start: int, end: int
+    ) -> AsyncGenerator[memoryview, None]:
         """The bytes [start, end) of an imported body. Raises ArchiveChanged if the archive now holds another one."""
         for number in range(start // self._advanced.part_bytes, -(-end // self._advanced.part_bytes)):
             first = number * self._advanced.part_bytes

@@ -3,6 +3,7 @@
 Heads that are quarantined do not count as lag: a write that can never be shipped must not stop all others. They stay on
 the disks of their replicas and are retried every `archive.quarantine_retry_s`. The next write to such a path is shipped
 as usual. Operators may retry one themselves (`retry`), or decide that the archive can do without it (`drop`).
+A head is also quarantined while another writer's object is in its place (`conflicts.py`).
 
 An error does not always show whether one object or the whole archive is at fault (`impl/archive/failures.py`). A probe
 does: a write with a condition that never holds. Only an archive that takes writes refuses it because of its condition.
@@ -26,6 +27,7 @@ from impl.errors import (
     NoQuorum,
     NotReady,
     ObjectRefused,
+    OriginConflict,
     Overloaded,
     PeerError,
 )
@@ -34,7 +36,7 @@ from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper, ShipResult
 from impl.node.context import NodeContext
 from impl.protocol.messages import Refused
-from impl.protocol.tiering import on_quarantine
+from impl.protocol.tiering import on_conflict_over, on_quarantine
 
 OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
 """Errors of this cluster that prevent a shipment; the archive is not at fault."""
@@ -70,8 +72,8 @@ class ArchiveQuarantine:
         if not await self._is_for_good(path, error):
             return False
         reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
-        if await self.quarantined(path, generation, reason):
-            log.warning("quarantined: the archive rejects the object", path=path, reason=reason)
+        if await self.quarantined(path, generation, reason, is_conflict=isinstance(error, OriginConflict)):
+            log.warning("quarantined: the object cannot be shipped", path=path, reason=reason)
         return True
 
     async def _is_for_good(self, path: str, error: Exception) -> bool:
@@ -107,14 +109,19 @@ class ArchiveQuarantine:
         """Forget the failures of a path: the archive has taken it."""
         self._failures.pop(path, None)
 
-    async def quarantined(self, path: str, generation: int, reason: str, is_dropped: bool = False) -> bool:
+    async def quarantined(
+        self, path: str, generation: int, reason: str, *, is_dropped: bool = False, is_conflict: bool = False
+    ) -> bool:
         """Stop waiting for this head to be shipped, here and on the other replicas; False if there is a newer one.
 
         Raises DiskFull, DiskFailed, Overloaded, InternalError.
         """
         self._failures.pop(path, None)
-        why = Quarantine(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped)
+        why = Quarantine(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped, is_conflict)
         slot, group = self._locate(path)
+        if is_conflict and self._node_id not in group.nodes:  # a read has found it, which no replica may repeat
+            self._peers.report_refused(group.nodes, Refused(path, generation, why))
+            return True
         committed = await self._store.registers.apply(
             path, slot, partial(on_quarantine, generation=generation, why=why)
         )
@@ -142,7 +149,8 @@ class ArchiveQuarantine:
         register = await self._store.registers.read(path)
         if register.quarantined is None:
             raise NeverWritten(f"{path!r} is not quarantined on this node; GET /_/api/v1/archive lists those that are")
-        await self.quarantined(path, register.generation, register.quarantined.reason, is_dropped=True)
+        why = register.quarantined
+        await self.quarantined(path, register.generation, why.reason, is_dropped=True, is_conflict=why.is_conflict)
         return register.generation
 
     async def retry_due(self) -> None:
@@ -158,13 +166,15 @@ class ArchiveQuarantine:
                 if self._origin_of(path) in in_trouble:
                     continue
                 is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
-                if not await self._is_over(path, may_send=is_ours and not why.is_dropped):
+                if not await self._is_over(path, why, may_send=is_ours and not why.is_dropped):
                     in_trouble.add(self._origin_of(path))
             after = page[-1][0]
 
-    async def _is_over(self, path: str, may_send: bool) -> bool:
+    async def _is_over(self, path: str, why: Quarantine, may_send: bool) -> bool:
         """Retry a path that was quarantined. False if the archive or the cluster is in trouble, so others must wait."""
         try:
+            if why.is_conflict and await self._check_if_shipped(path):
+                return True
             shipped = await self._shipper.ship(path, may_send)
         except ArchiveError as error:
             return isinstance(error, ObjectRefused) or await self._takes_writes(path)
@@ -175,4 +185,15 @@ class ArchiveQuarantine:
             return True
         if shipped is not None:
             log.info("the archive accepted a quarantined object", path=path)
+        return True
+
+    async def _check_if_shipped(self, path: str) -> bool:
+        """Is there nothing to ship? Then a conflict ends if the origin has the head's object again."""
+        register = await self._store.registers.read(path)
+        head = register.head
+        if head is None or not (head.is_imported or register.archived >= head.generation):
+            return False
+        if await self._shipper.is_held(path, head):
+            over = partial(on_conflict_over, generation=head.generation)
+            await self._store.registers.apply(path, self._locate(path)[0], over)
         return True

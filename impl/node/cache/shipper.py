@@ -1,4 +1,4 @@
-"""Ships the head of one path to the archive, and records what the archive holds. Spec: Probe, Ship, Confirm.
+"""Ships the head of one path to the archive, and records what the archive holds. Spec: Probe, Presume, Ship, Confirm.
 
 Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the archive,
 so one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
@@ -14,7 +14,7 @@ from typing import Final, Literal
 import msgspec
 
 from impl.archive import labels
-from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused
+from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused, OriginConflict
 from impl.model import Head, present
 from impl.node.cache.assigner import Assigner
 from impl.node.cache.fetcher import Fetcher
@@ -26,11 +26,24 @@ from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.node.parts.uploads import Uploads
 from impl.protocol import events
 from impl.protocol.messages import Archived
-from impl.protocol.tiering import NOTHING, Seen, as_ours, holds, on_confirm, on_finalize, on_invalidate, way_of
+from impl.protocol.tiering import (
+    NOTHING,
+    Seen,
+    as_ours,
+    holds,
+    is_conflict,
+    on_confirm,
+    on_finalize,
+    on_invalidate,
+    presumed,
+    way_of,
+)
 from impl.storage.steps import Committed
 
 PROBES_MAX: Final = 8
 """How often one shipment probes the archive, if others write there at the same time."""
+PRESUME_WITHIN_S: Final = 1.0
+"""A head that was read longer ago is not sent without a probe, which would show that a newer one has overtaken it."""
 
 
 class ShipResult(msgspec.Struct, frozen=True):
@@ -80,6 +93,8 @@ class Shipper:
         self._tracer = context.tracer
         self._clock = context.clock
         self._queues = AttemptQueues(context.settings.advanced)
+        self._has_our_etags: dict[str, bool] = {}
+        """By origin, whether the last small object got the etag of its head."""
         self.objects = 0
         self.size_bytes = 0
 
@@ -87,7 +102,7 @@ class Shipper:
         """Make the archive hold the path's head; None if it does not, and `may_send` is false.
 
         Raises what Archive does, and what reading the head and the body does. After ArchiveUnavailable the head may
-        have been stored, or may still arrive.
+        have been stored, or may still arrive. Raises OriginConflict if another writer's object is in its place.
         """
         async with self._turn(path):
             return await self._ship(path, None, may_send)
@@ -118,6 +133,8 @@ class Shipper:
         True if the archive still holds it. False if not: then it is shipped again. None if there is a newer head.
         """
         async with self._turn(path):
+            if (await self._registers.read(path)).is_finalized:
+                return None  # another replica has reported it
             known = await self._known(path)
             if known.head is None or known.head.generation != archived or not known.head.origin:
                 return None
@@ -144,11 +161,16 @@ class Shipper:
 
     async def is_held(self, path: str, head: Head) -> bool:
         """Does the archive hold this very head now? Nothing is recorded. Raises what Archive does."""
-        return holds(head, as_ours(head, await self._seen(path, head)))
+        seen = await self.seen(path, head)
+        return seen.etag == head.origin_etag if head.is_imported else holds(head, seen)
+
+    async def seen(self, path: str, head: Head) -> Seen:
+        """What the archive holds now in the place of this head. Nothing is recorded. Raises what Archive does."""
+        return as_ours(head, await self._seen(path, head))
 
     async def _ship(self, path: str, known: ChosenHead | None, may_send: bool) -> ShipResult | None:
         is_in_doubt = False
-        for _ in range(PROBES_MAX):
+        for attempt in range(PROBES_MAX):
             if known is None or self._left_s(known.began_s) <= 0:  # it expired while waiting in the queue
                 known = await self._known(path)
             if known.head is None:
@@ -158,12 +180,15 @@ class Shipper:
             if not known.head.origin:  # a replica that has queued it is behind, or has a head that was not chosen
                 await self.resolve(path)
                 return ShipResult(known.head.generation, "")
-            probed = await self._probe(path, known, known.head)
+            probed = await self._presume(path, known, known.head) if may_send and not attempt else None
+            probed = probed or await self._probe(path, known, known.head)
             known = None
             if probed is None:
                 continue
             if probed.is_held:
                 return await self._confirm(path, probed.head.generation, "probe", probed.event)
+            if is_conflict(probed.head, probed.seen):
+                raise OriginConflict(f"someone else has written the origin's object, whose ETag is {probed.seen.etag}")
             if not may_send:
                 return None
             try:
@@ -192,16 +217,35 @@ class Shipper:
         """How long a head read at `began_s` may still be sent. Half a request lifetime later, no request is left."""
         return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
 
+    async def _presume(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
+        """What the archive presumably holds, if the head can be sent without a probe."""
+        register = await self._registers.read(path)
+        is_stale = self._clock.monotonic_s() - known.began_s > PRESUME_WITHIN_S
+        has_record = self._node_id in self._locate(path)[1].nodes or len(head.recent) == 1
+        seen = presumed(head, register.archived, self._has_our_etags.get(head.origin, True))
+        if seen is None or is_stale or not has_record or register.quarantined is not None:
+            return None
+        event = self._tracer.emit(
+            events.Presume(
+                path=path,
+                cause=(known.event,) if known.event else (),
+                accepted=known.accepted,
+                found_generation=seen.generation,
+                found_etag=seen.etag,
+            )
+        )
+        return ProbeResult(head, seen, event, known.began_s)
+
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the archive holds for this head; None if there is a newer head, which must be read first."""
-        register = await self._registers.read(path)  # also traces the register as this incarnation found it
+        await self._registers.read(path)  # traces the register as this incarnation found it
         seen = await self._seen(path, head)
         if seen.generation > head.generation:
             # read after the probe: whatever the archive holds was chosen before
             newest = await self._reader.known(path)
             if newest.head is None or newest.head.generation != head.generation:
                 return None
-        seen = as_ours(head, seen, register.archived)
+        seen = as_ours(head, seen)
         event = self._tracer.emit(
             events.Probe(
                 path=path,
@@ -272,7 +316,7 @@ class Shipper:
         label = labels.label(head, self._cluster_id, ship)
         trailer = labels.trailer(head)
         async with contextlib.aclosing(self._parts(path, head)) as parts:  # they hold memory, also if the put fails
-            await tier.archive.put(
+            etag = await tier.archive.put(
                 tier.key_of(path),
                 head.body + trailer if head.body is not None else parts,
                 content_type=label.content_type,
@@ -282,6 +326,8 @@ class Shipper:
                 if_match=seen.etag,
                 if_absent=not seen.is_present,
             )
+        if head.body is not None:
+            self._has_our_etags[head.origin] = etag == head.etag
 
     async def _parts(self, path: str, head: Head) -> AsyncGenerator[bytes, None]:
         slot, group = self._locate(path)

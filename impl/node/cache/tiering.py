@@ -21,17 +21,16 @@ from impl.errors import (
     NoSuchRoute,
     NotArchived,
     NotInArchive,
+    OriginConflict,
     OutcomeUnknown,
-    RangeNotSatisfiable,
-    ReplacedMeanwhile,
 )
 from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.cache.assigner import Assigner
+from impl.node.cache.conflicts import Conflicts
 from impl.node.cache.evictor import Evictor
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.importer import Importer, ImportProgress
 from impl.node.cache.lanes import Lanes
-from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import PROBE_EVERY_S
@@ -60,6 +59,7 @@ class Tiering(Job):
         importer: Importer | None,
         reader: Reader,
         lister: Lister,
+        conflicts: Conflicts,
     ) -> None:
         settings, clock = context.settings.archive, context.clock
         self._settings = settings
@@ -69,7 +69,8 @@ class Tiering(Job):
         self._fetcher = fetcher
         self.importer = importer
         self._reader = reader
-        self.refusals = refusals = ArchiveQuarantine(context, resolver, shipper)
+        self.refusals = refusals = conflicts.quarantine
+        self.conflicts = conflicts
         self._lanes = Lanes(context, resolver, shipper, refusals)
         self._evictor = Evictor(context, lister, above_bytes=settings.evict_above_bytes, is_held=self._may_evict)
         self._backlog = context.store.registers.backlog
@@ -129,23 +130,9 @@ class Tiering(Job):
         """A source for those parts of a path's current version that no replica has."""
         return self._fetcher.source(path, head)
 
-    async def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[memoryview]:
-        """The bytes [start, end) of an imported body.
-
-        Raises ReplacedMeanwhile if the archive no longer has it because of a newer write of this cluster, and
-        ChecksumMismatch if for any other reason.
-        """
-        try:
-            async for piece in self._fetcher.imported(path, slot, head, start, end):
-                yield piece
-        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable) as error:
-            now = await self.head_or_import(path)
-            if now is not None and now.is_imported:
-                # a client would take the archive's 404 or 412 for the response to its own request
-                raise ChecksumMismatch(
-                    f"{path!r} was replaced or deleted in the archive after its import ({error}); write it again"
-                ) from error
-            raise ReplacedMeanwhile(f"{path!r} was replaced while its body was read; try again") from None
+    def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
+        """The bytes [start, end) of an imported body. Raises as `Conflicts.watching`."""
+        return self.conflicts.watching(path, head, self._fetcher.imported(path, slot, head, start, end))
 
     async def head_or_import(self, path: str) -> Head | None:
         """The head of a path, imported now if the import has not reached it yet."""
@@ -167,8 +154,8 @@ class Tiering(Job):
         """If the path's mode is write-through, return once the archive has what was written, or something newer.
 
         `began_s` is when the write began. Raises OutcomeUnknown if the archive takes too long or fails: then the write
-        is chosen, and shipped later. Raises NotArchived if it refuses this object; the write is chosen, and
-        quarantined.
+        is chosen, and shipped later. Raises NotArchived if it refuses this object, and OriginConflict if it has another
+        writer's; the write is chosen, and quarantined.
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the archive
         # a change of an imported object's tags stays here, as its body is only in the archive
@@ -206,6 +193,9 @@ class Tiering(Job):
             async with asyncio.timeout(THROUGH_S):
                 await asyncio.shield(shipping)
         except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
+            if isinstance(error, OriginConflict):
+                await self._is_refused(path, head.generation, error)
+                raise OriginConflict(f"{path!r} is written here, but {error}; an operator must choose") from error
             if isinstance(error, ArchiveRefused) and await self._is_refused(path, head.generation, error):
                 raise NotArchived(
                     f"{path!r} is written, but the archive refuses this particular object: {error}"
@@ -216,7 +206,7 @@ class Tiering(Job):
                 "retry with the same x-amberio-write-id to find out"
             ) from error
 
-    async def _is_refused(self, path: str, generation: int, error: ArchiveRefused) -> bool:
+    async def _is_refused(self, path: str, generation: int, error: AmberioError) -> bool:
         """Does the archive refuse this object, and take others? Then it is quarantined, now or in a later pass."""
         try:
             return await self.refusals.refused(path, generation, error)

@@ -350,7 +350,14 @@ class WriteBackScheduler:
         except AmberioError:
             return path in self._confirmed_since  # a failure of one path must not block the others
 
+    def _is_left_to_another(self, path: str, waited_s: float) -> bool:
+        """One probe is enough, so the other replicas wait some passes for the report of the first."""
+        is_first = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
+        return not is_first and waited_s < self._settings.request_lifetime_s + 3 * self.finalize_every_s
+
     async def _finalize(self, path: str, archived: int, waited_s: float) -> None:
+        if self._is_left_to_another(path, waited_s):
+            return
         is_held = await self._shipper.finalize(path, archived, waited_s)
         if is_held:
             self.finalized += 1

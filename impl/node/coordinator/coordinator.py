@@ -131,6 +131,8 @@ class Coordinator:
         reason = self._context.not_ready()
         if reason is not None:
             raise NotReady(reason)
+        if etag := change.admits:
+            self._tracer.emit(events.Admit(path=path, etag=etag))
         slot, group = self._locate(path)
         operation = _Operation(path, slot, group, change, self._clock.monotonic_s() + self._timing.request_s)
         await self._queues.take(path)

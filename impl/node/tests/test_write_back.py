@@ -91,6 +91,9 @@ class Finalizer(Others):
         self.probed: list[str] = []
         self._store = store
 
+    def first_live(self, nodes: object) -> str:
+        return "n1"
+
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool:
         self.probed.append(path)
         if path in self.errors:

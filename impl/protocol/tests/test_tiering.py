@@ -5,11 +5,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.model import NO_BALLOT, Ballot, Head, Register
+from impl.protocol.change import Change, apply
 from impl.protocol.tiering import (
     NOTHING,
     Seen,
     as_ours,
     holds,
+    is_conflict,
     may_evict,
     on_confirm,
     on_finalize,
@@ -48,33 +50,30 @@ def test_nothing_is_sent_over_what_is_as_new_and_a_delete_only_over_something(he
     assert (way == "nothing") == holds(head, seen)
 
 
-@given(heads, seen_ones)
-def test_an_object_of_an_earlier_cluster_counts_as_foreign(head: Head, seen: Seen) -> None:
-    classified = as_ours(head, seen)
-    assert classified.generation <= head.generation and classified.etag == seen.etag
-    if classified.generation == head.generation:
-        assert classified.head_etag == (head.etag or "")
-    if classified != seen:
-        assert classified.generation == 0, "and it is replaced"
+def written(times: int, by: str = "w") -> list[Head]:
+    """The heads of a path that is looked up under the etag `found`, and then written."""
+    made = [apply(Change("put", "lookup", etag="found", is_imported=True), None).head]
+    for number in range(times):
+        made.append(apply(Change("put", f"{by}{number}", etag="same", body=b""), made[-1]).head)
+    return list(filter(None, made))
 
 
-@given(heads)
-def test_an_older_object_is_ours_only_once_a_shipment_is_on_record(older: Head) -> None:
-    head, seen = msgspec.structs.replace(older, generation=older.generation + 1), Seen(True, older.generation, "etag")
-    assert [as_ours(head, seen, archived).generation for archived in (0, 1)] == [0, older.generation]
+def shipped(head: Head) -> Seen:
+    return Seen(True, head.generation, "same", "", "same", write_of(head.recent[-1]))
 
 
-@given(heads)
-def test_the_same_bytes_in_the_same_generation_are_ours_only_if_the_same_write_made_them(head: Head) -> None:
-    def classified(write: str) -> int:
-        return as_ours(head, Seen(True, head.generation, "etag", "", head.etag or "", write)).generation
+@given(st.integers(1, 40))
+def test_what_was_looked_up_or_shipped_may_be_replaced_and_nothing_else(times: int) -> None:
+    _, *own = written(times)
+    for seen in (NOTHING, Seen(True, 0, "found"), *map(shipped, own)):
+        assert not is_conflict(own[-1], as_ours(own[-1], seen))
+    assert is_conflict(own[-1], as_ours(own[-1], Seen(True, 0, "same")))
 
-    earlier = msgspec.structs.replace(head, updated_at_ms=head.updated_at_ms - 1)
-    assert [classified(write) for write in (write_of(head), "", write_of(earlier))] == [
-        head.generation,
-        head.generation,
-        0,
-    ]
+
+@given(generations, generations)
+def test_an_object_of_another_cluster_with_the_same_name_is_a_conflict(ours: int, theirs: int) -> None:
+    head = written(ours)[-1]
+    assert is_conflict(head, as_ours(head, shipped(written(theirs, by="other")[-1])))
 
 
 @given(registers, generations, st.booleans())

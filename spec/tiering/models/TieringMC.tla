@@ -280,7 +280,14 @@ MCRestart(n) ==
     /\ calm' = [calm EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, requests, reached, undone, early>>
 
+(* A lookup finds another writer's object, or an operator resolves a conflict in our favour. *)
+MCAdmit ==
+    /\ IsConflict(archive)
+    /\ Admit(archive.etag)
+    /\ UNCHANGED history
+
 MCStep ==
+    \/ MCAdmit
     \/ \E replicas \in Placed : Write(replicas)
     \/ \E r \in requests : Land(r) \/ LandAndRespond(r) \/ Expire(r)
     \/ \E n \in Shippers : ReadHead(n)
@@ -298,6 +305,32 @@ MCNext ==
     \/ \E n \in Node : CopyPart(n) \/ EndUpload(n)
 
 MCSpec == MCInit /\ [][MCNext]_allVars
+
+(* A node presumes that the archive is empty, or holds any object that it may replace. *)
+MCPresume(n) ==
+    /\ round[n] # NoRound
+    /\ probed[n] = NoProbe
+    /\ \E found \in {NoObject} \cup { Object(0, etag) : etag \in admitted }
+                               \cup { Object(generation, Heads[generation]) : generation \in sent } :
+           Presume(n, HeadOf(round[n].generation), found)
+    /\ calm' = [calm EXCEPT ![n] = Waits(n) /\ ~AliveBefore(n)]
+    /\ UNCHANGED <<newest, has, evicted, copied, forgot, archive, requests,
+                   round, reached, undone, early>>
+
+PresumingNext == MCNext \/ \E n \in Node : MCPresume(n)
+
+PresumingSpec == MCInit /\ [][PresumingNext]_allVars
+
+(* Another writer puts an object there, at any time.  No head has its bytes.  It may destroy  *)
+(* the only copy of a body, so of the promises below, only ForeignIsKept holds in spite of it. *)
+ForeignEtags == {8, 9}
+
+ForeignWrite ==
+    /\ \E etag \in ForeignEtags \ admitted : archive' = Object(0, etag)
+    /\ UNCHANGED <<tieringVars, newest, has, evicted, copied, forgot, requests,
+                   round, calm, reached, undone, early>>
+
+ForeignSpec == MCInit /\ [][PresumingNext \/ ForeignWrite]_allVars
 
 -----------------------------------------------------------------------------
 (* The newest body is on a disk, or in the archive. *)
@@ -330,6 +363,10 @@ FinalizedStays == \A n \in Node : finalized[n] => IsFinal(archived[n])
 (* What is forgotten is gone from the archive for good: no node would ship its deletion again. *)
 ForgottenIsFinal == \A n \in Node : forgot[n] > 0 => IsFinal(forgot[n])
 
+(* No request can replace or delete an object of another writer that was not admitted. *)
+ForeignIsKept ==
+    archive.etag \in ForeignEtags \ admitted => \A r \in requests : ~Satisfies(r.condition)
+
 (* When nothing is left to do, the archive holds the newest head and nothing else. *)
 ConvergesWhenQuiet ==
     (newest > 0 /\ requests = {} /\ \A n \in Node : archived[n] = newest /\ finalized[n]) =>
@@ -348,6 +385,8 @@ THEOREM WhatIsFinalizedInTheArchiveStaysThere ==
     MCSpec => [](FinalizedStays /\ EvictedOnlyFinalized /\ ForgottenIsFinal)
 
 THEOREM PartsOfAnUploadAreKeptUntilItEnds == MCSpec => []CopiedIsKept
+
+THEOREM WhatOthersWroteIsNeverSilentlyDestroyed == ForeignSpec => []ForeignIsKept
 
 THEOREM TheArchiveCatchesUp == MCSpec => []ConvergesWhenQuiet
 
@@ -372,6 +411,6 @@ SomeObjects ==
 (* Values that no longer matter do not distinguish states. *)
 View ==
     <<probed, shipping, knows, archived, finalized, newest, has, evicted, copied, forgot,
-      archive, requests, round, calm, undone, early,
+      archive, requests, round, calm, undone, early, admitted,
       IF Notifies THEN recorded ELSE {}, IF Responses THEN reached ELSE 0>>
 =============================================================================

@@ -191,7 +191,10 @@ class ObjectClients(_OfScenario):
         """Errors outside the API that the injected faults explain."""
         nemeses = {fault.nemesis for fault in self.scenario.faults}
         is_import_refused = "archive_refuse" in nemeses and self.scenario.archive.holds
-        return [*(_DISK_FAILED if "disk_error" in nemeses else ()), *(["ArchiveRefused"] if is_import_refused else ())]
+        return [
+            *(_DISK_FAILED if "disk_error" in nemeses else ()),
+            *(["ArchiveDenied", "403 AccessDenied"] if is_import_refused else ()),
+        ]
 
 
 @dataclass

@@ -50,6 +50,10 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.ArchiveUnavailable: ErrorCode("ServiceUnavailable", 503),
     node.ArchiveThrottled: ErrorCode("SlowDown", 503),
     node.ArchiveChanged: ErrorCode("OperationAborted", 409),
+    node.ArchiveRefused: ErrorCode("ArchiveRefused", 502),
+    node.ArchiveDenied: ErrorCode("AccessDenied", 403),
+    node.NotInArchive: ErrorCode("NoSuchKey", 404),
+    node.OriginConflict: ErrorCode("OriginConflict", 409),
 }
 """The nearest base class applies, so a new subclass of one of these errors has a code immediately."""
 

@@ -238,7 +238,7 @@ class Past:
         self._of: defaultdict[str, list[ArchiveChange]] = defaultdict(list)
         self._zero_s = zero_s
         for change in changes:
-            if change.is_refused:
+            if change.is_refused or change.is_foreign:
                 continue
             self._of[change.key.removeprefix(prefix)].append(change)
 

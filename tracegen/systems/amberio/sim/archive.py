@@ -8,6 +8,7 @@ All randomness comes from one seeded source. `DirectoryArchive` is the other kin
 import asyncio
 import contextvars
 import hashlib
+import math
 import random
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -95,6 +96,7 @@ class SimBucket:
         self._fake_bucket = FakeBucket(loop.time, part_bytes)
         self._lifetime_s = request_lifetime_s
         self._ways = {node: ArchiveRoute() for node in nodes}
+        self._displaced: dict[str, tuple[ArchivedObject, bytes] | None] = {}
         self._left_in_silence: list[_Asked] = []
 
     def access(self, name: str) -> ArchiveBucket:
@@ -127,6 +129,18 @@ class SimBucket:
         corrupt = bytearray(content)
         corrupt[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
         self._fake_bucket.objects[key] = (about, bytes(corrupt))
+
+    def write_foreign(self, share: float) -> int:
+        keys = sorted({change.key for change in self._fake_bucket.changes} - self._displaced.keys())
+        for key in self._draw.sample(keys, math.ceil(share * len(keys))):
+            body = self._draw.randbytes(16)
+            about = ArchivedObject(key, len(body), body.hex(), SimClock(self._loop).now_ms(), "text/plain", {}, None)
+            self._displaced[key] = self._fake_bucket.swap(key, (about, body))
+        return len(self._displaced)
+
+    def revert_foreign(self) -> None:
+        while self._displaced:
+            self._fake_bucket.swap(*self._displaced.popitem())
 
     def route(self, node: str) -> ArchiveRoute:
         return self._ways[node]

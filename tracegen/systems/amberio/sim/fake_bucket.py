@@ -99,6 +99,16 @@ class FakeBucket:
         self._upload(upload)
         del self.uploads[upload]
 
+    def swap(self, key: str, new: tuple[ArchivedObject, bytes] | None) -> tuple[ArchivedObject, bytes] | None:
+        """As another writer, store this very object, or none. Returns what was there."""
+        old = self.objects.pop(key, None)
+        if new is not None:
+            self.objects[key] = new
+        self._keys = sorted(self.objects)
+        generation, etag = (None, None) if new is None else (generation_of(new[0].metadata), new[0].etag)
+        self.changes.append(ArchiveChange(self._now_s(), key, generation, etag, is_foreign=True))
+        return old
+
     def _store(self, key: str, content: bytes, etag: str, label: ObjectLabel, condition: ArchiveCondition) -> str:
         self._check_write(key, condition, label)
         if key not in self.objects:

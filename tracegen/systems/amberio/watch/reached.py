@@ -99,6 +99,8 @@ _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
         _boolean(event.found_present),
         _compared(event.found_generation, event.generation),
     ),
+    "Presume": lambda event: (_boolean(event.found_etag is not None), _age(event.found_generation)),
+    "Admit": lambda event: (),
     "Ship": lambda event: (
         _boolean(event.deleted),
         _boolean(event.found_present),

@@ -38,6 +38,7 @@ class Tiering:
         self.record: dict[str, tuple[int, bool]] = {}
         """node -> (archived, finalized)"""
         self.sent: set[int] = set()
+        self.admitted: set[str] = set()
         self.recorded: set[tuple[int, bool]] = set()
 
     def forget_all(self, node: str) -> None:
@@ -50,6 +51,8 @@ class Tiering:
             "Restart": self.restart,
             "Collect": self.collect,
             "Probe": self.probe,
+            "Presume": self.presume,
+            "Admit": self.admit,
             "Ship": self.ship,
             "Shipped": self.shipped,
             "Confirm": self.confirm,
@@ -115,6 +118,22 @@ class Tiering:
         self.knows[event.node] = probed.shows
         return ""
 
+    def presume(self, event: Record) -> str:
+        if event.accepted not in self._register.proposed:
+            return "Presume_accepted(e) \\in DOMAIN proposed"
+        generation, deleted, etag = self._register.proposed[event.accepted][0][:3]
+        if deleted:
+            return "~head.deleted"
+        if event.found_generation and event.found_generation not in self.sent:
+            return "found.generation \\in sent \\cup {0}"
+        found = event.found_etag is not None, event.found_generation, event.found_etag
+        self.probed[event.node] = Probed(generation, deleted, etag, *found, 0)
+        return ""
+
+    def admit(self, event: Record) -> str:
+        self.admitted.add(event.etag)
+        return ""
+
     def ship(self, event: Record) -> str:
         probed = self.probed.get(event.node, NO_PROBE)
         shipped_head = event.generation, event.deleted, event.etag, event.found_present, event.found_generation
@@ -124,6 +143,8 @@ class Tiering:
             return "probed[n].head.generation > probed[n].found.generation"
         if probed.deleted and not probed.found_present:
             return "probed[n].head.deleted => probed[n].found.present"
+        if probed.found_present and not probed.found_generation and probed.found_etag not in self.admitted:
+            return "~IsConflict(probed[n].found)"
         wanted = ("etag_is", probed.found_etag) if probed.found_present else ("absent", None)
         if (event.condition, event.condition_etag) != wanted:
             return "condition = Unchanged(probed[n].found)"

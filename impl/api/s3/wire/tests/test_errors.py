@@ -102,6 +102,8 @@ S3_CODES = {kind.code for kind in S3} | {
     "RequestHeaderSectionTooLarge",
     "InsufficientStorage",
     "NotArchived",
+    "ArchiveRefused",
+    "OriginConflict",
     "QuotaExceeded",
     "KMS.NotFoundException",  # S3 has no archive behind it that could refuse an object
 }

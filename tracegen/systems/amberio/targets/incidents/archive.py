@@ -8,11 +8,9 @@ from typing import Final
 
 from impl.config.tiers import KEY_BYTES_MAX
 from tracegen.core.cluster import ExistingObject
-from tracegen.systems.amberio.archive import metadata
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import completion, expect, until
 from tracegen.systems.amberio.sim.archive import BucketFaults
-from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import header
@@ -56,14 +54,6 @@ async def completion_is_repeated(site: IncidentSite) -> None:
         expect("whether it fails", b"<Error>" in (await site.ask("POST", upload, parts.encode())).body, True)
         await site.ask("DELETE", upload)  # too late, but from now on only the object's head knows of the upload
     site.archive.faults.outage = None
-
-
-async def objects_are_left_over(site: IncidentSite) -> None:
-    """What an earlier cluster of the same name has left in the archive is replaced, whatever its generation."""
-    for generation in "15":
-        label = {metadata.CLUSTER: CLUSTER_ID, metadata.GENERATION: generation, metadata.ETAG: "other"}
-        site.archive.hold([ExistingObject(KEY_PREFIX + generation, b"old", "text/plain")], label)
-        await site.put(generation)
 
 
 async def retry_is_refused(site: IncidentSite) -> None:
@@ -162,17 +152,6 @@ async def imports_are_restored(site: IncidentSite) -> None:
     site.archive.faults.outage = "refuses"
     await site.read(*OLD)
     site.archive.faults.outage = None
-
-
-async def import_is_replaced(site: IncidentSite) -> None:
-    """An imported object that somebody replaces or deletes in the archive is reported as lost, and not as missing."""
-    site.bodies |= OLD
-    await asyncio.sleep(A_WHILE_S)
-    site.archive.hold([ExistingObject(f"{KEY_PREFIX}old/small", b"other", "text/plain")])
-    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}old/large", None)
-    for path in ("old/small", "old/large"):
-        await site.must(500, "GET", path)
-        await site.put(path)
 
 
 async def stopped_while_it_hangs(site: IncidentSite) -> None:
@@ -290,7 +269,6 @@ INCIDENTS: Final = {
     "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
     "key-keeps-failing": Incident(key_keeps_failing, ONE, BACK),
     "completion-is-repeated": Incident(completion_is_repeated, ONE, THROUGH),
-    "objects-are-left-over": Incident(objects_are_left_over, ONE, BACK),
     "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_lifetime_s=900)),
     "key-is-too-long": Incident(key_is_too_long, THREE, IMPORTING),
     "unshipped-body-is-lost": Incident(unshipped_body_is_lost, THREE, BACK),
@@ -301,7 +279,6 @@ INCIDENTS: Final = {
         disks_are_over_their_limit, THREE, replace(BACK, evict_above_bytes=6 * LARGE)
     ),
     "imports-are-restored": Incident(imports_are_restored, THREE, IMPORTING, EXISTING),
-    "import-is-replaced": Incident(import_is_replaced, THREE, IMPORTING, EXISTING),
     "stopped-while-it-hangs": Incident(
         stopped_while_it_hangs, THREE, replace(IMPORTING, request_lifetime_s=900), EXISTING
     ),

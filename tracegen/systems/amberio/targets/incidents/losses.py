@@ -13,6 +13,7 @@ from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 from tracegen.systems.amberio.workload.native import BLOBS
+from tracegen.systems.amberio.workload.prefill import STATE
 
 
 async def only_row_is_corrupt(site: IncidentSite) -> None:
@@ -34,6 +35,9 @@ async def only_row_is_corrupt(site: IncidentSite) -> None:
     await site.put("rewritten", at=node)
     if site.cluster.archive is not None:  # or it counts as never written, and stays in the archive
         await site.put("deleted")
+        for path in ("rewritten", "deleted"):  # only the rows showed that the archive's objects are ours
+            await until("the conflict is found", lambda: site.metric("quarantined"))
+            await site.must(200, "POST", f"{STATE}/keep-ours/{path}")
     await site.delete("deleted", at=node)
 
 

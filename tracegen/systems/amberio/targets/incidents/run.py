@@ -14,6 +14,7 @@ from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenari
 from tracegen.systems.amberio.targets.incidents import (
     archive,
     clocks,
+    conflicts,
     evictions,
     leaks,
     losses,
@@ -28,7 +29,20 @@ from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSi
 
 INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
-    for subject in (losses, stale, moves, restores, clocks, archive, evictions, requests, leaks, services, uploads)
+    for subject in (
+        losses,
+        stale,
+        moves,
+        restores,
+        clocks,
+        archive,
+        conflicts,
+        evictions,
+        requests,
+        leaks,
+        services,
+        uploads,
+    )
     for name, incident in subject.INCIDENTS.items()
 }
 SCENARIOS: Final = {name: TargetScenario(each.script.__doc__ or "", each.seeds) for name, each in INCIDENTS.items()}

@@ -39,7 +39,7 @@ ONE_FAULT = {
 
 
 CONTAINER_NEMESES = ("memory_limit", "loss")
-SIMULATOR_NEMESES = ("disk_error", "bit_rot", "mangle", "half_open", "glitches")
+SIMULATOR_NEMESES = ("disk_error", "bit_rot", "mangle", "half_open", "glitches", "foreign_writer")
 
 
 def scenario_of(*faults: FaultSpec, duration_s: float = 3.0) -> AmberioScenario:
@@ -52,7 +52,9 @@ def simulated(root: Path, *faults: FaultSpec, seed: int = 1) -> RunReport:
     return simulate(scenario_of(*faults), seed, RunPaths(root))
 
 
-@pytest.mark.parametrize("nemesis", [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES)])
+@pytest.mark.parametrize(
+    "nemesis", [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES, "foreign_writer")]
+)
 def test_each_fault_takes_effect_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path, is_small: bool) -> None:
     fault = ONE_FAULT.get(nemesis, FaultSpec(nemesis, at_s=0.4, for_s=1.0, target="n2"))
     scenario = replace(scenario_of(fault), workload=replace(LOAD, think_ms=70) if is_small else LOAD)
@@ -177,6 +179,7 @@ def archive_scenario(mode: str, *faults: FaultSpec) -> AmberioScenario:
         ("archive_cut", "write_back"),
         ("archive_late", "write_back"),
         ("archive_refuse", "write_back"),
+        ("foreign_writer", "write_back"),
     ],
 )
 def test_each_fault_of_the_archive_takes_effect_and_the_archive_holds_what_it_should(
