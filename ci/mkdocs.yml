@@ -45,6 +45,7 @@ nav:
       - Connect nodes: operate/nodes.md
       - Restart and reload: operate/restarts.md
       - Upgrade: operate/upgrade.md
+      - Cache a cloud bucket: operate/cache.md
       - Use an archive: operate/archive.md
       - Back up and restore: operate/backup.md
       - Lock objects: operate/object-lock.md

@@ -463,6 +463,20 @@ class ObjectRefused(ArchiveRefused):
     """The archive refuses this one object because of its key, size or metadata, but accepts others."""
 
 
+class OriginUnavailable(AmberioError):
+    """The bucket's origin did not answer, or failed; nothing was written."""
+
+    code, status, outcome, retry_after_s = "OriginUnavailable", 503, "failed", 1
+    remedy = "Try again; the status of the origin says what is wrong ([cache](../operate/cache.md#outages))."
+
+
+class AttachmentConflict(AmberioError):
+    """The bucket's origin, or the lack of one, does not allow this; nothing was changed."""
+
+    code, status = "AttachmentConflict", 409
+    remedy = "Do what the message says ([cache](../operate/cache.md))."
+
+
 class ConfigError(AmberioError):
     """The configuration cannot be used; the text has a line for each error: key, value, and what would be valid."""
 

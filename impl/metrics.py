@@ -299,6 +299,19 @@ ACCESS_LOG_RECORDS: Final = Counter(
     "amberio_access_log_records", "Records of access logs, `written` or `dropped`.", ("outcome",)
 )
 
+# -- the cache
+
+CACHE_READS: Final = Counter("amberio_cache_reads", "Reads of objects in attached buckets.", ("bucket",))
+CACHE_READ_BYTES: Final = Counter("amberio_cache_read_bytes", "Bytes that those reads asked for.", ("bucket",))
+CACHE_STALE_READS: Final = Counter("amberio_cache_stale_reads", "Reads served beyond their TTL.", ("bucket",))
+CACHE_FETCHES: Final = Counter("amberio_cache_fetches", "Reads of objects that went to the origin.", ("bucket",))
+CACHE_FETCHED_BYTES: Final = Counter("amberio_cache_fetched_bytes", "Bytes of objects fetched.", ("bucket",))
+CACHE_USED_BYTES: Final = Gauge("amberio_cache_used_bytes", "Bytes of clean pages and entries on this node.")
+CACHE_EVICTED_BYTES: Final = Counter("amberio_cache_evicted_bytes", "Bytes of pages and entries evicted.")
+ORIGIN_UP: Final = Gauge("amberio_origin_up", "0 if the last request to the origin failed, else 1.", ("bucket",))
+ORIGIN_REQUESTS: Final = Counter("amberio_origin_requests", "Requests of all kinds to the origin.", ("bucket",))
+ORIGIN_SENT_BYTES: Final = Counter("amberio_origin_sent_bytes", "Bytes of bodies sent to the origin.", ("bucket",))
+
 # -- the archive
 
 ARCHIVE_UP: Final = Gauge("amberio_archive_up", "1 if the archive answers, else 0.")

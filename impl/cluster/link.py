@@ -75,6 +75,13 @@ class Link(asyncio.Protocol):
             self._is_scheduled = True
             self._loop.call_soon(self._flush)
 
+    async def send_large(self, kind: FrameKind, request_id: int, payload: bytes) -> None:
+        """Like `send`, once the other side has taken what was sent before: many of them would overflow the queue."""
+        async with self._part_turn:
+            await self._writable.wait()
+            self.send(kind, request_id, payload)
+            self._flush()
+
     async def send_part(
         self, kind: FrameKind, request_id: int, header: bytes, chunks: Sequence[bytes | memoryview]
     ) -> None:

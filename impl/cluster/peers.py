@@ -143,6 +143,12 @@ class Peers:
         """Send a call, and return its response; a brief one does not wait behind parts. Raises PeerError."""
         return await (self._control if is_brief else self._bulk)[node].call(FrameKind.SHARDS, payload, bytes, timeout_s)
 
+    async def call_cache(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
+        """The same for a call to a node's cache."""
+        return (await (self._control if is_brief else self._bulk)[node].converse(FrameKind.CACHE, payload, timeout_s))[
+            2
+        ]
+
     def distrust(self, node: str, reason: str) -> None:
         """Disconnect after a digest mismatch: nodes verify what they send, so it was corrupted in transit."""
         self._bulk[node].distrust(reason)

@@ -64,6 +64,7 @@ class NodeHandlers(NamedTuple):
     on_recall: Callable[[str], None]
     on_call: Callable[[bytes], Awaitable[bytes]]
     shards: ShardHandlers
+    on_cache_call: Callable[[bytes], Awaitable[bytes]]
 
 
 class PeerServer:
@@ -152,6 +153,8 @@ class PeerServer:
         elif kind is FrameKind.GET_PART:
             self._busy(link, 1)
             self._begin(link, request_id, self._get(link, request_id, wire.decode(payload, type=wire.PartHeader)))
+        elif kind is FrameKind.CACHE:
+            self._begin(link, request_id, self._serve_cache(link, request_id, payload))
         elif kind is FrameKind.ASK_DISK_GENERATION:
             self._listener.respond_uninitialised(link, received)
         else:
@@ -184,6 +187,9 @@ class PeerServer:
 
     async def _serve(self, link: Link, request_id: int, handler: Callable[[], Awaitable[object]]) -> None:
         self._respond(link, request_id, await handler())
+
+    async def _serve_cache(self, link: Link, request_id: int, payload: bytes) -> None:
+        await link.send_large(FrameKind.RESPONSE, request_id, await self._node.on_cache_call(payload))
 
     async def _digests(self, _: None) -> dict[int, int]:
         return dict(self._registers.digests())

@@ -94,6 +94,8 @@ class FrameKind(IntEnum):
     ASK_DISK_GENERATION = 23  # a node -> DiskGeneration
     FENCE_DISK = 24  # FenceDisk -> the receiver's trace event, once the fence is durable
     KNOWN = 25  # AskKnown -> KnownPage
+    # the cache
+    CACHE = 26  # see impl/node/cache/calls.py
 
 
 Deletions = list[tuple[str, Ballot]]

@@ -187,6 +187,16 @@ class AdvancedSettings(Section, frozen=True):
     """To find more stripes than this, a node lists their directory first."""
     eviction_failures_max: Positive = 64
     """An eviction pass ends once the archive has failed to confirm this many paths."""
+    cache_page_bytes: Annotated[int, Range(256, 64 * KIB), Agreed()] = 64 * KIB
+    """The unit in which objects at an origin are fetched, cached and evicted."""
+    cache_block_pages: Annotated[int, Range(1, 64), Agreed()] = 64
+    """The pages in a block: what one node caches of an object, and the most that one request fetches."""
+    cache_read_ahead_blocks: _Concurrency = 8
+    """Blocks that are fetched concurrently for one sequential reader."""
+    cache_memory_bytes: Positive = 16 * MIB
+    """Memory for recently used cache entries and single pages."""
+    cache_generations_max: Positive = 10_000
+    """Keys of shared buckets whose generation a node tracks. All others have that of the last one dropped."""
     receiver_wait_s: Annotated[float, Range(0)] = 30.0
     """How long a dead node's slots wait for a receiver that is down. With a substitute, they are copied twice."""
     scrub_checkpoint_s: Seconds = 10.0

@@ -36,7 +36,7 @@ from impl.config.monitoring import (
 from impl.config.schema import Address, Derived, Key, Section
 from impl.config.source import Source, suggest
 from impl.config.storage import BodySettings, EncryptionSettings, ReedSolomon, StorageSettings
-from impl.config.tiers import ArchiveSettings, LogSettings, ScanSettings
+from impl.config.tiers import ArchiveSettings, CacheSettings, LogSettings, ScanSettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.errors import ConfigError
 
@@ -69,6 +69,7 @@ class Settings(Section, frozen=True):
     storage: StorageSettings = StorageSettings()
     bodies: BodySettings = BodySettings()
     encryption: EncryptionSettings = EncryptionSettings()
+    cache: CacheSettings = CacheSettings()
     archive: ArchiveSettings = ArchiveSettings()
     init_scan: ScanSettings = ScanSettings()
     log: LogSettings = LogSettings()

@@ -132,6 +132,15 @@ class ArchiveSettings(Section, frozen=True):
         return max(matching, key=lambda rule: len(rule.prefix)).mode if matching else self.mode
 
 
+class CacheSettings(Section, frozen=True):
+    """What a node keeps of the objects at origins (docs/operate/cache.md)."""
+
+    size_bytes: Annotated[int, Range(64 * KIB, 2**60)] = 10 * GIB
+    """The limit for all buckets together, on each node, with metadata."""
+    directory: Annotated[Path | None, Derived("the node's first disk")] = None
+    """An existing directory for the cache's file, `cache-NODE.db`."""
+
+
 class ScanSettings(Section, frozen=True):
     """The import of objects that the archive already holds."""
 

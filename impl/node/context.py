@@ -21,7 +21,8 @@ from impl.node.limits import Timing
 from impl.node.rounds import Rounds
 from impl.node.topology import MembershipRecord, addresses, topology_of
 from impl.protocol.rejoining import may_count
-from impl.storage.layout import MultiDiskLayout
+from impl.storage.cache_store import CacheStore
+from impl.storage.layout import CACHE_START, MultiDiskLayout
 from impl.storage.parts import PartStore, ShardStore
 from impl.storage.records import FIRST
 from impl.storage.reserve import FreeSpace
@@ -80,6 +81,8 @@ class NodeContext:
         self.parts = PartStore(layout, bodies, has_free_space, settings.advanced)
         self.shards = ShardStore(layout, bodies, has_free_space, settings.advanced)
 
+        self.cache_store = _cache_store(settings, environment, identity.node_id, free_space)
+
         node_id, others = identity.node_id, addresses(settings, self.epochs.current, topology.others)
         are_enough = partial(may_count, topology.groups, node_id)
         self.marks = Watermarks(
@@ -133,6 +136,7 @@ class NodeContext:
         await self.peers.close()
         await self.parts.close()
         await self.shards.close()
+        await self.cache_store.close()
         await self.store.close()
         self.tracer.close()
         self.locks.close()
@@ -141,7 +145,19 @@ class NodeContext:
         """Drop all files without writing anything more, as a kill does; for a simulator."""
         self.tracer.abandon()
         self.store.abandon()
+        self.cache_store.abandon()
         self.locks.close()
+
+
+def _cache_store(settings: Settings, environment: NodeEnvironment, node_id: str, free_space: FreeSpace) -> CacheStore:
+    first_disk, own = settings.node(node_id).disks[0].path, settings.cache.directory
+    directory = own or first_disk
+
+    def has_space() -> bool:
+        return own is not None or free_space.has_space_for_parts(first_disk)
+
+    file, disk = directory / f"{CACHE_START}{node_id}.db", environment.disk_at(directory)
+    return CacheStore(file, disk, settings.cache.size_bytes, has_space, settings.advanced)
 
 
 class Fence:

@@ -10,6 +10,7 @@ from impl.archive.interface import Archive
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
 from impl.environment import Clock, Disk, Network, Random
+from impl.origin.transport import Transport
 from impl.storage.reserve import Space
 
 if TYPE_CHECKING:
@@ -38,6 +39,8 @@ class NodeEnvironment:
     """These three take a data directory."""
     open_archive: Callable[[ArchiveSettings, bool], Awaitable[Archive]]
     """The flag says whether this archive has responded before."""
+    open_transport: Callable[[], Awaitable[Transport]]
+    """Called before the first request to an origin."""
     open_log_tier: OpenLogTier
     """Opens the log, archive and files of a node's log tier, and adds their locks to the stack."""
     is_new: bool = False

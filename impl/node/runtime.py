@@ -10,9 +10,11 @@ from impl.background import BackgroundTask, JobGroup, every
 from impl.cluster.serving import NodeHandlers, PeerServer
 from impl.cluster.watermarks import WatermarkPacer
 from impl.node.cache.assigner import Assigner
+from impl.node.cache.clean import Cache
 from impl.node.cache.conflicts import Conflicts
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.importer import Importer, OnBucket
+from impl.node.cache.origins import Unseal
 from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
@@ -56,10 +58,12 @@ FREE_SPACE_EVERY_S: Final = 1.0
 """How often to check whether disks are full."""
 
 
-async def build_node(context: NodeContext, on_bucket: OnBucket, end_uploads: EndUploads) -> "NodeRuntime":
+async def build_node(
+    context: NodeContext, on_bucket: OnBucket, end_uploads: EndUploads, unseal: Unseal
+) -> "NodeRuntime":
     """Open the archive and the log tier if they are configured, and build the node. Raises ConfigError, DiskFull.
 
-    The two functions are the node's only calls into the layers above it. It makes none before it is started.
+    The three functions are the node's only calls into the layers above it. It makes none before it is started.
     """
     settings, node_id = context.settings, context.topology.node_id
     archive = await open_tier(context) if settings.archive.kind != "none" else None
@@ -70,7 +74,7 @@ async def build_node(context: NodeContext, on_bucket: OnBucket, end_uploads: End
         around = await context.environment.open_log_tier(settings, node_id, context.locks)
         time = context.liveness.clocks.quorum_time
         log_tier = LogService(node_id, settings.log, around, settings.limits.object_bytes_max, time)
-    runtime = NodeRuntime(context, archive, log_tier, on_bucket, end_uploads)
+    runtime = NodeRuntime(context, archive, log_tier, on_bucket, end_uploads, unseal)
     await runtime.rejoiner.trace_loss()
     return runtime
 
@@ -85,6 +89,7 @@ class NodeRuntime(JobGroup):
         log_tier: "LogService | None",
         on_bucket: OnBucket,
         end_uploads: EndUploads,
+        unseal: Unseal,
     ) -> None:
         limits, healing, clock = context.settings.limits, context.settings.healing, context.clock
         self.context = context
@@ -102,6 +107,7 @@ class NodeRuntime(JobGroup):
         self._uploads = uploads = Uploads(
             context, stripes.stripes, object_bytes_max=limits.object_bytes_max, memory=memory
         )
+        self.cache = Cache(context, lambda: self.node, unseal, uploads.read_budget)
         resolver = Resolver(context, archive, lambda path: self.node.leased(path))
         fetcher = Fetcher(resolver, context.store.queries, context.parts, context.settings.advanced)
 
@@ -144,6 +150,7 @@ class NodeRuntime(JobGroup):
             BackgroundTask(
                 "free space", context.free_space.measure, every(clock, FREE_SPACE_EVERY_S), waits_first=True
             ),
+            self.cache,
             tiering,
             replica,
             self._leases,
@@ -205,7 +212,7 @@ class NodeRuntime(JobGroup):
     def _build_peer_server(self, replica: Replica, read_repair: ReadRepair, calls: MoveCalls) -> PeerServer:
         context = self.context
         handlers = NodeHandlers(
-            self._fence_disk, read_repair.on_report, self._leases.release, calls.serve, self._striping
+            self._fence_disk, read_repair.on_report, self._leases.release, calls.serve, self._striping, self.cache.serve
         )
         return PeerServer(context.endpoint, context.peers, replica, context.parts, handlers)
 

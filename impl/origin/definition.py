@@ -8,13 +8,14 @@ from typing import Final, Literal
 
 import msgspec
 
-from impl.model import Head, attribute
+from impl.model import CONTROL_START, Head, attribute
 
 ATTRIBUTE: Final = "origin"
 DECODED_MAX: Final = 1024
 """How many origins are kept decoded: every request needs that of its bucket."""
-SECRET_CONTEXT: Final = "origin credentials"
-"""What secrets are sealed for (`ClusterKeys.seal`)."""
+KEYS_START: Final = CONTROL_START + "origin-keys/"
+SEALED_KEY: Final = "sealed"
+"""The attribute of a register below KEYS_START: an `AccessKey` as JSON, sealed."""
 
 OriginMode = Literal["shared", "write_through", "write_back"]
 """In `shared`, the origin decides the order of writes. The other two are exclusive: this cluster's registers decide."""
@@ -40,12 +41,27 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
         return f"s3://{self.bucket}/{self.prefix}"
 
 
-class SealedKey(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An access key. `secret` and `session_token` are sealed with SECRET_CONTEXT; the latter may be empty."""
+class StoredKey(msgspec.Struct, frozen=True):
+    """An access key whose secret is sealed in a control register, where a rotation of master keys finds it."""
+
+    access_key_id: str
+    name: str
+
+    @property
+    def path(self) -> str:
+        """The path of that register. It is also the context of the seal."""
+        return KEYS_START + self.name
+
+
+class AccessKey(msgspec.Struct, frozen=True):
+    """What signs requests to an origin."""
 
     access_key_id: str
     secret: str
-    session_token: str = ""
+    session_token: str | None = None
+
+    def __repr__(self) -> str:
+        return f"AccessKey({self.access_key_id})"
 
 
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -54,7 +70,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     id: str
     """Names what is cached from it. It is unique to one attachment of one location, and outlasts other changes."""
     location: Location
-    credentials: SealedKey | Literal["environment", "anonymous"] = "environment"
+    credentials: StoredKey | Literal["environment", "anonymous"] = "environment"
     """With `environment`, each node finds credentials as any AWS client does."""
     mode: OriginMode = "shared"
     is_read_only: bool = False
@@ -64,6 +80,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """In shared mode, whether expired entries are served while the origin is unreachable."""
     ignored_conditions: tuple[str, ...] = ()
     """Conditions that the origin accepts without checking them, such as `DeleteObject If-Match`. They are refused."""
+    merges_slashes: bool = False
+    """Whether the origin may take `a//b` for `a/b`. Such keys are then refused, as they would evade policies."""
     upload_bytes_per_s: int = 0
     download_bytes_per_s: int = 0
     """The bandwidth of each node to and from the origin; 0 is unlimited."""

@@ -37,6 +37,7 @@ from impl.environment import RealClock, RealDisk, RealNetwork, RealRandom
 from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.freed_memory import FreedMemory
 from impl.node.environment import NodeEnvironment
+from impl.origin.transport import Transport
 from impl.server import logging as logs
 from impl.server.configuration import ArchiveMarker, NodeConfig
 from impl.server.listeners import SocketListeners
@@ -109,6 +110,11 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
 
         return await open_tier(settings, node_id, locks, clock, random)
 
+    def load_transport() -> Transport:
+        from impl.origin.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
+
+        return HttpTransport()
+
     return NodeEnvironment(
         clock=clock,
         random=random,
@@ -118,6 +124,7 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
         space_at=RealSpace,
         lock=DirectoryLock,
         open_archive=lambda settings, was_there: open_archive(settings, was_there, clock, random, disk),
+        open_transport=partial(asyncio.to_thread, load_transport),
         open_log_tier=open_log_tier,
     )
 

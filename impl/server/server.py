@@ -32,6 +32,7 @@ from impl.api.admin.log import LogAdmin
 from impl.api.admin.membership import MembershipAdmin
 from impl.api.admin.middleware import Middleware
 from impl.api.admin.nodes import NodesAdmin
+from impl.api.admin.origins import OriginsAdmin
 from impl.api.admin.relay import Relay
 from impl.api.admin.sharing import SharingAdmin
 from impl.api.admin.traces import TracesAdmin
@@ -126,7 +127,12 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
     context = await open_node(
         settings, cluster, config.me.node_id, environment.node, listeners.bootstrapping, may_migrate
     )
-    runtime = await build_node(context, on_bucket, lambda: server.services.buckets.uploads.end_leftovers())
+    runtime = await build_node(
+        context,
+        on_bucket,
+        lambda: server.services.buckets.uploads.end_leftovers(),
+        lambda sealed, purpose: server.services.keys.open(sealed, purpose),
+    )
     built: Job = runtime
     try:
         server = Server(config, environment, runtime)
@@ -150,6 +156,7 @@ class Server(Collector):
         self.runtime = runtime
         self.services = services = Services(
             node,
+            runtime.cache,
             settings,
             clock=clock,
             random=random,
@@ -238,6 +245,7 @@ class Server(Collector):
             TracesAdmin(settings.trace, runtime.flush, relay, clock),
             VolumesAdmin(self.volumes, relay),
             BucketsAdmin(services.buckets),
+            OriginsAdmin(services.buckets, services.attachments, runtime.cache),
             ConfigurationAdmin(node, services.keys, random),
             durability,
             EncryptionAdmin(node, services.rotation, relay, clock, settings.log.retention_s if runtime.log_tier else 0),

@@ -27,8 +27,10 @@ from impl.errors import NoSuchRoute
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
+from impl.node.cache.clean import Cache
 from impl.node.interface import ObjectNode
 from impl.request_scope import DocumentBudget
+from impl.services.buckets.origins import Attachments
 from impl.services.buckets.service import Buckets
 from impl.services.catalog import maintenance
 from impl.services.catalog.errors import NotInstalled
@@ -49,6 +51,7 @@ class Services:
     def __init__(
         self,
         node: ObjectNode,
+        cache: Cache,
         settings: Settings,
         *,
         clock: Clock,
@@ -76,10 +79,11 @@ class Services:
         self.buckets = buckets = Buckets(
             node, clock, random, s3.region, directory=directory, encryption=encryption, writers=writers, quotas=quotas
         )
+        self.attachments = Attachments(buckets, cache, self.keys)
         self.lifecycle = Lifecycle(buckets)
         self.access_logs = AccessLogs(buckets)
 
-        self.s3 = S3Api(buckets, s3, verifier, iam=self.iam.handle, logs=self.access_logs, workers=workers)
+        self.s3 = S3Api(buckets, cache, s3, verifier, iam=self.iam.handle, logs=self.access_logs, workers=workers)
         self.native = NativeApi(buckets)
         self._ownership = OwnershipApi(buckets)
         self._guard = AccessGuard(buckets, verifier, settings.native, settings.monitoring)

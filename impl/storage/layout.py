@@ -13,6 +13,7 @@ slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 slots/<slot>/shards/<name>        the shards of stripes (parts.py)
 striping          says that this node has had stripes, so it maintains them even without a rule (impl/node/erasure)
 needs-archive     says that some bodies may be in the archive only (impl/server/configuration.py)
+cache-<node>.db   clean pages and entries of origins, on the first disk; it may be deleted (cache_file.py)
 corrupt/<digest>   parts that no longer matched their digest, kept for diagnosis
 """
 
@@ -28,6 +29,7 @@ from impl.errors import ConfigError
 from impl.host.private_files import close_to_everybody
 
 DATABASE: Final = "registers.db"
+CACHE_START: Final = "cache-"
 LOCK: Final = "lock"
 AGREED_SETTINGS: Final = "settings.json"
 STRIPING: Final = "striping"

@@ -1,5 +1,6 @@
 """moto's S3 on a real socket, in threads of the test process, with faults that tests can inject."""
 
+import io
 import logging
 import socket
 import threading
@@ -26,17 +27,18 @@ class Moto:
     """The server, and a `client` of its own. `trouble` decides the fate of each request, given its WSGI environment.
 
     `hold_s` delays each request in the server; `seen` lists the requests that arrived, and `most` is the highest number
-    in progress at once.
+    in progress at once. `received_bytes` and `sent_bytes` count bodies. Writes are atomic, as in S3.
     """
 
     def __init__(self) -> None:
         self.trouble: Callable[[dict[str, Any]], Fault | None] = lambda _: None
         self.hold_s = 0.0
         self.seen: list[str] = []
-        self.most = 0
+        self.most = self.received_bytes = self.sent_bytes = 0
+        self._writing = threading.Lock()
         self._now = 0
         self._lock = threading.Lock()
-        self._moto = DomainDispatcherApplication(create_backend_app)
+        self._application = DomainDispatcherApplication(create_backend_app)
         self._server = make_server("127.0.0.1", 0, self, threaded=True, request_handler=MotoRequestHandler)
         self.url = f"http://127.0.0.1:{self._server.server_port}"
         self._thread = threading.Thread(target=self._server.serve_forever, name="moto", daemon=True)
@@ -55,20 +57,32 @@ class Moto:
         self.trouble = lambda _: None
         self.hold_s = 0.0
         self.seen = []
-        self.most = 0
+        self.most = self.received_bytes = self.sent_bytes = 0
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         with self._lock:
             self.seen.append(f"{environ['REQUEST_METHOD']} {environ['PATH_INFO']}?{environ['QUERY_STRING']}")
+            self.received_bytes += int(environ.get("CONTENT_LENGTH") or 0)
             self._now += 1
             self.most = max(self.most, self._now)
         try:
             if self.hold_s:
                 time.sleep(self.hold_s)
-            return self._respond(environ, start_response)
+            response = list(self._respond(environ, start_response))
+            if environ["REQUEST_METHOD"] == "HEAD":
+                return []
+            with self._lock:
+                self.sent_bytes += sum(map(len, response))
+            return response
         finally:
             with self._lock:
                 self._now -= 1
+
+    def _moto(self, environ: dict[str, Any], start_response: Any) -> list[bytes]:
+        if size_bytes := int(environ.get("CONTENT_LENGTH") or 0):  # a slow client must not hold the lock
+            environ["wsgi.input"] = io.BytesIO(environ["wsgi.input"].read(size_bytes))
+        with self._writing:
+            return list(self._application(environ, start_response))
 
     def _respond(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         fault = self.trouble(environ)

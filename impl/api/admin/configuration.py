@@ -23,6 +23,7 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.model import BUCKETS_START, Attributes, Head, WholeBody
 from impl.node.interface import ObjectNode
+from impl.origin.definition import KEYS_START
 from impl.protocol.change import Condition
 from impl.s3_errors import AccessDenied
 from impl.services.buckets.service import write_bucket
@@ -31,7 +32,7 @@ from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores
 
 TRIES_MAX: Final = 8
-STARTS: Final = (accounts.START, limits.REGISTER, BUCKETS_START)
+STARTS: Final = (accounts.START, limits.REGISTER, KEYS_START, BUCKETS_START)
 RestoreResult = Literal["created", "replaced", "same", "different", "withheld", "unconfirmed"]
 """The last two leave a bucket of imported objects closed: an account is `different`, or its owner may have changed."""
 
@@ -177,6 +178,8 @@ class ConfigurationAdmin:
             wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=created_ms)
             if wanted == found:
                 return "same"
+            if wanted.origin != found.origin:
+                return "different"  # only attaching and detaching deal with the objects that it has
             if not (params.replace or found.is_placeholder) or _loses_protection(found, wanted):
                 return "different"
         if not params.dry_run:

@@ -93,11 +93,10 @@ class ObjectStore:
         reply = await self._s3.send(
             call, S3Request("PUT", message.object.bucket, message.object.key, {}, headers, body)
         )
-        assert reply.written is not None
         await call.reply(
             etag=_etag(reply),
             size=message.size,
-            last_modified={"seconds": reply.written.updated_at_ms // 1000},
+            last_modified={"seconds": reply.written.updated_at_ms // 1000} if reply.written else None,
             metadata=_user_metadata(user),
             **_version(reply),
         )
@@ -234,7 +233,10 @@ def _user_metadata(headers: Mapping[str, str]) -> dict[str, str]:
 
 
 def _version(reply: Reply) -> Fields:
-    return {"version_id": reply.headers.get(versions.ID, ""), "generation": int(reply.headers[versions.GENERATION])}
+    return {
+        "version_id": reply.headers.get(versions.ID, ""),
+        "generation": int(reply.headers.get(versions.GENERATION, 0)),
+    }
 
 
 def _etag(reply: Reply) -> str:
@@ -242,5 +244,4 @@ def _etag(reply: Reply) -> str:
 
 
 def _took_effect(reply: Reply) -> bool:
-    assert reply.written is not None
-    return reply.written.outcome in ("applied", "replayed")
+    return reply.written is None or reply.written.outcome in ("applied", "replayed")  # an origin does not say

@@ -156,7 +156,10 @@ async def _with_all_parameters(call: S3Call, authorizer: Authorizer[Bucket], act
 
 
 async def _with_upload(call: S3Call, authorizer: Authorizer[Bucket]) -> S3Call:
-    """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats."""
+    """Without an upload, the request can only get NoSuchUpload, or the response to the completion it repeats.
+
+    That of a shared bucket is at the origin, and was checked for these parameters only when it was created.
+    """
     upload = await call.buckets.uploads.find(call.found, call.key, call.arguments["uploadId"])
     if upload is None:
         authorizer.waive(FROM_UPLOAD)
@@ -193,7 +196,7 @@ def _may_all(call: S3Call) -> bool:
 
 def masked(call: S3Call, error: S3Error) -> S3Error:
     """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
-    if isinstance(error, NoSuchKey | NoSuchVersion):
+    if error.code in (NoSuchKey.code, NoSuchVersion.code):
         try:
             if call.source is not None:
                 call.source.require_to_see_absence(copy_source(call.headers["x-amz-copy-source"]).key)
@@ -285,9 +288,12 @@ async def _with_document(call: S3Call) -> S3Call:
 def _check_or_defer(
     authorizer: Authorizer[Bucket], action: str, key: str | None, version_id: str | None
 ) -> tuple[Deferred, ...]:
-    """Check a permission, or defer it if it depends on the object. Raises AccessDenied."""
+    """Check a permission, or defer it if it depends on the object. Raises AccessDenied.
+
+    In a shared bucket it is denied then: objects have no ACLs there, and tags cannot be read atomically with bytes.
+    """
     if authorizer.may(action, key, version_id):
         return ()
-    if key is None or not authorizer.depends_on_object(action, key, version_id):
+    if key is None or authorizer.bucket.is_shared or not authorizer.depends_on_object(action, key, version_id):
         raise authorizer.refusal(authorizer.decide(action, key, version_id))
     return (Deferred(authorizer, action, key, version_id),)

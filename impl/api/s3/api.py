@@ -24,12 +24,14 @@ from impl.api.s3.input_policy import moved_to_query
 from impl.api.s3.object import locks
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.operations import S3Operation, operation_of
+from impl.api.s3.shared import dispatch
 from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, forms, lock_headers
 from impl.api.s3.wire.error_responses import describe, error_xml
 from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
 from impl.config.apis import S3Settings
 from impl.errors import AmberioError
+from impl.node.cache.clean import Cache
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.s3_errors import AccessDenied, S3Error
 from impl.services.buckets.service import Buckets
@@ -57,6 +59,7 @@ class S3Api:
     def __init__(
         self,
         buckets: Buckets,
+        cache: Cache,
         settings: S3Settings,
         verifier: Verifier,
         *,
@@ -74,7 +77,7 @@ class S3Api:
         self._websites = Websites(self._buckets, settings.website_domains, self._respond)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self.upload_meter = UploadMeter()
-        self._backend = S3Backend(buckets, workers, settings, self.upload_meter)
+        self._backend = S3Backend(buckets, cache, workers, settings, self.upload_meter)
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.
@@ -181,8 +184,9 @@ class S3Api:
             await sequences.go_back(call, row.name, self._node)
         if row.name.startswith("List"):
             await reserve("listing", LISTING_BYTES * (2 if row.place[2] in ("versions", "uploads") else 1))
+        is_shared = request.bucket is not None and request.bucket.is_shared and row.name in dispatch.HANDLERS
         try:
-            served = await row.serve(call)
+            served = await (dispatch.serve(row.name, call) if is_shared else row.serve(call))
         except S3Error as error:
             raise masked(call, error) from None
         return Response(served.status, served.headers + charge, served.body, served.length) if charge else served

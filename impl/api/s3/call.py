@@ -29,6 +29,7 @@ from impl.api.s3.wire.requests import Owner
 from impl.config.apis import S3Settings
 from impl.errors import AmberioError, OutcomeUnknown
 from impl.model import Applied, Head
+from impl.node.cache.clean import Cache
 from impl.node.interface import ObjectNode, ObjectWriter
 from impl.protocol.change import Condition
 from impl.protocol.write_ids import DERIVED_START
@@ -64,6 +65,7 @@ class S3Backend(msgspec.Struct, frozen=True):
     """The services behind the S3 API of one node."""
 
     buckets: Buckets
+    cache: Cache
     workers: Workers
     settings: S3Settings
     upload_meter: UploadMeter

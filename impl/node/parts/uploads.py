@@ -97,13 +97,13 @@ class Uploads:
         self._stripes = stripes
         self._replicator = PartReplicator(self._put_at, context.timing.part_s, context.settings.advanced)
         self._write_budget = Budget(memory.uploads_bytes_max, "bytes for uploads")
-        self._read_budget = Budget(memory.downloads_bytes_max, "bytes for downloads")
+        self.read_budget = Budget(memory.downloads_bytes_max, "bytes for downloads")
 
     def in_use(self) -> dict[str, int]:
         """The resources that uploads and downloads share."""
         return {
             "upload_bytes": self._write_budget.held_bytes,
-            "download_bytes": self._read_budget.held_bytes,
+            "download_bytes": self.read_budget.held_bytes,
             "bytes_to_replicas": self._replicator.in_flight_bytes,
         }
 
@@ -170,15 +170,15 @@ class Uploads:
         def lend(ref: PartRef, first: int, last: int) -> LentPart:
             if ref.code is not None:  # to decode any of it takes as many bytes as the whole has
                 some = partial(self._stripes.read, slot, ref, range(first, last), source)
-                return LentPart(self._read_budget, range(first, last), some, ref.size_bytes)
+                return LentPart(self.read_budget, range(first, last), some, ref.size_bytes)
             whole = partial(self._part, slot, group, ref, source)
             if self._node_id not in group.nodes or ref.digest not in self._parts.verified:
-                return LentPart(self._read_budget, range(ref.size_bytes), whole)
+                return LentPart(self.read_budget, range(ref.size_bytes), whole)
 
             async def span() -> bytes:
                 return await self._parts.get_span(slot, ref.digest, range(first, last)) or (await whole())[first:last]
 
-            return LentPart(self._read_budget, range(first, last), span)
+            return LentPart(self.read_budget, range(first, last), span)
 
         try:
             for index, (ref, first, last) in enumerate(wanted):
@@ -201,7 +201,7 @@ class Uploads:
 
         Raises ChecksumMismatch, NoQuorum, DiskFull.
         """
-        loan = self._read_budget.loan(lambda: True)
+        loan = self.read_budget.loan(lambda: True)
         for ref in refs:
             try:
                 await loan.take(ref.size_bytes, self._timing.part_s)
@@ -214,7 +214,7 @@ class Uploads:
 
         On return it is as durable as after a write. Raises ChecksumMismatch, NoQuorum, DiskFull, Overloaded.
         """
-        loan = self._read_budget.loan(lambda: True)
+        loan = self.read_budget.loan(lambda: True)
         try:
             await loan.take(ref.size_bytes, self._timing.part_s)
             if ref.code is None:

@@ -131,7 +131,7 @@ def test_downloads_that_nobody_takes_keep_no_other_one_waiting_and_go_on_later()
         begun = [bytes(await anext(pieces)) for pieces in slow]
         assert await content(here.read(0, GROUP, head_of(stored), 0, stored.size_bytes)) == b"".join(body)
         assert {first + await content(rest) for first, rest in zip(begun, slow, strict=True)} == {b"".join(body)}
-        assert here._read_budget.held_bytes == 0
+        assert here.read_budget.held_bytes == 0
 
     run(scenario)
 

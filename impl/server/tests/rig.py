@@ -1,6 +1,7 @@
 """The services of the composition root over a node double, for the tests of the APIs."""
 
 import atexit
+from unittest.mock import Mock
 
 import msgspec
 
@@ -23,6 +24,7 @@ def services_over(
     """The services with these access keys, and with default settings except for these `sections`."""
     return Services(
         node,
+        Mock(spec=()),  # no bucket has an origin
         msgspec.structs.replace(SETTINGS, **sections),
         clock=clock or RealClock(),
         random=RealRandom(),

@@ -15,7 +15,7 @@ from impl.config.cluster import NodeSettings
 from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.storage.engines import ENGINES
-from impl.storage.layout import LOCK, STRIPING, DirectoryLock
+from impl.storage.layout import CACHE_START, LOCK, STRIPING, DirectoryLock
 
 STAGING: Final = "restoring"
 _PLACES: Final = frozenset(kind.place for kind in ENGINES.values() if kind.is_durable)
@@ -97,7 +97,7 @@ def _unpack(node: NodeSettings, file: Path, on_file: OnFile) -> None:
 
 
 def _content(directory: Path) -> list[Path]:
-    return [each for each in directory.iterdir() if each.name not in _NO_DATA]
+    return [each for each in directory.iterdir() if each.name not in _NO_DATA and not each.name.startswith(CACHE_START)]
 
 
 def _label(node: NodeSettings) -> bytes:

@@ -95,6 +95,16 @@ class BucketGuard:
         An existing mark serves as well as a new one: the listing sees every write that was acknowledged before it.
         Raises NoSuchBucket, BucketNotEmpty, and OperationAborted if every attempt conflicted with a write.
         """
+
+        async def delete(head: Head, unchanged: Condition) -> Written:
+            return await self._node.delete(path_of(bucket), condition=unchanged, write_id=None)
+
+        await self.end(bucket, token, creation_id, delete)
+
+    async def end(
+        self, bucket: str, token: str, creation_id: str | None, write: Callable[[Head, Condition], Awaitable[Written]]
+    ) -> None:
+        """The same with any `write` that ends this creation id, which is as a deletion and a creation in one step."""
         for attempt in range(ATTEMPTS_MAX):
             head = await self._node.head(path_of(bucket))
             if head is None or head.deleted or creation_id not in (None, creation_id_of(head)):
@@ -106,7 +116,7 @@ class BucketGuard:
                 marked = msgspec.structs.replace(head, etag=mark)
                 await self._rewrite(bucket, marked, f"kept-{token}-{attempt}", marked=False)
                 raise BucketNotEmpty(BucketName=bucket)
-            written = await self._node.delete(path_of(bucket), condition=Condition("etag_is", mark), write_id=None)
+            written = await write(head, Condition("etag_is", mark))
             if written.outcome != "refused":
                 return
         raise OperationAborted()

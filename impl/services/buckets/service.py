@@ -8,7 +8,7 @@ import msgspec
 
 from impl.access.iam.directory import Directory
 from impl.environment import Clock, Random
-from impl.errors import NeverWritten, Overloaded
+from impl.errors import AttachmentConflict, NeverWritten, Overloaded
 from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
 from impl.node.interface import ObjectNode, Written
 from impl.protocol.change import Condition
@@ -99,6 +99,7 @@ class Buckets:
                 if not found.is_same(bucket):
                     raise OperationAborted()
                 _check_versioning(changed := edit(found))
+                check_origin(changed)
                 if (await write_bucket(self.node, changed, etag, write_id)).outcome != "refused":
                     return
                 found = await self.require(bucket.name)
@@ -106,6 +107,8 @@ class Buckets:
 
     async def delete(self, bucket: Bucket, token: str) -> None:
         """Delete an empty bucket, and then its uploads. See `BucketGuard.delete`."""
+        if bucket.origin is not None:
+            raise AttachmentConflict(f"the bucket {bucket.name} has an origin; an operator must detach it first")
         await self.guard.delete(bucket.name, token, bucket.creation_id)
         await self.uploads.end_all(bucket)
 
@@ -194,6 +197,22 @@ async def write_bucket(
         content_type="",
         attributes=registers.attributes(bucket),
     )
+
+
+def check_origin(bucket: Bucket) -> None:
+    """Raises AttachmentConflict if a shared bucket has a feature that would miss the writes of others at its origin."""
+    documents = bucket.documents
+    features = {
+        "versioning": bucket.versioning,
+        "object lock": documents.object_lock,
+        "default encryption": documents.encryption,
+        "lifecycle rules": documents.lifecycle,
+        "notifications": documents.notification,
+        "replication": documents.replication,
+        "a quota": documents.quota,
+    }
+    if bucket.is_shared and (used := [name for name, configured in features.items() if configured]):
+        raise AttachmentConflict(f"a shared bucket cannot have {' or '.join(used)} here; configure that at its origin")
 
 
 def _check_versioning(bucket: Bucket) -> None:

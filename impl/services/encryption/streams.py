@@ -2,11 +2,11 @@
 
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
-from typing import NamedTuple, cast
+from typing import NamedTuple, Protocol, cast
 
 from impl.errors import BadSeal
 from impl.model import Head
-from impl.node.interface import BodySource, Node
+from impl.node.interface import BodySource
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import DataKey
 
@@ -44,10 +44,16 @@ class Encrypting:
         return frames.encrypt(self._cipher, self._first_nonce, self._segment, self._position - 1, plaintext)
 
 
+class BodyReader(Protocol):
+    """The node, or the cache of a shared bucket."""
+
+    def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
+
+
 class Content(NamedTuple):
     """The bytes of one version as clients see them. `key` is None if it is not encrypted."""
 
-    node: Node
+    node: BodyReader
     path: str
     head: Head
     key: DataKey | None
@@ -66,8 +72,7 @@ class Content(NamedTuple):
         """The same as the body of a response. The first piece is read now, so that an early error gets its status."""
         if self.head.body is not None:
             return await self.read(start, end)
-        pieces = self.pieces(start, end)
-        return _after(await anext(pieces), pieces)
+        return await begun(self.pieces(start, end))
 
     def _stored(self, start: int, end: int) -> Pieces:
         if self.head.body is not None:
@@ -90,6 +95,11 @@ class Content(NamedTuple):
                 plaintext = frames.decrypt(key.cipher, frame, pending[:size_bytes])
                 pending = pending[size_bytes:]
                 yield plaintext[max(start - frame.start, 0) : end - frame.start]
+
+
+async def begun(pieces: Pieces) -> Pieces:
+    """The same pieces, of which the first is read now."""
+    return _after(await anext(pieces), pieces)
 
 
 async def _one(body: bytes) -> Pieces:

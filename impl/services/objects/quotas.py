@@ -91,7 +91,7 @@ class Quotas:
     """Measures buckets, and admits writes to them. Without a `spool_directory`, the system's temporary one is used."""
 
     def __init__(self, node: Node, clock: Clock, spool_directory: Path | None = None) -> None:
-        self._spool_directory = spool_directory
+        self.spool_directory = spool_directory
         self._node = node
         self._clock = clock
         self._ledgers: dict[tuple[str, str], _Ledger] = {}
@@ -138,7 +138,7 @@ class Quotas:
         await self.reserve(bucket, path, body.size_bytes or 0, repeats)
         if body.size_bytes is not None or quota.bytes_max is None:
             return body
-        return await spooled(body, self._spool_directory, partial(self.reserve, bucket, path, repeats=repeats))
+        return await spooled(body, self.spool_directory, partial(self.reserve, bucket, path, repeats=repeats))
 
     async def _growth(self, bucket: Bucket, path: str, size_bytes: int, repeats: Repeats | None) -> _Amount:
         is_part = path.startswith(UPLOAD_PARTS_START)

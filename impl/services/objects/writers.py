@@ -11,7 +11,7 @@ from typing import NotRequired, TypedDict, Unpack
 from msgspec.structs import replace
 
 from impl.config.apis import RuleSettings
-from impl.errors import AmberioError, Locked, NoQuorum, OutcomeUnknown, Overloaded
+from impl.errors import AmberioError, AttachmentConflict, Locked, NoQuorum, OutcomeUnknown, Overloaded
 from impl.model import NULL_VERSION, WHOLE_OBJECT, Applied, Attributes, Head, Stored, WholeBody, with_attribute
 from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
 from impl.protocol.change import NO_CONDITION, Change, Condition, recorded, resolved
@@ -38,9 +38,11 @@ class Writers:
         self.congested: Collection[str] = ()
 
     def into(self, bucket: Bucket | None, by: Origin) -> ObjectWriter:
-        """The writer for objects of this bucket."""
+        """The writer for objects of this bucket. Raises AttachmentConflict if it is shared."""
         if bucket is None:
             return self.node
+        if bucket.is_shared:
+            raise AttachmentConflict(f"the bucket {bucket.name} is shared with an origin; write to it through S3")
         rules = bucket.documents
         if not (rules.object_lock or rules.notification or rules.replication or by.stamp):
             return self.node

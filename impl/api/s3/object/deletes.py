@@ -54,7 +54,7 @@ async def many(call: S3Call) -> Response:
     slots = asyncio.Semaphore(CONCURRENCY)
     of_key = defaultdict[str, asyncio.Lock](asyncio.Lock)  # or a batch could overflow a path's queue by itself
     batch_id = call.write_id(batch.objects)
-    refusals = [await _refusal(call, target) for target in batch.objects]
+    refusals = [await refusal_of(call, target) for target in batch.objects]
 
     async def delete(place: int, target: DeleteTarget, refusal: NotDeleted | None) -> DeletedEntry | NotDeleted:
         if refusal is not None:
@@ -65,7 +65,7 @@ async def many(call: S3Call) -> Response:
             try:
                 return await _delete_member(call, target, write_id)
             except Exception as error:  # the others have their own outcomes, and may be deleted already
-                return _not_deleted(target, error)
+                return not_deleted(target, error)
 
     members = enumerate(zip(batch.objects, refusals, strict=True))
     results = await asyncio.gather(*(delete(place, *member) for place, member in members))
@@ -125,7 +125,7 @@ async def _write(call: S3Call, key: str, version: int | None, condition: Conditi
     return written
 
 
-async def _refusal(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
+async def refusal_of(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
     """Why this client may not delete this member of a batch; None if it may.
 
     A policy may have much to compare with each key, so other requests get their turn in between.
@@ -138,11 +138,12 @@ async def _refusal(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
         if target.etag not in (None, "*"):
             call.require("s3:GetObject", target.key)  # a refusal reveals the object's etag
     except AmberioError as error:
-        return _not_deleted(target, error)
+        return not_deleted(target, error)
     return None
 
 
-def _not_deleted(target: DeleteTarget, error: Exception) -> NotDeleted:
+def not_deleted(target: DeleteTarget, error: Exception) -> NotDeleted:
+    """The entry for a member of a batch that has failed."""
     if not isinstance(error, AmberioError):
         log.error("a key in a batch delete failed", key=target.key, exc_info=error)
     failure = error_response(error)

@@ -96,5 +96,5 @@ def check_requested(call: S3Call, now_ms: int) -> None:
 
 
 def _check_enabled(call: S3Call) -> None:
-    if call.found.documents.object_lock is None:
+    if call.found.documents.object_lock is None and not call.found.is_shared:
         raise InvalidRequest("Bucket is missing Object Lock Configuration")

@@ -125,7 +125,7 @@ async def copy_part(call: S3Call) -> Response:
     upload = await _upload(call)
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
     _, source = await objects.source_of(call)
-    body = _copied(call, source, kind.algorithm)
+    body = copied_range(call, source, kind.algorithm)
     stored, modified_ms = await _store(call, number, body)
     copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
     return xml_response(copied, encryption_headers(call, call.data_key) + versions.headers_of_source(source.head))
@@ -156,7 +156,8 @@ async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, 
     return stored, written.updated_at_ms
 
 
-def _copied(call: S3Call, source: Content, algorithm: Algorithm | None) -> CheckedBody:
+def copied_range(call: S3Call, source: Content, algorithm: Algorithm | None) -> CheckedBody:
+    """The bytes that UploadPartCopy asks for. Raises InvalidArgument, InvalidRange, EntityTooLarge."""
     head = source.head
     span: tuple[int, int] = (0, head.size_bytes)
     if (header := call.headers.get("x-amz-copy-source-range")) is not None:

@@ -27,7 +27,7 @@ async def for_write(call: S3Call) -> S3Call:
         return call
     if method.mode == "customer" and "SSE-C" in (rule or EncryptionRule()).blocked:
         raise AccessDenied("This bucket has blocked upload requests that specify SSE-C.")
-    return replace(call, data_key=await call.buckets.encryption.new_key(method, _customer_key(call, sse.CUSTOMER)))
+    return replace(call, data_key=await call.buckets.encryption.new_key(method, given_key(call, sse.CUSTOMER)))
 
 
 async def for_part(call: S3Call, upload: Head) -> S3Call:
@@ -49,7 +49,7 @@ async def check_if_given(call: S3Call, upload: Head) -> None:
 
 async def of(call: S3Call, head: Head, names: tuple[str, ...] = sse.CUSTOMER) -> DataKey | None:
     """The data key of a version or an upload, if it is encrypted. A client's key is in the headers `names`."""
-    envelope, customer_key = envelope_of(head.attributes), _customer_key(call, names)
+    envelope, customer_key = envelope_of(head.attributes), given_key(call, names)
     if customer_key is not None and (envelope is None or envelope.method.mode != "customer"):
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
     return None if envelope is None else await call.buckets.encryption.open(envelope, customer_key)
@@ -72,7 +72,8 @@ async def completed(call: S3Call, attributes: Attributes, parts: Iterable[tuple[
     return (*others, *await call.buckets.encryption.attributes(envelope, parts))
 
 
-def _customer_key(call: S3Call, names: tuple[str, ...]) -> bytes | None:
+def given_key(call: S3Call, names: tuple[str, ...]) -> bytes | None:
+    """The SSE-C key in these headers, if any. Raises InvalidArgument."""
     key = sse.customer_key(call.headers, names)
     if key is not None and not (call.request.is_tls or call.backend.settings.customer_keys_without_tls):
         raise InvalidArgument(

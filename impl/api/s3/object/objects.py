@@ -9,7 +9,7 @@ from impl.access.authorizer import NEW_OBJECT
 from impl.access.names import action_on
 from impl.api.http import conditions
 from impl.api.http.exchange import HeaderPairs, Response
-from impl.api.s3 import policy_parameters, versions
+from impl.api.s3 import cached, policy_parameters, versions
 from impl.api.s3.call import S3Call, http_time, number_argument, once_written, refusal_of_condition, xml_response
 from impl.api.s3.object import object_keys, state_headers
 from impl.api.s3.object.object_keys import covering_encryption, encryption_headers, revealed
@@ -135,24 +135,12 @@ async def get(call: S3Call) -> Response:
     about += versions.headers_of_head(call.found, head)
     if (key := await object_keys.of(call, head)) is not None:
         head, about = revealed(head, key), about + encryption_headers(call, key)
-    verdict = conditions.evaluate_read(
-        head,
-        headers.get("if-match"),
-        headers.get("if-none-match"),
-        headers.get("if-modified-since"),
-        headers.get("if-unmodified-since"),
-    )
-    if verdict == "not_modified":
+    if not is_modified(call, head):
         return Response(304, about)
-    if verdict == "failed":
-        condition = "If-Match" if "if-match" in headers else "If-Unmodified-Since"
-        raise PreconditionFailed(Condition=condition)
     part, parts = _part(call, head)
-    span = part
-    if "range" in headers and conditions.range_applies(head, headers.get("if-range")):
-        if part is not None:
-            raise InvalidRequest("Cannot specify both Range header and partNumber query parameter")
-        span = _range(headers["range"], head)
+    if part is not None and _has_range(call, head):
+        raise InvalidRequest("Cannot specify both Range header and partNumber query parameter")
+    span = part or requested_range(call, head)
     start, end = span or (0, head.size_bytes)
     content_headers = {"Content-Type": head.content_type, "Accept-Ranges": "bytes"}
     is_checksum_wanted = headers.get("x-amz-checksum-mode", "").upper() == "ENABLED" and span in (
@@ -161,17 +149,42 @@ async def get(call: S3Call) -> Response:
     )
     for name, value in metadata.header_pairs(head.attributes, is_checksum_wanted):
         if name != metadata.TAGGING_COUNT or _may_read_tags(call, head):
-            content_headers[_titled(name)] = value if call.request.is_grpc else metadata.http_value(name, value)
-    for argument, value in call.arguments.items():
-        if argument in _OVERRIDES:
-            content_headers[_OVERRIDES[argument]] = metadata.header_text(value)
-    content_headers |= state_headers.of_read(call, head)
+            content_headers[titled(name)] = value if call.request.is_grpc else metadata.http_value(name, value)
+    content_headers |= overridden(call) | state_headers.of_read(call, head)
     if parts:
         content_headers["x-amz-mp-parts-count"] = str(parts)
         content_headers.update(_checksum_of_part(call, head))
     if span is not None and start < end:  # no range can describe an empty part
         content_headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
     return await _content(call, head, key, (*about, *content_headers.items()), span)
+
+
+def is_modified(call: S3Call, head: Head) -> bool:
+    """False if the conditions of a read ask for 304. Raises PreconditionFailed."""
+    headers = call.headers
+    verdict = conditions.evaluate_read(
+        head,
+        headers.get("if-match"),
+        headers.get("if-none-match"),
+        headers.get("if-modified-since"),
+        headers.get("if-unmodified-since"),
+    )
+    if verdict == "failed":
+        condition = "If-Match" if "if-match" in headers else "If-Unmodified-Since"
+        raise PreconditionFailed(Condition=condition)
+    return verdict != "not_modified"
+
+
+def requested_range(call: S3Call, head: Head) -> ByteRange | None:
+    """The bytes that a read asks for; None for all. Raises InvalidRange."""
+    return _range(call.headers["range"], head) if _has_range(call, head) else None
+
+
+def overridden(call: S3Call) -> dict[str, str]:
+    """The headers of the response that a read chooses itself."""
+    return {
+        _OVERRIDES[name]: metadata.header_text(value) for name, value in call.arguments.items() if name in _OVERRIDES
+    }
 
 
 async def requested_version(call: S3Call) -> Head:
@@ -202,6 +215,10 @@ async def _content(
 async def source_of(call: S3Call) -> tuple[CopySource, Content]:
     """The source of a copy as it is now. Raises NoSuchKey, NoSuchVersion, InvalidRequest, PreconditionFailed."""
     source = copy_source(call.headers["x-amz-copy-source"])
+    if call.source is not None and call.source.bucket.is_shared:
+        content = await cached.content_of(call, call.source.bucket, source.key, source.version_id)
+        _check_source(call, content.head)
+        return source, content
     version = None if source.version_id is None else versions.read(source.version_id)
     path = object_path(source.bucket, source.key)
     try:
@@ -211,19 +228,21 @@ async def source_of(call: S3Call) -> tuple[CopySource, Content]:
         raise InvalidRequest(
             "The source of a copy request may not specifically refer to a delete marker by version id."
         ) from None
-    prefix = "x-amz-copy-source-if-"
-    values = [call.headers.get(prefix + name) for name in ("match", "none-match", "modified-since", "unmodified-since")]
-    if conditions.evaluate_read(head, *values) != "serve":
-        raise PreconditionFailed(Condition=next(name for name in call.headers if name.startswith(prefix)))
+    _check_source(call, head)
     key = await object_keys.of(call, head, sse.SOURCE)
     return source, Content(call.node, path, revealed(head, key), key)
 
 
+def _check_source(call: S3Call, head: Head) -> None:
+    prefix = "x-amz-copy-source-if-"
+    values = [call.headers.get(prefix + name) for name in ("match", "none-match", "modified-since", "unmodified-since")]
+    if conditions.evaluate_read(head, *values) != "serve":
+        raise PreconditionFailed(Condition=next(name for name in call.headers if name.startswith(prefix)))
+
+
 async def copy(call: S3Call) -> Response:
     """CopyObject."""
-    directive = call.headers.get("x-amz-metadata-directive", "COPY").upper()
-    if directive not in ("COPY", "REPLACE"):
-        raise InvalidArgument("Unknown metadata directive.", ArgumentName="x-amz-metadata-directive")
+    directive = _directive(call)
     condition = write_condition(call)
     source, content = await source_of(call)
     head, call = content.head, await object_keys.for_write(call)
@@ -238,18 +257,7 @@ async def copy(call: S3Call) -> Response:
         raise InvalidRequest(
             f"The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
         )
-    if directive == "REPLACE":
-        attributes, content_type = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers)
-    else:
-        own = {name: call.headers[name] for name in _NOT_COPIED if name in call.headers}
-        kept = metadata.without_checksum(head.attributes)
-        attributes = (*(pair for pair in kept if pair[0] not in _NOT_COPIED), *metadata.of_request(own))
-        content_type = head.content_type
-        attributes = (*attributes, *metadata.of_acl(call.acl))
-    tags = metadata.tags_of_copy(call.headers, head.attributes)
-    if tags and metadata.takes_tags(call.headers):
-        _check_may_copy_tags(call, source, head)
-    attributes = metadata.with_tags(attributes, tags)
+    content_type, attributes = metadata_of_copy(call, source, head)
     stored, checksum = await _stored_copy(call, content)
     attributes = (*attributes, *metadata.of_checksum(checksum))
     # recognise a retry by the request, not by its result: the source may have changed between two attempts
@@ -272,6 +280,29 @@ async def copy(call: S3Call) -> Response:
         CopyObjectResult(written.updated_at_ms, written.etag or "", checksum.type if checksum else None, checksum),
         about,
     )
+
+
+def metadata_of_copy(call: S3Call, source: CopySource, head: Head) -> tuple[str, Attributes]:
+    """The content type and attributes of a copy of `head`, without a checksum. Raises AccessDenied for its tags."""
+    if _directive(call) == "REPLACE":
+        attributes, content_type = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers)
+    else:
+        own = {name: call.headers[name] for name in _NOT_COPIED if name in call.headers}
+        kept = metadata.without_checksum(head.attributes)
+        attributes = (*(pair for pair in kept if pair[0] not in _NOT_COPIED), *metadata.of_request(own))
+        content_type = head.content_type
+        attributes = (*attributes, *metadata.of_acl(call.acl))
+    tags = metadata.tags_of_copy(call.headers, head.attributes)
+    if tags and metadata.takes_tags(call.headers):
+        check_may_copy_tags(call, source, head.attributes)
+    return content_type, metadata.with_tags(attributes, tags)
+
+
+def _directive(call: S3Call) -> str:
+    directive = call.headers.get("x-amz-metadata-directive", "COPY").upper()
+    if directive not in ("COPY", "REPLACE"):
+        raise InvalidArgument("Unknown metadata directive.", ArgumentName="x-amz-metadata-directive")
+    return directive
 
 
 async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum | None]:
@@ -324,12 +355,12 @@ def _may_read_tags(call: S3Call, head: Head) -> bool:
     return call.authorizer.may_all or bool(call.authorizer.decide(action, call.key, version_id, stored=stored))
 
 
-def _check_may_copy_tags(call: S3Call, source: CopySource, head: Head) -> None:
+def check_may_copy_tags(call: S3Call, source: CopySource, attributes: Attributes) -> None:
     """Raises AccessDenied unless the requester may read the tags of the source and tag the copy."""
     assert call.authorizer is not None and call.source is not None
     action = action_on("s3:GetObjectTagging", source.version_id)
-    call.source.require(action, source.key, source.version_id, stored=metadata.for_access(head.attributes))
-    call.authorizer.add_parameters(policy_parameters.of_object_tags(metadata.tags_of(head.attributes)))
+    call.source.require(action, source.key, source.version_id, stored=metadata.for_access(attributes))
+    call.authorizer.add_parameters(policy_parameters.of_object_tags(metadata.tags_of(attributes)))
     for action in ("s3:PutObject", "s3:PutObjectTagging"):
         call.authorizer.require(action, call.key, stored=NEW_OBJECT)
 
@@ -349,6 +380,10 @@ def refuse(key: str, condition: Condition, written: Written) -> None:
     if condition.kind in ("etag_is", "exists") and (written.deleted or written.generation == 0):
         raise NoSuchKey(Key=key)
     raise PreconditionFailed(Condition=refusal_of_condition(condition))
+
+
+def _has_range(call: S3Call, head: Head) -> bool:
+    return "range" in call.headers and conditions.range_applies(head, call.headers.get("if-range"))
 
 
 def _range(header: str, head: Head) -> ByteRange | None:
@@ -383,6 +418,6 @@ def _checksum_of_part(call: S3Call, head: Head) -> HeaderPairs:
     return metadata.of_checksum(upload_checksums.parts_in(head.attributes).get(int(call.arguments["partNumber"])))
 
 
-def _titled(name: str) -> str:
+def titled(name: str) -> str:
     """`content-encoding` as `Content-Encoding`; names that start with `x-amz-` stay as they are."""
-    return name if name.startswith("x-amz-") else name.title()
+    return name if name.startswith("x-amz-") else "ETag" if name == "etag" else name.title()

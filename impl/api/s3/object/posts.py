@@ -29,10 +29,11 @@ async def post(call: S3Call) -> Response:
     written = await objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
     about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
     about += state_headers.of_write(call, stored.size_bytes, attributes)
-    return _response(call, written.etag or "", about + metadata.of_checksum(body.checksum))
+    return response(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 
 
-def _response(call: S3Call, etag: str, about: HeaderPairs) -> Response:
+def response(call: S3Call, etag: str, about: HeaderPairs) -> Response:
+    """The response that the form asks for."""
     assert call.form is not None
     fields = call.form.form.fields
     quoted = ("ETag", f'"{etag}"')

@@ -26,16 +26,26 @@ _STRING: Final = 7
 
 
 async def select(call: S3Call) -> Response:
-    """The response begins when the query has ended, so every error has its own status."""
+    """SelectObjectContent."""
     head = await objects.requested_version(call)  # first: its ACL may deny the request
+    request = await read_request(call)
+    return await query(call, request, Content(call.node, call.path, head, await object_keys.of(call, head)))
+
+
+async def read_request(call: S3Call) -> SelectObjectContentRequest:
+    """The request's body. Raises MalformedXML, NotImplementedByS3."""
     request = await call.read(SelectObjectContentRequest)
     for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
         if find_spec(module) is None:
             raise NotImplementedByS3(f"This server has no {module}: pip install 'amberio[select]'")
-    content = Content(call.node, call.path, head, await object_keys.of(call, head))
+    return request
+
+
+async def query(call: S3Call, request: SelectObjectContentRequest, content: Content) -> Response:
+    """The response begins when the query has ended, so every error has its own status."""
     try:
         ending, records = await call.backend.workers.run(
-            partial(run_in_worker, SelectJob(request, head.size_bytes)), content
+            partial(run_in_worker, SelectJob(request, content.head.size_bytes)), content
         )
     except JobLimitExceeded as error:
         raise InvalidQuery(f"The query is too large: {error}, for example with ScanRange.") from None

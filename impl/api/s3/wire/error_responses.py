@@ -47,6 +47,8 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     # no client retries a 507 by itself, nor should it: only an operator can free space
     node.DiskFull: ErrorCode("InsufficientStorage", 507),
     node.DiskFailed: ErrorCode("ServiceUnavailable", 503),
+    node.OriginUnavailable: ErrorCode("ServiceUnavailable", 503),
+    node.AttachmentConflict: ErrorCode("InvalidBucketState", 409),
     node.ArchiveUnavailable: ErrorCode("ServiceUnavailable", 503),
     node.ArchiveThrottled: ErrorCode("SlowDown", 503),
     node.ArchiveChanged: ErrorCode("OperationAborted", 409),

@@ -168,7 +168,7 @@ class Inside:
     def beyond_bounds(self) -> Iterator[str]:
         """What is wrong with its memory accounting for bodies, which must be right at all times."""
         uploads = self.running.node._uploads
-        for budget in (uploads._write_budget, uploads._read_budget):
+        for budget in (uploads._write_budget, uploads.read_budget):
             sizes = [loan.size_bytes for loan in budget._loans]
             if budget.held_bytes != sum(sizes) or budget.held_bytes > max((budget._bytes_max, *sizes)):
                 yield f"lends more or less memory for {budget._what} than it counts, or than it has"
@@ -185,7 +185,7 @@ class Inside:
         held = self.running.in_use()
         node = self.running.node
         held["changes of leased paths"] = len(node._coordinator._pinning._grants._changes)
-        held["recalls of memory"] = node._uploads._write_budget._is_recalling + node._uploads._read_budget._is_recalling
+        held["recalls of memory"] = node._uploads._write_budget._is_recalling + node._uploads.read_budget._is_recalling
         held["registers to recover"] = len(self.running.recoverer._lost)
         held["fetches from the archive"] = len(self.running.tiering._fetcher._fetching)
         archives = [cast(RemoteArchive, tier.archive) for tier in self.running.tiering.resolver.tiers()]

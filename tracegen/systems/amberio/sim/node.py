@@ -27,6 +27,7 @@ from impl.config.tiers import ArchiveSettings
 from impl.errors import AmberioError, PeerError
 from impl.node.environment import NodeEnvironment, OpenLogTier
 from impl.node.startup.bootstrap import Uninitialised
+from impl.origin.transport import Transport, TransportError
 from impl.server.configuration import NodeConfig, SharedConfig
 from impl.server.process import Reloads, StopSignals
 from impl.server.server import Environment, Server, start_server
@@ -143,6 +144,7 @@ class SimNode:
         self.access_keys = KEYS
         self.client_ip = ""
         self.delivery_client: DeliveryClient = _NoTargets()
+        self.open_transport: Callable[[], Awaitable[Transport]] = _no_origins
         self.log_tier: OpenLogTier = _not_simulated
         """Opens its log tier, if its settings have one."""
         self.directory: Callable[[str, bool], ArchiveBucket] | None = None
@@ -320,6 +322,7 @@ class SimNode:
             space_at=self._spaces.__getitem__,
             lock=lambda _: self._lock,
             open_archive=self._open_archive,
+            open_transport=lambda: self.open_transport(),
             open_log_tier=self.log_tier,
             is_new=is_new,
         )
@@ -501,6 +504,10 @@ class SimNode:
         )
         routes = server.routes if self.is_guarded else (*server.services.native.routes(), *server.routes)
         return Router(routes, frontend, render_error=server.services.s3.render_http_error)
+
+
+async def _no_origins() -> Transport:
+    raise TransportError("this simulation has no origins", was_sent=False)
 
 
 async def _not_simulated(*arguments: object, **named: object) -> NoReturn:

@@ -70,6 +70,11 @@ SMALL: Final[Mapping[str, tuple[int, ...]]] = {
     "checksum_parts_max": _PAGE,
     "shard_lookups_max": (0, 1),
     "eviction_failures_max": (8,),
+    "cache_page_bytes": (4096,),
+    "cache_block_pages": _PAGE,
+    "cache_read_ahead_blocks": _CONCURRENCY,
+    "cache_memory_bytes": (1, 5000),
+    "cache_generations_max": _CONCURRENCY,
     "receiver_wait_s": (0,),
     "scrub_checkpoint_s": (1,),
 }

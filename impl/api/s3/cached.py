@@ -1,0 +1,87 @@
+"""How S3 requests reach the objects of a bucket in shared mode, as their target or as the source of a copy."""
+
+from collections.abc import AsyncGenerator, Mapping
+from typing import Final, NamedTuple
+
+from impl.api.http.conditions import http_date_s
+from impl.api.s3 import versions
+from impl.api.s3.call import S3Call
+from impl.api.s3.wire import metadata
+from impl.config.tiers import KEY_BYTES_MAX
+from impl.errors import KeyTooLong
+from impl.model import Attributes, Head
+from impl.node.cache.calls import Found
+from impl.node.cache.shared import SharedBucket
+from impl.origin.definition import Origin
+from impl.origin.requests import OriginRequest, parse
+from impl.protocol.cache import Description
+from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OriginRefusal
+from impl.services.encryption.streams import Content
+from impl.services.objects.versions import NULL
+from impl.services.rules.bucket import Bucket, Tag, object_path
+
+COPIED: Final = ("cache-control", "content-", "expires", "x-amz-meta-")
+
+
+def shared_bucket(call: S3Call, bucket: Bucket | None = None) -> SharedBucket:
+    """The request's bucket, or another one, which must be shared."""
+    bucket = bucket or call.found
+    assert bucket.origin is not None
+    return call.backend.cache.shared(bucket.name, bucket.origin)
+
+
+def check_key(origin: Origin, key: str) -> None:
+    """Raises KeyTooLong; or InvalidArgument if the origin might take it for a key that policies have not seen."""
+    if (excess := len((origin.location.prefix + key).encode()) - KEY_BYTES_MAX) > 0:
+        raise KeyTooLong(f"with the prefix of the bucket's origin, the key is too long by {excess} bytes")
+    segments = key.replace("\\", "/").split("/")
+    if "." in segments or ".." in segments or (origin.merges_slashes and "" in segments[:-1]):
+        raise InvalidArgument(
+            f"The origin could take {key[:200]!r} for another key; use one without empty, '.' or '..' segments."
+        )
+
+
+def head_of(description: Description, attributes: Attributes = ()) -> Head:
+    """An object of the origin in the form that conditions and ranges are evaluated on."""
+    headers = dict(description.headers)
+    modified_ms = 1000 * (http_date_s(headers.get("last-modified", "")) or 0)
+    content_type = headers.get("content-type", metadata.CONTENT_TYPE_DEFAULT)
+    return Head(0, False, description.etag, description.size_bytes, content_type, modified_ms, None, (), (), attributes)
+
+
+async def content_of(call: S3Call, bucket: Bucket, key: str, version_id: str | None) -> Content:
+    """The current version of an object, for this node to process. Raises NoSuchKey, and what `SharedBucket` does."""
+    shared = shared_bucket(call, bucket)
+    check_key(shared.origin, key)
+    found = await shared.lookup(key, None, shared.origin.ttl_s)
+    headers = dict(found.description.headers)
+    if version_id not in (None, headers.get(versions.ID, NULL)):
+        raise NotImplementedByS3("Older versions at an origin can only be read, or copied within that origin.")
+    if found.description.etag is None:
+        raise NoSuchKey(Key=key)
+    kept = tuple(pair for pair in headers.items() if pair[0].startswith(COPIED) and pair[0] != "content-type")
+    if "x-amz-copy-source" in call.headers and "uploadId" not in call.arguments and metadata.takes_tags(call.headers):
+        kept = metadata.with_tags(kept, await tags_of(shared, key, {}))
+    return Content(_Reader(shared, key, found), object_path(bucket.name, key), head_of(found.description, kept), None)
+
+
+async def tags_of(shared: SharedBucket, key: str, query: Mapping[str, str]) -> tuple[Tag, ...]:
+    """The tags of an object, from the origin; none if that has no tags, or does not show them to the cache."""
+    try:
+        _, document = await shared.call(OriginRequest("GET", key, {"tagging": "", **query}))
+    except OriginRefusal as refusal:
+        if refusal.status not in (403, 501):
+            raise
+        return ()
+    return tuple(Tag(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in parse(document).iter("Tag"))
+
+
+class _Reader(NamedTuple):
+    shared: SharedBucket
+    key: str
+    found: Found
+
+    def body(self, path: str, head: Head, start: int, end: int) -> AsyncGenerator[bytes, None]:
+        self.shared.traffic.reads += 1
+        self.shared.traffic.read_bytes += end - start
+        return self.shared.read(self.key, self.found, start, end)

@@ -1,0 +1,83 @@
+"""Streams a client's body to the origin while it arrives.
+
+The last bytes are held back until the body has passed its digests and signatures, so the origin never stores one that
+has not. A checksum that the client sends in a trailer goes on in a trailer.
+"""
+
+from base64 import b64encode
+from collections.abc import AsyncIterator
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.api.s3.wire.bodies import CheckedBody
+from impl.api.s3.wire.checksums import Digests
+from impl.node.interface import BodySource
+from impl.origin.requests import PAYLOAD_HASH, OriginRequest
+from impl.request_scope import reserve
+
+CHUNK_BYTES: Final = 256 * 1024
+"""A body up to this size is sent whole, with its digests in the headers."""
+
+
+class OutgoingBody:
+    """`kept` is the start of what was sent, up to `kept_bytes_max`. A body of unknown size needs a `spool` of it."""
+
+    def __init__(self, body: CheckedBody, kept_bytes_max: int = 0, spool: BodySource | None = None) -> None:
+        self._body = body
+        self._source = spool or body
+        self.size_bytes = self._source.size_bytes or 0
+        self._kept_bytes_max = min(kept_bytes_max, self.size_bytes)
+        self.kept = bytearray()
+
+    async def attached_to(self, request: OriginRequest) -> OriginRequest:
+        """The request with this body. Raises Overloaded, and what reading the body does."""
+        await reserve("body", self._kept_bytes_max + 2 * min(CHUNK_BYTES, self.size_bytes))
+        if self.size_bytes <= CHUNK_BYTES:
+            whole = b"".join([chunk async for chunk in self._chunks()])
+            return replace(request, headers={**request.headers, **self._digests()}, body=whole)
+        headers = {**request.headers, **self._digests(), "content-length": str(self.size_bytes)}
+        if (algorithm := self._body.declared.trailer) is None:
+            return replace(request, headers=headers, body=self._chunks())
+        chunks, rest_bytes = divmod(self.size_bytes, CHUNK_BYTES)
+        framing_bytes = chunks * len(f"{CHUNK_BYTES:x}\r\n\r\n") + (rest_bytes and len(f"{rest_bytes:x}\r\n\r\n"))
+        trailer_bytes = len(_trailer(algorithm.header, Digests({algorithm}).checksum(algorithm).value))
+        headers |= {
+            PAYLOAD_HASH: "STREAMING-UNSIGNED-PAYLOAD-TRAILER",
+            "content-encoding": ",".join(filter(None, (headers.get("content-encoding"), "aws-chunked"))),
+            "content-length": str(self.size_bytes + framing_bytes + trailer_bytes),
+            "x-amz-decoded-content-length": str(self.size_bytes),
+            "x-amz-sdk-checksum-algorithm": str(algorithm),
+            "x-amz-trailer": algorithm.header,
+        }
+        return replace(request, headers=headers, body=self._with_trailer())
+
+    def _digests(self) -> dict[str, str]:
+        """Those that are known by now."""
+        body, headers = self._body, {}
+        if md5 := bytes.fromhex(body.md5) or body.declared.md5:
+            headers["content-md5"] = b64encode(md5).decode()
+        if checksum := body.checksum or body.declared.checksum:
+            headers[checksum.algorithm.header] = checksum.value
+            headers["x-amz-sdk-checksum-algorithm"] = str(checksum.algorithm)
+        return headers
+
+    async def _chunks(self) -> AsyncIterator[bytes]:
+        buffer = bytearray()
+        while piece := await self._source.read():
+            self.kept += piece[: self._kept_bytes_max - len(self.kept)]
+            buffer += piece
+            while len(buffer) > CHUNK_BYTES:  # not >=: these may be the last bytes
+                yield bytes(memoryview(buffer)[:CHUNK_BYTES])
+                del buffer[:CHUNK_BYTES]
+        yield bytes(buffer)
+
+    async def _with_trailer(self) -> AsyncIterator[bytes]:
+        async for chunk in self._chunks():
+            yield b"%x\r\n%b\r\n" % (len(chunk), chunk)
+        checksum = self._body.checksums[0]
+        yield _trailer(checksum.algorithm.header, checksum.value)
+
+
+def _trailer(name: str, value: str) -> bytes:
+    return f"0\r\n{name}:{value}\r\n\r\n".encode()

@@ -1,0 +1,89 @@
+"""DeleteObject and DeleteObjects, each with one request to the origin."""
+
+from collections.abc import Sequence
+from xml.etree.ElementTree import Element
+
+from impl.api.http.exchange import Response
+from impl.api.s3 import cached
+from impl.api.s3.cached import shared_bucket
+from impl.api.s3.call import S3Call, xml_response
+from impl.api.s3.object.deletes import not_deleted, refusal_of
+from impl.api.s3.shared.forwarding import headers_of, query_of, require_checked, response_headers
+from impl.api.s3.wire import lock_headers, xml
+from impl.api.s3.wire.requests import Delete, DeleteTarget
+from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
+from impl.errors import AmberioError
+from impl.node.cache.misses import object_headers
+from impl.node.cache.shared import WrittenObject
+from impl.origin.client import OriginResponse
+from impl.origin.requests import OriginRequest, content_md5, parse
+from impl.protocol.cache import Description
+from impl.s3_errors import NotImplementedByS3
+
+
+async def one(call: S3Call) -> Response:
+    """DeleteObject. Removing a version may uncover another, so only a plain delete is known to leave nothing."""
+    shared, request = shared_bucket(call), OriginRequest("DELETE", call.key, query_of(call), headers_of(call))
+    if request.query:
+        response, _ = await shared.change([call.key], request)
+    else:
+        response = await shared.write(request, _absent)
+    return Response(204, response_headers(call, response.headers))
+
+
+async def many(call: S3Call) -> Response:
+    """DeleteObjects. It bypasses governance mode only if the client may do that for all of its keys."""
+    batch = await call.read(Delete)
+    await call.recheck_bucket()
+    refusals = [await refusal_of(call, target) or _unsupported(call, target) for target in batch.objects]
+    allowed = [target for target, refusal in zip(batch.objects, refusals, strict=True) if refusal is None]
+    result = await _delete(call, allowed) if allowed else DeleteResult([], [])
+    return xml_response(DeleteResult([] if batch.quiet else result.deleted, [*filter(None, refusals), *result.error]))
+
+
+async def _delete(call: S3Call, targets: Sequence[DeleteTarget]) -> DeleteResult:
+    shared = shared_bucket(call)
+    prefix = shared.origin.location.prefix
+    document = xml.document_of("Delete", "".join(_element_of(prefix, target) for target in targets))
+    call.request.bypasses = all(call.bypasses_governance(target.key) for target in targets)
+    headers = content_md5(document) | ({lock_headers.BYPASS: "true"} if call.request.bypasses else {})
+    request = OriginRequest("POST", None, {"delete": ""}, headers, document)
+    root = parse((await shared.change([target.key for target in targets], request))[1])
+
+    def named(entry: Element) -> tuple[str, str | None]:
+        return entry.findtext("Key", "").removeprefix(prefix), entry.findtext("VersionId") or None
+
+    deleted = [
+        DeletedEntry(
+            *named(each), each.findtext("DeleteMarker") == "true" or None, each.findtext("DeleteMarkerVersionId")
+        )
+        for each in root.findall("Deleted")
+    ]
+    codes = [(each, each.findtext("Code", "")) for each in root.findall("Error")]
+    return DeleteResult(
+        deleted, [NotDeleted(*named(each), code, f"The origin answers {code}.") for each, code in codes]
+    )
+
+
+def _unsupported(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
+    origin = shared_bucket(call).origin
+    try:
+        cached.check_key(origin, target.key)
+        if target.etag is not None:
+            require_checked(origin, "DeleteObjects If-Match")
+        if target.size_bytes is not None or target.modified_at_s is not None:
+            raise NotImplementedByS3("In a shared bucket, the only condition of a delete is the ETag.")
+    except AmberioError as error:
+        return not_deleted(target, error)
+    return None
+
+
+def _element_of(prefix: str, target: DeleteTarget) -> str:
+    etag = target.etag if target.etag in (None, "*") else f'"{target.etag}"'
+    fields = (("Key", prefix + target.key), ("VersionId", target.version_id), ("ETag", etag))
+    return f"<Object>{''.join(xml.element(*field) for field in fields if field[1] is not None)}</Object>"
+
+
+def _absent(response: OriginResponse) -> WrittenObject:
+    marker = tuple(pair for pair in object_headers(response.headers) if pair[0].startswith("x-amz-"))
+    return WrittenObject(Description(None, 0, marker))

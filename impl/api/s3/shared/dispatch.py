@@ -1,0 +1,117 @@
+"""Which operations a shared bucket serves itself, and what is checked for all of them.
+
+Operations without a row here concern the bucket's own configuration, such as its policy, and are served as usual.
+"""
+
+from functools import partial
+from typing import Final
+
+from impl.access.acl import PRIVATE
+from impl.api.http.exchange import Response
+from impl.api.s3 import cached
+from impl.api.s3.cached import shared_bucket
+from impl.api.s3.call import Handle, S3Call, owner_of, xml_response
+from impl.api.s3.object import object_keys, objects, select
+from impl.api.s3.shared import deletes, lists, reads, writes
+from impl.api.s3.shared.forwarding import headers_of, passed_on, query_of, require_checked
+from impl.api.s3.wire import acls, sse
+from impl.origin.requests import OriginRequest, content_md5
+from impl.s3_errors import AccessControlListNotSupported, AccessDenied, NotImplementedByS3
+
+_NO_ACLS: Final = "Objects in a shared bucket have no ACLs; use a bucket policy."
+_OWNERS_ONLY: Final = ("private", "bucket-owner-full-control")
+_UNPROBED: Final = ("x-amz-if-match-size", "x-amz-if-match-last-modified-time", "x-amz-if-match-initiated-time")
+"""Conditions that most stores ignore."""
+
+
+async def serve(operation: str, call: S3Call) -> Response:
+    """Serve one of HANDLERS."""
+    origin = shared_bucket(call).origin
+    if call.target.key is not None:
+        cached.check_key(origin, call.key)
+    for names in (sse.CUSTOMER, sse.SOURCE):
+        object_keys.given_key(call, names)
+    if call.request.method not in ("GET", "HEAD") and operation != "SelectObjectContent":
+        if origin.is_read_only:
+            raise AccessDenied("Access Denied: this bucket is attached to its origin read-only.")
+        if not call.headers.keys().isdisjoint(acls.HEADERS) and call.headers.get("x-amz-acl") not in _OWNERS_ONLY:
+            raise AccessControlListNotSupported(_NO_ACLS)
+        objects.write_condition(call)
+        for header in ("If-Match", "If-None-Match"):
+            if header.lower() in call.headers:
+                require_checked(origin, f"{operation} {header}")
+        if unprobed := [name for name in _UNPROBED if name in call.headers]:
+            raise NotImplementedByS3(f"A shared bucket does not offer {unprobed[0]}; nothing was done.")
+    return await HANDLERS[operation](call)
+
+
+async def _pass_on(sub_resource: str, call: S3Call) -> Response:
+    """For what neither changes an object nor shows which one is current."""
+    request = OriginRequest(call.request.method, call.target.key, query_of(call, sub_resource), headers_of(call))
+    return passed_on(call, await shared_bucket(call).call(request))
+
+
+async def _show(sub_resource: str, call: S3Call) -> Response:
+    """For what shows an object's properties."""
+    response = await shared_bucket(call).bypass(
+        OriginRequest("GET", call.key, query_of(call, sub_resource), headers_of(call))
+    )
+    return passed_on(call, (response, await response.read_all()))
+
+
+async def _amend(sub_resource: str, call: S3Call) -> Response:
+    """For what changes them."""
+    document = await call.document(required=False)
+    await call.recheck_bucket()
+    headers = headers_of(call) | (content_md5(document) if document else {})
+    request = OriginRequest(call.request.method, call.key, query_of(call, sub_resource), headers, document)
+    return passed_on(call, await shared_bucket(call).change([call.key], request))
+
+
+async def _select(call: S3Call) -> Response:
+    content = await cached.content_of(call, call.found, call.key, call.arguments.get("versionId"))
+    return await select.query(call, await select.read_request(call), content)
+
+
+async def _get_acl(call: S3Call) -> Response:
+    (await shared_bucket(call).bypass(OriginRequest("HEAD", call.key, query_of(call)))).close()
+    return xml_response(acls.policy_of(owner_of(call.found.owner), PRIVATE))
+
+
+async def _put_acl(call: S3Call) -> Response:
+    raise AccessControlListNotSupported(_NO_ACLS)
+
+
+HANDLERS: Final[dict[str, Handle]] = {
+    "GetObject": reads.get,
+    "HeadObject": reads.get,
+    "SelectObjectContent": _select,
+    "PutObject": writes.put,
+    "PostObject": writes.post,
+    "CopyObject": writes.copy,
+    "DeleteObject": deletes.one,
+    "DeleteObjects": deletes.many,
+    "ListObjects": partial(lists.page, ""),
+    "ListObjectsV2": partial(lists.page, ""),
+    "ListObjectVersions": partial(lists.page, "versions"),
+    "ListMultipartUploads": partial(lists.page, "uploads"),
+    "CreateMultipartUpload": partial(_pass_on, "uploads"),
+    "UploadPart": writes.upload_part,
+    "UploadPartCopy": writes.copy_part,
+    "CompleteMultipartUpload": writes.complete,
+    "AbortMultipartUpload": partial(_pass_on, ""),
+    "ListParts": partial(_pass_on, ""),
+    "GetObjectAttributes": partial(_show, "attributes"),
+    "GetObjectTagging": partial(_show, "tagging"),
+    "PutObjectTagging": partial(_amend, "tagging"),
+    "DeleteObjectTagging": partial(_amend, "tagging"),
+    "GetObjectRetention": partial(_show, "retention"),
+    "PutObjectRetention": partial(_amend, "retention"),
+    "GetObjectLegalHold": partial(_show, "legal-hold"),
+    "PutObjectLegalHold": partial(_amend, "legal-hold"),
+    "RestoreObject": partial(_amend, "restore"),
+    "GetObjectAcl": _get_acl,
+    "PutObjectAcl": _put_acl,
+    "GetBucketVersioning": partial(_pass_on, "versioning"),
+    "GetObjectLockConfiguration": partial(_pass_on, "object-lock"),
+}

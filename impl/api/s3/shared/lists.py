@@ -1,0 +1,59 @@
+"""Lists of objects, versions and uploads. They are the origin's, and never cached, so they show every write at once."""
+
+from functools import partial
+from typing import Final
+from urllib.parse import quote, unquote_plus
+
+from impl.api.http.exchange import Response
+from impl.api.s3 import cached
+from impl.api.s3.call import S3Call, xml_response
+from impl.api.s3.shared.forwarding import query_of, rendered
+from impl.origin.requests import OriginRequest, parse
+from impl.request_scope import parsed
+
+_MARKERS: Final = ("marker", "start-after", "key-marker")
+_KEYS: Final = ("Key", "Prefix", "Marker", "NextMarker", "StartAfter", "KeyMarker", "NextKeyMarker")
+_ITEMS: Final = ("Contents", "CommonPrefixes", "Version", "DeleteMarker", "Upload")
+
+
+async def page(sub_resource: str, call: S3Call) -> Response:
+    """Entries that the page contradicts are invalidated first: a client that has seen an object listed can read it."""
+    shared, query = cached.shared_bucket(call), query_of(call, sub_resource)
+    prefix, wanted = shared.origin.location.prefix, query.get("prefix", "")
+    cached.check_key(shared.origin, wanted[: wanted.rfind("/") + 1])
+    query |= {name: prefix + query[name] for name in _MARKERS if query.get(name)} | {"prefix": prefix + wanted}
+    if not sub_resource and "list-type" in call.arguments:
+        query["list-type"] = call.arguments["list-type"]
+    elif prefix and not wanted and (not sub_resource or query.get("version-id-marker")):
+        # after a page of only the prefix's folder object, the client's marker is empty
+        marker = "key-marker" if sub_resource else "marker"
+        query[marker] = query.get(marker) or prefix
+    _, document = await shared.call(OriginRequest("GET", None, query))
+    ours, etags = await parsed(document, partial(_translated, call, prefix, wanted))
+    await shared.observed(etags)
+    return xml_response(ours)
+
+
+def _translated(call: S3Call, prefix: str, wanted: str, document: bytes) -> tuple[bytes, dict[str, str | None]]:
+    """The page without the origin's prefix, and the ETag of each current version in it; None for a delete marker."""
+    root = parse(document)
+    is_encoded = root.findtext("EncodingType") == "url"
+    decoded = unquote_plus if is_encoded else str
+    names = {item: item.findtext("Key", "") or item.findtext("Prefix", "") for item in root if item.tag in _ITEMS}
+    for marker in root.findall("NextMarker") if names and prefix else ():  # some origins send a token instead of a key
+        marker.text = max(names.values(), key=lambda name: decoded(name))
+    etags, left_out = {}, 0
+    for item, name in names.items():
+        key = decoded(name)
+        if key == prefix or not key.startswith(prefix + wanted):  # the prefix's own folder object has no key here
+            root.remove(item)
+            left_out += 1
+        elif item.tag == "Contents" or item.findtext("IsLatest") == "true":
+            etags[key.removeprefix(prefix)] = item.findtext("ETag", "").strip('"') or None
+    for count in root.findall("KeyCount") if left_out else ():
+        count.text = str(sum(child.tag in _ITEMS for child in root))
+    for element in root.iter() if prefix else ():
+        if element.tag in _KEYS and element.text:
+            key = decoded(element.text).removeprefix(prefix)
+            element.text = quote(key) if is_encoded else key
+    return rendered(call, root), etags

@@ -1,0 +1,122 @@
+"""GetObject and HeadObject: from the cache, or passed on for older versions, single parts and SSE-C."""
+
+import re
+from contextlib import suppress
+from typing import Final
+
+from impl.api.http import conditions
+from impl.api.http.exchange import Response
+from impl.api.s3 import versions
+from impl.api.s3.cached import head_of, shared_bucket
+from impl.api.s3.call import S3Call
+from impl.api.s3.object import objects
+from impl.api.s3.shared import forwarding
+from impl.api.s3.wire import sse
+from impl.errors import ReplacedMeanwhile
+from impl.node.cache.calls import Found, Wanted
+from impl.node.cache.misses import CHECKSUM_START
+from impl.node.cache.shared import SharedBucket
+from impl.origin.requests import OriginRequest
+from impl.s3_errors import NoSuchKey, OriginRefusal
+from impl.services.encryption.streams import begun
+
+STATUS: Final = "x-amberio-cache"
+"""Says where the description of the object is from: hit, miss, stale, or bypass."""
+ATTEMPTS_MAX: Final = 2
+"""An object that is replaced so often before its first byte is sent is read past the cache, with a single request."""
+_MAX_AGE: Final = re.compile(r"max-age=([0-9]{1,9})\b")
+
+
+async def get(call: S3Call) -> Response:
+    """Every byte of a response is of the version that its ETag names; if that is gone midway, the connection breaks."""
+    shared, query = shared_bucket(call), forwarding.query_of(call)
+    shared.traffic.reads += 1
+    if "partNumber" not in query and call.headers.keys().isdisjoint(sse.CUSTOMER):
+        for _ in range(ATTEMPTS_MAX):
+            if (found := await _lookup(call, shared)) is None:
+                break
+            with suppress(ReplacedMeanwhile):
+                return await _from_cache(call, shared, found)
+    return await _past_cache(call, shared, query)
+
+
+async def _lookup(call: S3Call, shared: SharedBucket) -> Found | None:
+    """None if the request names a version other than the current one."""
+    needs_checksum = call.request.method == "HEAD" and _wants_checksum(call)
+    if (version := call.arguments.get("versionId")) is not None:
+        with suppress(OriginRefusal):  # it concerns the current version
+            found = await shared.lookup(call.key, None, _max_age_s(call), needs_checksum=needs_checksum)
+            if found.description.etag is not None and (versions.ID, version) in found.description.headers:
+                return found
+        return None
+    found = await shared.lookup(call.key, _wanted(call), _max_age_s(call), needs_checksum=needs_checksum)
+    if found.is_hit and (if_match := call.headers.get("if-match")) is not None:
+        verdict = conditions.evaluate_read(head_of(found.description), if_match, None, None, None)
+        if verdict == "failed":  # the client may know a newer version, from another site
+            return await shared.lookup(call.key, _wanted(call), 0)
+    return found
+
+
+async def _from_cache(call: S3Call, shared: SharedBucket, found: Found) -> Response:
+    description = found.description
+    status = {STATUS: "stale" if found.is_stale else "hit" if found.is_hit else "miss", "Age": f"{found.age_s:.0f}"}
+    shared.traffic.stale_reads += found.is_stale
+    if description.etag is None:
+        raise NoSuchKey(Key=call.key, headers=(*description.headers, (STATUS, status[STATUS])))
+    head = head_of(description)
+    headers = {"ETag": f'"{head.etag}"', **status, **forwarding.shown(call, description.headers)}
+    if not objects.is_modified(call, head):
+        return Response(
+            304, tuple(pair for pair in headers.items() if not pair[0].startswith(("Content-", CHECKSUM_START)))
+        )
+    span = objects.requested_range(call, head)
+    start, stop = span or (0, head.size_bytes)
+    if stop - start < head.size_bytes or not _wants_checksum(call):
+        headers = {name: value for name, value in headers.items() if not name.startswith(CHECKSUM_START)}
+    if span is not None:
+        headers["Content-Range"] = f"bytes {start}-{stop - 1}/{head.size_bytes}"
+    code, pairs = 206 if span else 200, (*(headers | objects.overridden(call)).items(), ("Accept-Ranges", "bytes"))
+    if call.request.method == "HEAD" or start == stop:
+        return Response(code, pairs, b"", stop - start)
+    body = await begun(shared.read(call.key, found, start, stop)) if found.body is None else found.body[start:stop]
+    shared.traffic.read_bytes += stop - start
+    return Response(code, pairs, body, stop - start)
+
+
+async def _past_cache(call: S3Call, shared: SharedBucket, query: dict[str, str]) -> Response:
+    request = OriginRequest(call.request.method, call.key, query, forwarding.headers_of(call))
+    response = await shared.bypass(request)
+    headers = dict(forwarding.response_headers(call, response.headers, of_content=True)) | objects.overridden(call)
+    pairs = (*headers.items(), ("Accept-Ranges", "bytes"), (STATUS, "bypass"))
+    size_bytes = 0 if response.status == 304 else len(response.extent()[0])
+    if request.method == "HEAD" or not size_bytes:
+        response.close()
+        return Response(response.status, pairs, b"", size_bytes)
+    shared.traffic.read_bytes += size_bytes
+    return Response(response.status, pairs, await begun(response.pieces()), size_bytes)
+
+
+def _wanted(call: S3Call) -> Wanted | None:
+    if call.request.method == "HEAD":
+        return None
+    found = conditions.RANGE.fullmatch(call.headers.get("range", "").strip())
+    if found is None or not (found[1] or found[2]):
+        return Wanted()
+    if max(len(found[1]), len(found[2])) > 18:
+        return None
+    if not found[1]:
+        return Wanted(-int(found[2]))
+    start, stop = int(found[1]), int(found[2]) + 1 if found[2] else None
+    return Wanted(start, stop) if stop is None or start < stop else Wanted()
+
+
+def _max_age_s(call: S3Call) -> int | None:
+    """What the request's Cache-Control allows (RFC 9111, section 5.2.1)."""
+    directives = call.headers.get("cache-control", "").lower()
+    if "no-cache" in directives:
+        return 0
+    return int(found[1]) if (found := _MAX_AGE.search(directives)) else None
+
+
+def _wants_checksum(call: S3Call) -> bool:
+    return call.headers.get("x-amz-checksum-mode", "").upper() == "ENABLED"

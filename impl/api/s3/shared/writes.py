@@ -1,0 +1,164 @@
+"""The operations that write or copy bytes to the origin. Conditions are passed on, and decided there."""
+
+from functools import partial
+from typing import Final
+from urllib.parse import quote
+
+from impl.access.condition_keys import REQUESTED_TAG
+from impl.access.names import action_on
+from impl.api.http.exchange import Response
+from impl.api.s3 import cached
+from impl.api.s3.cached import shared_bucket
+from impl.api.s3.call import S3Call, http_time, xml_response
+from impl.api.s3.object import multipart, objects, posts
+from impl.api.s3.shared.bodies import OutgoingBody
+from impl.api.s3.shared.forwarding import as_text, headers_of, passed_on, query_of, response_headers
+from impl.api.s3.wire import metadata, sse
+from impl.api.s3.wire.bodies import CheckedBody
+from impl.api.s3.wire.names import CopySource, copy_source
+from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
+from impl.node.cache.misses import CHECKSUM_START, object_headers
+from impl.node.cache.shared import SharedBucket, WrittenObject
+from impl.origin.client import OriginResponse
+from impl.origin.definition import Origin, StoredKey
+from impl.origin.requests import OriginRequest
+from impl.protocol.cache import Description
+from impl.s3_errors import InvalidArgument
+from impl.services.objects.spool import spooled
+
+_SOURCE: Final = "x-amz-copy-source"
+_OF_COPIES: Final = (_SOURCE, "x-amz-metadata-directive", "x-amz-tagging", "x-amz-checksum-algorithm")
+
+
+async def put(call: S3Call) -> Response:
+    """PutObject."""
+    body = call.body()
+    body.check_size(objects.PUT_BYTES_MAX)
+    response = await _put(call, headers_of(call), body)
+    return Response(200, response_headers(call, response.headers))
+
+
+async def post(call: S3Call) -> Response:
+    """PostObject."""
+    headers = {name: value for name, value in headers_of(call).items() if name != "x-amz-checksum-algorithm"}
+    response = await _put(call, headers, call.body())
+    about = tuple(pair for pair in response_headers(call, response.headers) if pair[0].startswith("x-amz-"))
+    return posts.response(call, response.etag, about)
+
+
+async def upload_part(call: S3Call) -> Response:
+    """UploadPart."""
+    body = call.body()
+    body.check_size(objects.PUT_BYTES_MAX)
+    return Response(200, response_headers(call, (await _put_part(call, headers_of(call), body)).headers))
+
+
+async def complete(call: S3Call) -> Response:
+    """CompleteMultipartUpload, whose checksum headers describe the object."""
+    shared, document = shared_bucket(call), await call.document(is_described=False)
+    checksums = as_text(pair for pair in call.headers.items() if pair[0].startswith(CHECKSUM_START))
+    request = OriginRequest("POST", call.key, query_of(call), headers_of(call) | checksums, document)
+    return passed_on(call, await shared.change([call.key], request))
+
+
+async def copy(call: S3Call) -> Response:
+    """CopyObject: at the origin if that has the source, and otherwise through this node."""
+    shared, headers = shared_bucket(call), headers_of(call)
+    if (source := _source_at_origin(call)) is not None:
+        headers |= {_SOURCE: _named(*source)} | await _permitted_tags(call, *source)
+        return passed_on(call, await shared.change([call.key], OriginRequest("PUT", call.key, {}, headers)))
+    named, content = await objects.source_of(call)
+    content_type, attributes = objects.metadata_of_copy(call, named, content.head)
+    headers = {name: value for name, value in _without_source(headers).items() if not name.startswith(cached.COPIED)}
+    headers |= as_text(pair for pair in attributes if pair[0].startswith((*cached.COPIED, "x-amz-tagging")))
+    body = objects.reading(content, (0, content.head.size_bytes), None)
+    body.check_size(objects.PUT_BYTES_MAX)
+    response = await _put(call, headers | {"content-type": content_type}, body)
+    result = CopyObjectResult(call.buckets.clock.now_ms(), response.etag, None, None)
+    return xml_response(result, response_headers(call, response.headers))
+
+
+async def copy_part(call: S3Call) -> Response:
+    """UploadPartCopy, in the same two ways."""
+    if (source := _source_at_origin(call)) is not None:
+        request = OriginRequest("PUT", call.key, query_of(call), headers_of(call) | {_SOURCE: _named(*source)})
+        return passed_on(call, await shared_bucket(call).call(request))
+    _, content = await objects.source_of(call)
+    response = await _put_part(call, _without_source(headers_of(call)), multipart.copied_range(call, content, None))
+    return xml_response(CopyPartResult(call.buckets.clock.now_ms(), response.etag, None))
+
+
+async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
+    shared, spool = shared_bucket(call), None
+    if body.size_bytes is None:
+        spool = await spooled(body, call.buckets.quotas.spool_directory, lambda _: call.recheck_bucket())
+    is_cached = call.headers.keys().isdisjoint(sse.CUSTOMER)
+    outgoing = OutgoingBody(body, shared.pages.block_bytes if is_cached else 0, spool)
+    headers = {"content-type": metadata.CONTENT_TYPE_DEFAULT} | headers
+    if tags := metadata.tags_of_header(headers.get("x-amz-tagging", "")):
+        described = headers | {metadata.TAGGING_COUNT: str(len(tags))}
+    else:
+        described = headers
+    request = await outgoing.attached_to(OriginRequest("PUT", call.key, {}, headers))
+    if not is_cached:
+        return (await shared.change([call.key], request))[0]
+    return await shared.write(request, partial(_written, call, described, outgoing))
+
+
+async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
+    request = await OutgoingBody(body).attached_to(OriginRequest("PUT", call.key, query_of(call), headers))
+    return (await shared_bucket(call).call(request))[0]
+
+
+def _written(call: S3Call, sent: dict[str, str], body: OutgoingBody, response: OriginResponse) -> WrittenObject:
+    """The object as the origin would describe it. S3 does not say when it was modified; its Date is close to that."""
+    headers = {name: value.encode().decode("latin-1") for name, value in sent.items()}
+    headers |= {name: value for name, value in response.headers.items() if name.startswith("x-amz-")}
+    modified = response.headers.get("last-modified") or response.headers.get("date")
+    headers["last-modified"] = modified or http_time(call.buckets.clock.now_ms())
+    headers.pop(f"{sse.MODE}-context", None)
+    if headers.get("x-amz-storage-class") == "STANDARD":
+        del headers["x-amz-storage-class"]
+    return WrittenObject(Description(response.etag, body.size_bytes, object_headers(headers)), bytes(body.kept))
+
+
+def _source_at_origin(call: S3Call) -> tuple[SharedBucket, CopySource] | None:
+    """The source of a copy, if the target's key can read it at the target's endpoint."""
+    assert call.source is not None
+    if not call.source.bucket.is_shared:
+        return None
+    source = shared_bucket(call, call.source.bucket)
+    if _account_of(source.origin) != _account_of(shared_bucket(call).origin):
+        return None
+    return source, copy_source(call.headers[_SOURCE])
+
+
+def _account_of(origin: Origin) -> object:
+    key = origin.credentials
+    return origin.location.endpoint_url, key.access_key_id if isinstance(key, StoredKey) else key
+
+
+def _named(bucket: SharedBucket, source: CopySource) -> str:
+    cached.check_key(bucket.origin, source.key)
+    if source.version_id is not None and not source.version_id.strip():
+        raise InvalidArgument("The version id of the source cannot be empty.", ArgumentName=_SOURCE)
+    location = bucket.origin.location
+    version = "" if source.version_id is None else f"?versionId={quote(source.version_id, safe='')}"
+    return quote(f"{location.bucket}/{location.prefix}{source.key}") + version
+
+
+async def _permitted_tags(call: S3Call, bucket: SharedBucket, source: CopySource) -> dict[str, str]:
+    """The origin copies tags for anybody. Unless the client may copy any, they are read, checked and sent along."""
+    assert call.authorizer is not None and call.source is not None
+    may_read = call.source.may(action_on("s3:GetObjectTagging", source.version_id), source.key, source.version_id)
+    may_tag = call.may("s3:PutObjectTagging", call.key) and not call.authorizer.tests(REQUESTED_TAG)
+    if not metadata.takes_tags(call.headers) or (may_read and may_tag):
+        return {}
+    version = {} if source.version_id is None else {"versionId": source.version_id}
+    if attributes := metadata.with_tags((), await cached.tags_of(bucket, source.key, version)):
+        objects.check_may_copy_tags(call, source, attributes)
+    return {"x-amz-tagging-directive": "REPLACE", "x-amz-tagging": ""} | dict(attributes)
+
+
+def _without_source(headers: dict[str, str]) -> dict[str, str]:
+    return {name: value for name, value in headers.items() if not name.startswith(_OF_COPIES)}

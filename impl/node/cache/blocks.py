@@ -1,0 +1,160 @@
+"""The blocks that this node caches: serves their pages, and fetches missing ones once for all readers.
+
+Pages are named by the ETag and size of their object, and fetched under that ETag. So they never need invalidating, and
+a response that is made of them never mixes two versions. The readers' side is `pages.py`.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import aclosing
+from itertools import groupby
+from typing import Final
+
+from impl.config.limits import AdvancedSettings
+from impl.errors import AmberioError, OriginUnavailable, Overloaded, ReplacedMeanwhile
+from impl.node.cache.calls import Body, CacheCalls, PutPages, ReadPages
+from impl.node.cache.origins import Origins
+from impl.origin.requests import OriginRequest
+from impl.s3_errors import OriginRefusal
+from impl.storage.cache_file import Name
+from impl.storage.cache_store import CacheStore
+
+FETCHES_MAX: Final = 32
+"""Concurrent fetches from one origin. Each holds up to a block in memory."""
+PENDING_PAGES_MAX: Final = 65_536
+
+Pieces = AsyncGenerator[bytes, None]
+FetchRange = Callable[[Body, int, int], Pieces]
+"""Reads the bytes [start, stop) at the origin. Raises ReplacedMeanwhile if that has another object now, or none."""
+_Pending = asyncio.Future[bytes | AmberioError]
+
+
+async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pieces:
+    """The `FetchRange` of a bucket's S3 origin."""
+    client = await origins.current_client(body.bucket, body.origin_id)
+    headers = {"range": f"bytes={start}-{stop - 1}", "if-match": f'"{body.etag}"'}
+    replaced = ReplacedMeanwhile(f"{body.key!r} was replaced at the origin while it was read; try again")
+    try:
+        response = await client.open(OriginRequest("GET", body.key, headers=headers))
+    except OriginRefusal as refusal:
+        raise (replaced if refusal.status in (404, 412, 416) else refusal) from None
+    if response.etag != body.etag or response.extent() != (range(start, stop), body.size_bytes):  # it ignores a header
+        response.close()
+        raise replaced
+    async with aclosing(response.pieces()) as pieces:
+        async for piece in pieces:
+            yield piece
+
+
+class Blocks:
+    """Answers `ReadPages` and `PutPages`."""
+
+    def __init__(self, store: CacheStore, calls: CacheCalls, fetch: FetchRange, advanced: AdvancedSettings) -> None:
+        self._store = store
+        self._calls = calls
+        self._fetch = fetch
+        self._page_bytes = advanced.cache_page_bytes
+        self._pending: dict[Name, _Pending] = {}
+        """The pages of all fetches, until the store has them."""
+        self._fetches: dict[str, asyncio.Semaphore] = {}
+
+    async def read(self, call: ReadPages) -> bytes:
+        """Returns once these bytes are here, even if their fetch goes on. Raises Overloaded, and as `FetchRange`."""
+        names = self._names(call.body, call.start, call.stop)
+        pending = {name: self._pending[name] for name in names if name in self._pending}
+        pages = await self._store.get([name for name in names if name not in pending], is_hit=not call.is_prefetch)
+        missing = [name for name in names if name not in pages and name not in pending]
+        for run in _consecutive([name for name in missing if name not in self._pending]):
+            if len(self._pending) >= PENDING_PAGES_MAX:
+                raise Overloaded("too many reads wait for an origin; slow down")
+            self._begin(call.body, run, None)
+        pending |= {name: self._pending[name] for name in missing}
+        for name, page in reversed(pending.items()):  # the last one first, to wake up only once
+            if isinstance(result := await asyncio.shield(page), AmberioError):
+                raise result
+            pages[name] = result
+        offset = names[0].number * self._page_bytes
+        return (
+            b""
+            if call.is_prefetch
+            else b"".join(map(pages.__getitem__, names))[call.start - offset : call.stop - offset]
+        )
+
+    async def small_body(self, body: Body) -> bytes | None:
+        """The whole body, if it is one page and cached."""
+        if not 0 < body.size_bytes <= self._page_bytes:
+            return None
+        (name,) = names = self._names(body, 0, body.size_bytes)
+        return (await self._store.get(names)).get(name)
+
+    async def put(self, call: PutPages) -> None:
+        """Cache bytes that another request has at hand."""
+        pages = {}
+        for name in self._names(call.body, call.start, call.start + len(call.content)):
+            start, stop = (at - call.start for at in self._bounds(call.body, name))
+            if start >= 0 and stop <= len(call.content):
+                pages[name] = call.content[start:stop]
+        await self._store.put(pages)
+
+    def adopt(self, body: Body, span: range, pieces: Pieces) -> None:
+        """Take over a response with whole pages of one block, as if it were a fetch of ours."""
+        self._begin(body, self._names(body, span.start, span.stop), pieces)
+
+    def _begin(self, body: Body, names: Sequence[Name], pieces: Pieces | None) -> None:
+        pending: dict[Name, _Pending] = {name: asyncio.get_running_loop().create_future() for name in names}
+        self._pending |= pending
+        self._calls.spawn(self._fill(body, pending, pieces))
+
+    async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
+        received: dict[Name, bytes] = {}
+        failure: AmberioError = OriginUnavailable("the fetch from the origin was interrupted; try again")
+        try:
+            async with self._fetches.setdefault(body.origin_id, asyncio.Semaphore(FETCHES_MAX)):
+                try:
+                    async for name, page in self._resuming(body, list(pending), pieces):
+                        received[name] = page
+                        pending[name].set_result(page)
+                except AmberioError as error:
+                    failure = error
+                await self._store.put(received)
+        finally:
+            for name, waiting in pending.items():
+                if not waiting.done():
+                    waiting.set_result(failure)
+                if self._pending.get(name) is waiting:
+                    del self._pending[name]
+
+    async def _resuming(
+        self, body: Body, names: list[Name], adopted: Pieces | None
+    ) -> AsyncGenerator[tuple[Name, bytes], None]:
+        """These consecutive pages. A response that breaks off is continued, as long as each brings a page."""
+        while names:
+            start, stop = self._bounds(body, names[0])[0], self._bounds(body, names[-1])[1]
+            buffer, at = bytearray(), start
+            try:
+                async with aclosing(adopted or self._fetch(body, start, stop)) as pieces:
+                    async for piece in pieces:
+                        buffer += piece
+                        while names and len(buffer) >= (size_bytes := min(self._page_bytes, stop - at)):
+                            yield names.pop(0), bytes(memoryview(buffer)[:size_bytes])
+                            del buffer[:size_bytes]
+                            at += size_bytes
+                if names:
+                    raise OriginUnavailable(f"the origin has sent too few bytes of {body.key!r}; try again")
+            except OriginUnavailable:
+                if at == start and adopted is None:
+                    raise
+            adopted = None
+
+    def _names(self, body: Body, start: int, stop: int) -> list[Name]:
+        key, version = body.key.encode(), f"{body.etag} {body.size_bytes:x} {self._page_bytes:x}"
+        numbers = range(start // self._page_bytes, -(-stop // self._page_bytes))
+        return [Name(body.origin_id, key, version, number) for number in numbers]
+
+    def _bounds(self, body: Body, name: Name) -> tuple[int, int]:
+        return name.number * self._page_bytes, min((name.number + 1) * self._page_bytes, body.size_bytes)
+
+
+def _consecutive(names: Sequence[Name]) -> Iterator[list[Name]]:
+    for _, run in groupby(enumerate(names), lambda each: each[1].number - each[0]):
+        yield [name for _, name in run]

@@ -1,0 +1,226 @@
+"""What nodes ask each other's caches, and how. A call to the node itself is a plain function call."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from typing import Any, Final, TypeVar, cast
+
+import msgspec
+
+from impl import errors
+from impl.cluster import wire
+from impl.errors import AmberioError, OriginUnavailable
+from impl.node.context import NodeContext
+from impl.origin.client import Traffic
+from impl.protocol.cache import Description, Note, ranked
+from impl.s3_errors import OriginRefusal
+from impl.storage.cache_file import Usage
+
+BRIEF_S: Final = 3.0
+LONG_S: Final = 600.0
+"""For calls that wait for an origin, perhaps on a slow link. A node that is down is noticed sooner, by its silence."""
+
+T = TypeVar("T")
+
+
+class Key(msgspec.Struct, frozen=True, array_like=True):
+    """A key of a bucket, at the origin with this `Origin.id`."""
+
+    bucket: str
+    origin_id: str
+    key: str
+
+
+class Body(Key, frozen=True):
+    """The bytes that the origin has there under an ETag of its own."""
+
+    etag: str
+    size_bytes: int
+
+
+class Wanted(msgspec.Struct, frozen=True, array_like=True):
+    """The bytes that a reader wants of an object whose size it does not know, as in a slice: a negative `start` counts
+    from the end."""
+
+    start: int = 0
+    stop: int | None = None
+
+
+class Found(msgspec.Struct, frozen=True, array_like=True):
+    """The result of a lookup. `body` is the whole of a small one, if it is at hand."""
+
+    description: Description
+    body: bytes | None = None
+    age_s: float = 0.0
+    is_hit: bool = False
+    is_stale: bool = False
+
+
+class NodeReport(msgspec.Struct, frozen=True):
+    """One node's cache: what concerns one bucket, and then what all buckets share."""
+
+    traffic: Traffic
+    usage: Usage
+    used_bytes: int
+    limit_bytes: int
+    disk_trouble: str | None
+
+
+class _Call(msgspec.Struct, frozen=True, tag=True, array_like=True):
+    pass
+
+
+class Lookup(_Call, frozen=True):
+    """To the owner in `term`: describe a key, by an entry younger than `ttl_s` or by the origin. Returns `Found`."""
+
+    key: Key
+    term: int
+    ttl_s: float
+    may_be_stale: bool
+    wanted: Wanted | None
+    needs_checksum: bool
+
+
+class TakeNote(_Call, frozen=True):
+    """To the owner in `term`, before a write. Returns a `Note`."""
+
+    key: Key
+    term: int
+
+
+class Publish(_Call, frozen=True):
+    """To the owner in `term`: the origin has said this after `note`."""
+
+    key: Key
+    term: int
+    note: Note
+    description: Description
+    is_durable: bool
+
+
+class Invalidate(_Call, frozen=True):
+    """To their owner: invalidate the entries of these keys, except those that have the given ETag."""
+
+    etags: list[tuple[Key, str | None]]
+    is_durable: bool
+
+
+class ReadPages(_Call, frozen=True):
+    """Returns the bytes [start, stop), which are in one block. A prefetch returns none."""
+
+    body: Body
+    start: int
+    stop: int
+    is_prefetch: bool = False
+
+
+class PutPages(_Call, frozen=True):
+    """Cache the whole pages among these bytes from `start` on, which are in one block."""
+
+    body: Body
+    start: int
+    content: bytes
+
+
+class Drop(_Call, frozen=True):
+    """See `CacheStore.drop`, whose result it returns."""
+
+    prefix: Key
+    with_pages: bool
+
+
+class Report(_Call, frozen=True):
+    """Returns a `NodeReport`."""
+
+    bucket: str
+    origin_id: str
+
+
+CacheCall = Lookup | TakeNote | Publish | Invalidate | ReadPages | PutPages | Drop | Report
+_decode_call: Final = msgspec.msgpack.Decoder(CacheCall).decode
+
+
+class _Failure(msgspec.Struct, frozen=True, array_like=True):
+    kind: str
+    status: int
+    code: str
+    text: str
+
+
+class CacheCalls:
+    """Both ends of the calls, and the tasks that outlive them. `respond` answers a call on this node."""
+
+    def __init__(self, context: NodeContext, respond: Callable[[CacheCall], Awaitable[object]]) -> None:
+        self.node_id = context.topology.node_id
+        self._topology = context.topology
+        self._liveness = context.liveness
+        self._peers = context.peers
+        self._respond = respond
+        self._tasks: dict[asyncio.Task[Any], None] = {}
+
+    def nodes(self) -> tuple[str, ...]:
+        """All nodes that have a cache."""
+        return (self.node_id, *self._topology.others)
+
+    def by_preference(self, partition: int) -> list[str]:
+        """The nodes that seem to be up, in the order in which they should serve a partition. Never empty."""
+        return [node for node in ranked(partition, self.nodes()) if node == self.node_id or self._is_up(node)]
+
+    async def ask(self, node: str, call: CacheCall, response_type: type[T]) -> T:
+        """Raises PeerError if the node does not answer; otherwise what the call raises there."""
+        if node == self.node_id:
+            return cast(T, await self._respond(call))
+        timeout_s = LONG_S if isinstance(call, Lookup | ReadPages | Drop) else BRIEF_S
+        is_brief = not isinstance(call, ReadPages | PutPages)
+        payload = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
+        failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])
+        if failure is None:
+            return wire.decode(response, type=response_type)
+        if failure.kind == OriginRefusal.__name__:
+            raise OriginRefusal(failure.status, failure.code, failure.text)
+        raise getattr(errors, failure.kind, OriginUnavailable)(failure.text)
+
+    async def ask_each(
+        self, calls: Mapping[str, CacheCall], response_type: type[T]
+    ) -> tuple[dict[str, T], dict[str, str]]:
+        """Ask several nodes concurrently. Returns the responses, and why the others have none, by node."""
+        responses: dict[str, T] = {}
+        failures: dict[str, str] = {}
+
+        async def ask(node: str) -> None:
+            try:
+                responses[node] = await self.ask(node, calls[node], response_type)
+            except AmberioError as error:
+                failures[node] = str(error)
+
+        await asyncio.gather(*map(ask, calls))
+        return responses, failures
+
+    async def serve(self, payload: bytes) -> bytes:
+        """Answer another node."""
+        try:
+            return wire.encode((None, await self._respond(_decode_call(payload))))
+        except (errors.NotReady, errors.NoQuorum, errors.DiskFailed, errors.KeyUnavailable):
+            raise  # this node cannot serve: the caller gets a PeerError, and turns to another
+        except AmberioError as error:
+            return wire.encode((_Failure(type(error).__name__, error.status, error.code, str(error)), None))
+
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Run work that several requests may wait for, or none. Its AmberioError is of interest only to them."""
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks[task] = None
+        task.add_done_callback(self._ended)
+        return task
+
+    async def close(self) -> None:
+        """Cancel all such work."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    def _ended(self, task: asyncio.Task[Any]) -> None:
+        del self._tasks[task]
+        if not task.cancelled() and not isinstance(task.exception(), AmberioError):
+            task.result()  # a bug goes to the loop's exception handler
+
+    def _is_up(self, node: str) -> bool:
+        return self._peers.link_to(node) is not None and self._liveness.status(node).status != "down"

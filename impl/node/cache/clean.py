@@ -1,0 +1,103 @@
+"""One node's cache of clean data, which an origin has too: builds its parts, and answers the calls of other nodes."""
+
+from collections.abc import Iterator
+from functools import partial
+
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.background import Job
+from impl.budget import Budget
+from impl.node.cache import calls
+from impl.node.cache.blocks import Blocks, fetch_range
+from impl.node.cache.calls import CacheCall, CacheCalls, Key, NodeReport
+from impl.node.cache.entries import Entries
+from impl.node.cache.misses import Misses
+from impl.node.cache.origins import Origins, Registers, Unseal
+from impl.node.cache.owners import Owners
+from impl.node.cache.pages import Pages
+from impl.node.cache.shared import SharedBucket
+from impl.node.context import NodeContext
+from impl.origin.definition import Origin
+
+
+class Cache(Job):
+    """It does nothing, and opens nothing, until a bucket with an origin is used."""
+
+    def __init__(self, context: NodeContext, registers: Registers, unseal: Unseal, read_budget: Budget) -> None:
+        self.store = store = context.cache_store
+        self.origins = origins = Origins(context, registers, unseal, store)
+        self._calls = CacheCalls(context, self._respond)
+        self.serve = self._calls.serve
+        self.pages = Pages(context, self._calls, read_budget)
+        self._blocks = blocks = Blocks(store, self._calls, partial(fetch_range, origins), context.settings.advanced)
+        self._owners = Owners(registers, self._calls, context.clock, context.random)
+        misses = Misses(context.topology.node_id, blocks, self.pages)
+        self._entries = Entries(
+            context, store, calls=self._calls, origins=origins, owners=self._owners, blocks=blocks, misses=misses
+        )
+
+    def shared(self, bucket: str, origin: Origin) -> SharedBucket:
+        """A bucket in shared mode, for one request."""
+        return SharedBucket(bucket, origin, self.origins, self._owners, self.pages)
+
+    async def drop(self, prefix: Key, *, with_pages: bool) -> tuple[int, dict[str, str]]:
+        """Do `CacheStore.drop` on all nodes. Returns the bytes, and why some nodes did not. Raises as `Owners`.
+
+        Those nodes keep their pages, but their entries no longer count.
+        """
+        sizes, failed = await self._calls.ask_each(
+            dict.fromkeys(self._calls.nodes(), calls.Drop(prefix, with_pages)), int
+        )
+        if failed:
+            await self._owners.current(without=failed)
+        return sum(sizes.values()), failed
+
+    async def reports(self, bucket: str, origin_id: str) -> tuple[dict[str, NodeReport], dict[str, str]]:
+        """The report of each node, and why the others have none. The nodes also take over the bucket's pins."""
+        return await self._calls.ask_each(
+            dict.fromkeys(self._calls.nodes(), calls.Report(bucket, origin_id)), NodeReport
+        )
+
+    async def close(self) -> None:
+        await self._calls.close()
+        await self.origins.close()
+
+    def collect(self) -> Iterator[Metric]:
+        yield from self.origins.collect()
+        yield metrics.CACHE_USED_BYTES.of(self.store.used_bytes)
+        yield metrics.CACHE_EVICTED_BYTES.of(self.store.evicted_bytes)
+
+    async def _respond(self, call: CacheCall) -> object:
+        match call:
+            case calls.Lookup():
+                return await self._entries.lookup(call)
+            case calls.ReadPages():
+                return await self._blocks.read(call)
+            case calls.TakeNote():
+                return self._entries.note(call.term)
+            case calls.Drop():
+                return await self._drop(call)
+            case calls.Report():
+                return await self._report(call)
+            case calls.Publish():
+                await self._entries.publish(call)
+            case calls.Invalidate():
+                await self._entries.invalidate(call)
+            case calls.PutPages():
+                await self._blocks.put(call)
+        return None
+
+    async def _drop(self, call: calls.Drop) -> int:
+        origin = await self.origins.of(call.prefix.bucket)
+        if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
+            self.store.pin(call.prefix.origin_id, ())
+            self.origins.links.pop(call.prefix.bucket, None)
+        return await self._entries.drop(call)
+
+    async def _report(self, call: calls.Report) -> NodeReport:
+        await self.origins.of(call.bucket)
+        store, usage = self.store, await self.store.usage(call.origin_id)
+        return NodeReport(
+            self.origins.links[call.bucket].traffic, usage, store.used_bytes, store.limit_bytes, store.trouble
+        )

@@ -1,0 +1,109 @@
+"""Finds the node that owns a key's entry, and replaces one that does not answer. Spec: Route, Reassign.
+
+The assignments are one control register, which is read from memory under a lease, and linearizable all the same.
+"""
+
+import asyncio
+from collections.abc import Callable, Collection, Sequence
+from functools import lru_cache
+from typing import Final, TypeVar
+
+import msgspec
+
+from impl.environment import Clock, Random
+from impl.errors import NotReady, OutcomeUnknown, PeerError
+from impl.model import CONTROL_START, Stored
+from impl.node.cache.calls import CacheCall, CacheCalls, Invalidate, Key
+from impl.node.cache.origins import Registers
+from impl.protocol.cache import UNASSIGNED, Assignment, partition_of, reassigned
+from impl.protocol.change import Condition
+
+PATH: Final = CONTROL_START + "cache-owners"
+ATTEMPTS_MAX: Final = 8
+SETTLED_S: Final = 10.0
+"""How long assignments stay before partitions go back to a node that has returned, or to a new one."""
+
+T = TypeVar("T")
+
+
+class Owners:
+    """All methods raise NoQuorum, and NotReady if no owner can be reached or appointed."""
+
+    def __init__(self, registers: Registers, calls: CacheCalls, clock: Clock, random: Random) -> None:
+        self._registers = registers
+        self._calls = calls
+        self._clock = clock
+        self._random = random
+        self._changing = asyncio.Lock()
+        self._generation = 0
+        self._changed_s = clock.monotonic_s()
+
+    async def ask(self, key: Key, call_in: Callable[[int], CacheCall], response_type: type[T]) -> T:
+        """Send the key's current owner a call for its term. Raises what the call does, too."""
+        partition, failed = partition_of(key.origin_id, key.key), set[str]()
+        for _ in range(ATTEMPTS_MAX):
+            owner = (await self.current(without=failed))[partition]
+            self._rebalance_if_due(partition, owner)
+            try:
+                return await self._calls.ask(owner.node, call_in(owner.term), response_type)
+            except PeerError:
+                failed.add(owner.node)
+        raise NotReady(f"the caches of {', '.join(sorted(failed))} do not answer; try again")
+
+    async def invalidate(self, etags: Sequence[tuple[Key, str | None]], *, is_durable: bool) -> None:
+        """Have the owners of these keys do `Invalidate`."""
+        owners = await self.current()
+        calls: dict[str, Invalidate] = {}
+        for key, etag in etags:
+            node = owners[partition_of(key.origin_id, key.key)].node
+            calls.setdefault(node, Invalidate([], is_durable)).etags.append((key, etag))
+        _, failed = await self._calls.ask_each(calls, type(None))
+        if failed:
+            await self.current(without=failed)  # a new term invalidates them as well
+
+    async def current(self, without: Collection[str] = ()) -> Sequence[Assignment]:
+        """The assignment of each partition, after replacing these owners."""
+        for _ in range(ATTEMPTS_MAX):
+            generation, owners = await self._read()
+            if generation and not (without and any(owner.node in without for owner in owners)):
+                return owners
+            await self._reassign(generation, without)
+        raise NotReady("the owners of cache entries keep changing; check the links between the nodes")
+
+    async def _read(self) -> tuple[int, Sequence[Assignment]]:
+        head = await self._registers().head(PATH)
+        if head is None or head.body is None:
+            return 0, UNASSIGNED
+        if head.generation > self._generation:
+            self._generation, self._changed_s = head.generation, self._clock.monotonic_s()
+        return head.generation, _decode(head.body)
+
+    def _rebalance_if_due(self, partition: int, owner: Assignment) -> None:
+        now_s = self._clock.monotonic_s()
+        if now_s - self._changed_s > SETTLED_S and self._calls.by_preference(partition)[0] != owner.node:
+            self._changed_s = now_s
+            self._calls.spawn(self._reassign(self._generation, ()))
+
+    async def _reassign(self, generation: int, without: Collection[str]) -> None:
+        """Spread the partitions over the nodes that are up, unless the register has changed since this generation."""
+        async with self._changing:
+            found, owners = await self._read()
+            if found != generation:
+                return
+            up = (node for node in self._calls.by_preference(0) if node == self._calls.node_id or node not in without)
+            body = msgspec.msgpack.encode(reassigned(owners, tuple(up), generation + 1))
+            try:
+                await self._registers().write(
+                    PATH,
+                    Stored(body, (), len(body), self._random.token()),
+                    condition=Condition("generation_is", generation=generation),
+                    write_id=None,
+                    content_type="",
+                )
+            except OutcomeUnknown as error:  # not the outcome of the client's request
+                raise NotReady(f"no owner of cache entries can be appointed: {error}") from error
+
+
+@lru_cache(maxsize=4)
+def _decode(body: bytes) -> Sequence[Assignment]:
+    return msgspec.msgpack.decode(body, type=tuple[Assignment, ...])

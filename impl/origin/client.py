@@ -1,0 +1,195 @@
+"""Sends the requests of one node to one origin: signed, counted, and within its bandwidth.
+
+Reads are retried. Writes never are: that is up to the client, which learns that the outcome is unknown.
+"""
+
+from collections.abc import AsyncGenerator, AsyncIterator
+from contextlib import aclosing
+from dataclasses import dataclass
+from typing import Final
+
+import msgspec
+import structlog
+
+from impl.environment import Clock
+from impl.errors import AmberioError, OriginUnavailable
+from impl.origin.definition import AccessKey, Origin
+from impl.origin.requests import OriginRequest, error_of, failure_of, signed, text_of
+from impl.origin.transport import HttpResponse, Transport, TransportError
+
+RETRY_DELAYS_S: Final = (0.0, 0.1)
+DOCUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
+"""More than a page of a list with the longest keys."""
+BURST_S: Final = 0.1
+PIECE_BYTES: Final = 64 * 1024
+_LATE_STATUSES: Final = {"PreconditionFailed": 412, "ConditionalRequestConflict": 409, "InvalidPart": 400}
+
+log = structlog.get_logger(__name__)
+
+
+class Traffic(msgspec.Struct):
+    """What one node has done for one bucket since it started. See the metrics of the same names."""
+
+    reads: int = 0
+    read_bytes: int = 0
+    stale_reads: int = 0
+    fetches: int = 0
+    fetched_bytes: int = 0
+    requests: int = 0
+    sent_bytes: int = 0
+    trouble: str | None = None
+    """Why the last request to the origin failed; None if it was answered."""
+
+
+class Bandwidth:
+    """Limits the rate of all transfers in one direction."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._free_at_s = 0.0
+
+    async def spend(self, size_bytes: int, bytes_per_s: int) -> None:
+        """Wait until this rate allows these bytes; 0 is unlimited."""
+        if bytes_per_s:
+            now_s = self._clock.monotonic_s()
+            self._free_at_s = max(self._free_at_s, now_s - BURST_S) + size_bytes / bytes_per_s
+            await self._clock.sleep(max(self._free_at_s - now_s, 0))
+
+
+class OriginLink:
+    """What all requests of a node to the origin of one bucket share."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.traffic = Traffic()
+        self.up, self.down = Bandwidth(clock), Bandwidth(clock)
+
+
+@dataclass(frozen=True)
+class OriginClient:
+    """Requests to an origin as it is defined now. Without a `key`, they are anonymous."""
+
+    origin: Origin
+    key: AccessKey | None
+    link: OriginLink
+    transport: Transport
+    clock: Clock
+
+    async def open(self, request: OriginRequest) -> "OriginResponse":
+        """Send a request, and return a response of status 2xx or 304, which must be read to its end or closed.
+
+        Raises OriginRefusal, OriginUnavailable, OutcomeUnknown (only for writes), and what reading the body raises.
+        """
+        for delay_s in RETRY_DELAYS_S if request.is_read and self.link.traffic.trouble is None else ():
+            try:
+                return await self._attempt(request)
+            except OriginUnavailable:
+                await self.clock.sleep(delay_s)
+        return await self._attempt(request)
+
+    async def call(self, request: OriginRequest) -> tuple["OriginResponse", bytes]:
+        """The same for a response with an XML document or nothing, and that document."""
+        response = await self.open(request)
+        document = await response.read_all()
+        if b"<Error>" in document and b"<DeleteResult" not in document:  # S3 sends 200 before a long copy has ended
+            raise error_of(request, _LATE_STATUSES.get(text_of("Code", document), 500), {}, document)
+        return response, document
+
+    async def _attempt(self, request: OriginRequest) -> "OriginResponse":
+        traffic = self.link.traffic
+        traffic.requests += 1
+        traffic.fetches += request.is_read and request.key is not None
+        sent = signed(request, self.origin.location, self.key, self.clock.now_ms())
+        body_errors: list[AmberioError] = []
+        if isinstance(sent.body, bytes) and len(sent.body) <= PIECE_BYTES:
+            await self._before_sending(sent.body)
+        else:
+            sent = msgspec.structs.replace(sent, body=self._metered(sent.body, body_errors))
+        try:
+            response = OriginResponse(self, request, await self.transport.send(sent))
+        except TransportError as error:
+            raise (body_errors[0] if body_errors else self.failed(request, error)) from None
+        has_failed = response.status >= 500 and response.status != 501
+        traffic.trouble = f"it answers {response.status}" if has_failed else None
+        if response.status >= 300 and response.status != 304:
+            raise error_of(request, response.status, response.headers, await response.read_all())
+        return response
+
+    def failed(self, request: OriginRequest, error: TransportError) -> AmberioError:
+        """Record a failure for operators, and return the error for clients, who must not learn addresses."""
+        if self.link.traffic.trouble is None:
+            log.warning("the origin does not answer", origin=self.origin.location.url, reason=str(error))
+        self.link.traffic.trouble = str(error)
+        return failure_of(request, "the origin does not answer", was_sent=error.was_sent)
+
+    async def _metered(self, body: bytes | AsyncIterator[bytes], errors: list[AmberioError]) -> AsyncIterator[bytes]:
+        try:
+            async for piece in _in_pieces(body) if isinstance(body, bytes) else body:
+                await self._before_sending(piece)
+                yield piece
+        except AmberioError as error:
+            errors.append(error)
+            raise
+
+    async def _before_sending(self, piece: bytes) -> None:
+        if piece:
+            await self.link.up.spend(len(piece), self.origin.upload_bytes_per_s)
+            self.link.traffic.sent_bytes += len(piece)
+
+
+class OriginResponse:
+    """A response whose body is still arriving. Names of `headers` are in lower case."""
+
+    def __init__(self, client: OriginClient, request: OriginRequest, response: HttpResponse) -> None:
+        self._client = client
+        self._request = request
+        self._response = response
+        self.status = response.status
+        self.headers = response.headers
+        self.close = response.close
+
+    @property
+    def etag(self) -> str:
+        """The ETag without quotes; "" if there is none."""
+        return self.headers.get("etag", "").strip('"')
+
+    def extent(self) -> tuple[range, int]:
+        """The bytes of the object that the response has, and the object's size. Raises OriginUnavailable."""
+        try:
+            if self.status != 206:
+                return range(size_bytes := int(self.headers["content-length"])), size_bytes
+            span, size = self.headers["content-range"].removeprefix("bytes ").split("/")
+            first, last = span.split("-", 1)
+            return range(int(first), int(last) + 1), int(size)
+        except (KeyError, ValueError):
+            self.close()
+            raise OriginUnavailable("the origin's response states no valid size") from None
+
+    async def pieces(self) -> AsyncGenerator[bytes, None]:
+        """The body. Raises OriginUnavailable, or for a write OutcomeUnknown, if it breaks off."""
+        link = self._client.link
+        is_object = self._request.is_read and self._request.key is not None and self.status < 300
+        try:
+            while piece := await self._response.read():
+                if is_object:
+                    link.traffic.fetched_bytes += len(piece)
+                    await link.down.spend(len(piece), self._client.origin.download_bytes_per_s)
+                yield piece
+        except TransportError as error:
+            raise self._client.failed(self._request, error) from None
+        finally:
+            self.close()
+
+    async def read_all(self) -> bytes:
+        """A body of up to DOCUMENT_BYTES_MAX. Raises what `pieces` does."""
+        body = bytearray()
+        async with aclosing(self.pieces()) as pieces:
+            async for piece in pieces:
+                body += piece
+                if len(body) > DOCUMENT_BYTES_MAX:
+                    raise failure_of(self._request, "the origin's response is too large", was_sent=True)
+        return bytes(body)
+
+
+async def _in_pieces(body: bytes) -> AsyncIterator[bytes]:
+    for at in range(0, len(body), PIECE_BYTES):
+        yield body[at : at + PIECE_BYTES]

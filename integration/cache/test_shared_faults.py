@@ -1,0 +1,154 @@
+"""Shared buckets while the origin, nodes and disks fail."""
+
+import random
+import signal
+import time
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from itertools import count
+from pathlib import Path
+from typing import Any
+
+import pytest
+from botocore.exceptions import BotoCoreError, ClientError
+
+from integration.support.attached import Attached, BucketClient, attached, refusal
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.moto_server import Fault, Moto
+from integration.support.presets import ADMINISTERED
+
+KEYS = [f"k{number}" for number in range(24)]
+
+
+@pytest.mark.parametrize(
+    ("fault", "expected"),
+    [
+        ("refuse", (403, "AccessDenied")),
+        ("throttle", (503, "SlowDown")),
+        ("fail", (503, "ServiceUnavailable")),
+        ("cut", (503, "ServiceUnavailable")),
+    ],
+)
+def test_an_error_of_the_origin_is_never_a_500(
+    nodes: Nodes, moto: Moto, fault: Fault, expected: tuple[int, str]
+) -> None:
+    bucket = attached(nodes, moto)
+    bucket.clients[0].put("cached", b"cached")
+    moto.trouble = lambda _: fault
+    for client in bucket.clients:
+        assert refusal(client.get, "k") == refusal(client.put, "k", b"x") == refusal(client.listed) == expected
+        assert client.get("cached") == b"cached"
+
+
+def test_a_write_whose_response_is_lost_is_sent_once_and_has_an_unknown_outcome(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    etag = bucket.clients[0].put("k", b"old")
+    moto.reset()
+    moto.trouble = lambda request: "lose" if request["REQUEST_METHOD"] == "PUT" else None
+    reply = nodes.request(f"PUT /{bucket.name}/k", b"new", if_match=etag)
+    assert (reply.status, reply.headers["x-amberio-outcome"], len(moto.seen)) == (503, "unknown", 1)
+    assert bucket.clients[1].get("k") == b"new"
+
+
+def test_an_expired_object_is_served_in_an_outage_only_if_allowed_and_is_marked(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, ttl_s=0)
+    read = f"GET /{bucket.name}/k"
+    bucket.clients[0].put("k", b"body")
+    moto.trouble = lambda _: "cut"
+    assert nodes.request(read).status == 503
+    bucket.admin("POST origin", serves_stale=True)
+    for node in nodes.names:
+        reply = nodes.request(read, at=node)
+        assert (reply.body, reply.headers["x-amberio-cache"]) == (b"body", "stale")
+    assert nodes.request(read, cache_control="no-cache").status == 503
+    assert any(report["traffic"]["trouble"] for report in bucket.admin("GET cache")["nodes"].values())
+    moto.trouble = lambda _: "refuse"
+    wait_until(lambda: nodes.request(read).status == 403)
+
+
+@pytest.mark.gate
+def test_a_node_that_was_cut_off_serves_nothing_that_was_overwritten_meanwhile(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+
+    def cached_bytes() -> int:
+        return int(
+            bucket.admin("GET cache")["nodes"].get("n3", {"usage": {"cached_bytes": 0}})["usage"]["cached_bytes"]
+        )
+
+    for key in KEYS:
+        bucket.clients[0].put(key, b"old")
+    before_bytes = cached_bytes()
+    nodes.processes["n3"].send_signal(signal.SIGSTOP)
+    for key in KEYS:
+        wait_until(lambda key=key: nodes.request(f"PUT /{bucket.name}/{key}", b"new").status == 200)
+    nodes.processes["n3"].send_signal(signal.SIGCONT)
+
+    def has_its_partitions_back() -> bool:
+        replies = [nodes.request(f"GET /{bucket.name}/{key}", at=node) for key in KEYS for node in nodes.names]
+        assert {reply.body for reply in replies if reply.status != 503} <= {b"new"}
+        return cached_bytes() > before_bytes and any(
+            reply.headers.get("x-amberio-cache") == "miss" for reply in replies
+        )
+
+    wait_until(has_its_partitions_back, every_s=0.5)
+
+
+@pytest.mark.gate
+def test_the_cache_outlasts_a_kill_and_is_fetched_again_if_its_file_is_damaged(moto: Moto, tmp_path: Path) -> None:
+    body = random.Random(4).randbytes(2**20)
+    with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as node:
+        bucket = attached(node, moto, serves_stale=True)
+        bucket.clients[0].put("k", body)
+        node.kill("n1")
+        moto.trouble = lambda _: "cut"
+        node.start()
+        assert node.request(f"GET /{bucket.name}/k").body == body
+        for offset in (2**19, 0):
+            moto.reset()
+            node.stop("n1")
+            with (node.disk("n1") / "cache-n1.db").open("r+b") as file:
+                file.seek(offset + 10)
+                file.write(b"damage" * 20)
+            node.start()
+            assert node.request(f"GET /{bucket.name}/k").body == body
+            assert 0 < moto.sent_bytes <= len(body)
+
+
+@pytest.mark.gate
+def test_two_clusters_and_a_direct_client_lose_no_increment(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
+    """Each increment appends its own name, so that the counter shows which of them it holds."""
+    first, rng, acknowledged = attached(nodes, moto), random.Random(5), list[bytes]()
+
+    def increment(number: int, client: BucketClient) -> None:
+        attempts, done = count(), 0
+        while done < 8:
+            name = b"%d.%d" % (number, attempt := next(attempts))
+            assert attempt < 5000
+            try:
+                found = client.get_object(Key="counter")
+                client.put("counter", found["Body"].read() + b" " + name, IfMatch=found["ETag"])
+            except ClientError as error:
+                assert error.response["ResponseMetadata"]["HTTPStatusCode"] in (412, 503)
+            except BotoCoreError:
+                pass
+            else:
+                acknowledged.append(name)
+                done += 1
+            time.sleep(0.05 * rng.random())
+
+    def fault(request: dict[str, Any]) -> Fault | None:
+        is_hit = request.get("HTTP_USER_AGENT") == "amberio" and rng.random() < 0.15
+        return rng.choice(("lose", "cut", "fail", "throttle")) if is_hit else None
+
+    with running(Nodes(tmp_path, 3, preset=ADMINISTERED)) as others, ThreadPoolExecutor(7) as pool:
+        second = Attached(others, first.name, first.origin)
+        second.admin("PUT origin", **second.settings())
+        first.origin.put("counter", b"start")
+        moto.trouble = fault
+        ended = pool.map(increment, count(), (*first.clients, *second.clients, first.origin))
+        wait_until(lambda: len(acknowledged) >= 10)
+        others.kill("n2")
+        others.start("n2")
+        list(ended)
+    held = Counter((first.origin.get("counter") or b"").split())
+    assert [held[name] for name in acknowledged] == [1] * 56
