@@ -44,6 +44,7 @@ class Arrival(msgspec.Struct):
     """When the head of the current request arrived. 0 once it is answered: tasks that it started may outlive it."""
 
     at_ms: int
+    is_get: bool = False
 
 
 ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)

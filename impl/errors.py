@@ -408,6 +408,12 @@ class ArchiveUnavailable(ArchiveError):
     remedy = "Try again; `GET /_/api/v1/archive` says what is wrong ([archive](../operate/archive.md))."
 
 
+class LookupExpired(ArchiveUnavailable):
+    """A path has no register, and what its origin has said about it is too old to rely on. Nothing was done."""
+
+    outcome = "failed"
+
+
 class ArchiveThrottled(ArchiveError):
     """The archive limits our request rate; nothing was done.
 

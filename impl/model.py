@@ -177,8 +177,8 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     All of this describes the path's current version, `version`; `older` has those before it, oldest first. If
     `deleted`, there is no etag and no body: the current version is a delete marker if `marker`; otherwise there is no
-    version at all, and the head is a tombstone. If `is_imported`, the current version's body is only in the archive,
-    which held it under `etag` before this cluster existed.
+    version at all, and the head is a tombstone. If `is_imported`, the current version's body is at the origin,
+    where a lookup has found it; `body` may cache a small one.
 
     `origin` is the id of the origin that the head is shipped to, and that may have the only copy of its body; "" for
     none. An object moves to another origin only with a new generation, so `Register.archived` refers to one origin.

@@ -152,8 +152,8 @@ class Archive(Protocol):
     async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> ArchivePage:
         """A page of the objects whose keys begin with `prefix`; the first, or that at the `next_token` of another.
 
-        Tokens do not expire: a list may be resumed after a restart. Objects written during a list may or may not be in
-        it.
+        A token is the key after which the page begins, so any key is one. Objects written during a list may or may
+        not be in it.
         """
         ...
 

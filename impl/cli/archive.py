@@ -81,7 +81,6 @@ def take_theirs(session: Session, path: ConflictPath) -> None:
 def _for_each(session: Session, named: str, route: str, verb: str) -> None:
     paths: Iterable[str] = (named,)
     if named.endswith("/"):
-        _require_complete_lists(session)
         pages = session.pages(f"{api.PREFIX}/blobs", prefix=named, exact="true")
         paths = (item["path"] for page in pages for item in page["items"])
     done = failed = 0
@@ -103,14 +102,3 @@ def _for_each(session: Session, named: str, route: str, verb: str) -> None:
     if not done and not failed:
         warn(f"no object begins with {named!r}")
     raise typer.Exit(1 if failed or not done else 0)
-
-
-def _require_complete_lists(session: Session) -> None:
-    try:
-        is_import_done = msgspec.json.decode(session.send("GET", archive.PREFIX))["is_import_done"]
-    except Unavailable:
-        raise
-    except CommandError:
-        return  # only root keys may ask
-    if not is_import_done:
-        raise CommandError("lists lack the objects that are not imported yet; wait until the import is done")

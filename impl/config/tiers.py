@@ -142,12 +142,12 @@ class CacheSettings(Section, frozen=True):
 
 
 class ScanSettings(Section, frozen=True):
-    """The import of objects that the archive already holds."""
+    """The use of objects that the archive already holds."""
 
     enabled: Annotated[bool, Agreed()] = False
-    """A new cluster imports what its archive holds."""
+    """The archive's folders become buckets, and keys that the cluster does not have are looked up there."""
     page_size: Annotated[int, Range(1, 1000)] = 1000
-    """How many objects it lists at a time."""
+    """How many objects are listed at a time in the search for those folders."""
 
 
 class WalSettings(Section, frozen=True):

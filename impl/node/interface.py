@@ -1,7 +1,7 @@
 """The node as the layers above it see it: its interfaces, and the values that they return."""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import Protocol
+from typing import Literal, Protocol
 
 import msgspec
 
@@ -97,19 +97,14 @@ class BodySource(Protocol):
         ...
 
 
-class SkippedKey(msgspec.Struct, frozen=True):
-    """A key of the archive that no API can address, and why."""
-
-    key: str
-    reason: str
+DiscoveryState = Literal["off", "running", "done"]
 
 
 class Lag(msgspec.Struct, frozen=True):
     """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
 
     `quarantined` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
-    not answer. The last five fields are the progress of the import, as far as this node knows: `not_imported` lists the
-    first of the objects that were `left_out`, and `import_trouble` is why this node's import of a page has failed.
+    not answer. `discovery` is the search for the buckets of the default origin.
     """
 
     pending: int
@@ -120,11 +115,7 @@ class Lag(msgspec.Struct, frozen=True):
     circuit: str
     trouble: str | None
     mode: Mode
-    is_import_done: bool
-    imported: int
-    left_out: int
-    not_imported: tuple[SkippedKey, ...]
-    import_trouble: str | None
+    discovery: DiscoveryState
 
 
 class ArchiveRecord(msgspec.Struct, frozen=True):
@@ -237,7 +228,13 @@ class Node(ObjectWriter, Protocol):
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]: ...
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
     async def list(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool = False,
+        is_abridged: bool = False,
     ) -> Listing: ...
 
 

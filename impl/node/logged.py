@@ -87,12 +87,18 @@ class LoggedNode(Node):
         return self.log.objects.body(head, start, end) if self.is_logged(path) else super().body(path, head, start, end)
 
     async def list(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool = False,
+        is_abridged: bool = False,
     ) -> Listing:
         if not 1 <= limit <= LIST_LIMIT_MAX:
             raise InvalidArgument(f"limit is {limit}; use 1 to {LIST_LIMIT_MAX}")
         if self._only is not None or names_a_bucket(prefix):
-            lister = self._list_log if self.is_logged(prefix) else super().list
+            lister = self._list_log if self.is_logged(prefix) else partial(super().list, is_abridged=is_abridged)
             return await lister(prefix, limit, after, include_deleted, with_older)
         registers = await super().list(prefix, limit, after, include_deleted, with_older)
         logged = await self._list_log(prefix, limit, after, include_deleted, with_older)

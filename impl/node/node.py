@@ -27,7 +27,7 @@ from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.coordinator import locks
 from impl.node.coordinator.coordinator import Coordinator
-from impl.node.coordinator.lister import Lister
+from impl.node.coordinator.lister import Lister, summarised
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.node.interface import BodySource, Lag, Listing, MemberStatus, ObjectListing, Written
@@ -153,13 +153,12 @@ class Node:
         return None
 
     def is_importing(self) -> bool:
-        """Whether an import from the archive is not known to be done."""
-        return self._tiering is not None and not self._tiering.progress.is_done
+        """Whether the default origin may have buckets that the cluster has not found yet."""
+        return self._tiering is not None and not self._tiering.discovery.is_done
 
     async def awaits_import(self, prefix: str) -> bool:
-        """Whether the archive may have objects with this prefix that lists do not show yet. Raises ArchiveError."""
-        importer = self._tiering.importer if self._tiering else None
-        return importer is not None and await importer.may_import(prefix)
+        """Whether objects with this prefix may be in such a bucket. Raises ArchiveError."""
+        return self._tiering is not None and await self._tiering.discovery.may_find(prefix)
 
     async def archived_envelope(self, path: str) -> str:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
@@ -356,7 +355,7 @@ class Node:
             is_rewrite=True,
         )
         assert self._tiering is not None, "the body was at an origin"
-        chosen = await self._coordinator.run(path, await self._tiering.before_change(path, change))
+        chosen = await self._tiering.run(path, change)
         applied = chosen.result.applied
         return applied.generation if chosen.outcome == "applied" and applied is not None else None
 
@@ -391,7 +390,7 @@ class Node:
         if path.startswith(LEASED):
             return await self.leased(path)
         with self.load:
-            return await (self._reader.head(path) if self._tiering is None else self._tiering.head_or_import(path))
+            return await (self._reader.head(path) if self._tiering is None else self._tiering.lookup.head(path))
 
     def leased(self, path: str) -> Awaitable[Head | None]:
         """The head of a bucket's or control register, usually from memory; never from the log."""
@@ -412,12 +411,23 @@ class Node:
         return unless_replaced(path, head, body, self._reader.head)
 
     async def list(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool = False,
+        is_abridged: bool = False,
     ) -> Listing:
-        """A page of paths with their heads, in the order of their UTF-8 bytes; see Lister.page for `with_older`."""
+        """A page of paths with their heads, in the order of their UTF-8 bytes.
+
+        See `Lister.page` for `with_older`, and `Overlay.page` for `is_abridged`.
+        """
         _check_limit(limit)
         with self.load:
-            page = await self._lister.page(prefix, limit, after, include_deleted, with_older)
+            asked = prefix, limit, after, include_deleted, with_older
+            merged = await self._tiering.overlay.page(*asked, is_abridged) if self._tiering else None
+            page = merged or await self._lister.page(*asked)
         items = (events.Item(path, at.generation, at.etag, at.deleted, at.version_ids) for path, at in page.items)
         self._trace_list(prefix, after, page, items)
         return page
@@ -426,7 +436,9 @@ class Node:
         """As `list` without deleted paths, but with only the fields that S3's lists show."""
         _check_limit(limit)
         with self.load:
-            page = await self._lister.objects(prefix, limit, after)
+            tiering = self._tiering
+            merged = await tiering.overlay.page(prefix, limit, after, False, False, True) if tiering else None
+            page = summarised(merged) if merged else await self._lister.objects(prefix, limit, after)
         items = (events.Item(at.path, at.generation, at.etag, False, (at.version,)) for at in page.items)
         self._trace_list(prefix, after, page, items)
         return page
@@ -435,17 +447,15 @@ class Node:
         self, prefix: str, after: str | None, page: Listing | ObjectListing, items: Iterable[events.Item]
     ) -> None:
         if self._tracer.enabled and not prefix.startswith(SYSTEM_START):
-            listed = tuple(items)
+            listed = tuple(item for item in items if item.generation)  # the others have no register
             self._tracer.emit(
                 events.List(cause=page.scans, prefix=prefix, after=after, next_after=page.next_after, items=listed)
             )
 
     async def _change(self, path: str, change: Change) -> Written:
-        if self._tiering is not None:
-            change = await self._tiering.before_change(path, change)
         began_s = self._clock.monotonic_s()
         with self.load:
-            chosen = await self._coordinator.run(path, change)
+            chosen = await (self._tiering or self._coordinator).run(path, change)
         change = resolved(change, chosen.result.head)
         if chosen.result.lock is not NO_LOCK:
             self._tracer.emit(locks.guard_event(path, change, chosen.result))

@@ -12,8 +12,9 @@ from impl.cluster.watermarks import WatermarkPacer
 from impl.node.cache.assigner import Assigner
 from impl.node.cache.clean import Cache
 from impl.node.cache.conflicts import Conflicts
+from impl.node.cache.discovery import Discovery, OnBucket
 from impl.node.cache.fetcher import Fetcher
-from impl.node.cache.importer import Importer, OnBucket
+from impl.node.cache.lookup import Lookup
 from impl.node.cache.origins import Unseal
 from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.resolver import Resolver
@@ -161,7 +162,7 @@ class NodeRuntime(JobGroup):
             self._striping,
             self.moves,
             log_tier,
-            tiering.importer,
+            tiering.discovery,
         )
 
     def start(self) -> None:
@@ -221,7 +222,9 @@ class NodeRuntime(JobGroup):
         return JobGroup(
             self.healer,
             deletions,
-            TombstoneCollector(context, replica, grace_s=healing.tombstone_grace_s, may_forget=self._is_import_done),
+            TombstoneCollector(
+                context, replica, grace_s=healing.tombstone_grace_s, may_forget=self.tiering.lookup.may_forget
+            ),
             gc,
             Scrubber(context, self._uploads, bytes_per_s=healing.scrub_bytes_per_s),
             RowScrubber(context, healing.scrub_row_bytes_per_s),
@@ -240,23 +243,13 @@ class NodeRuntime(JobGroup):
         causes, total_slots = (cause,) if cause else (), len(self.context.topology.groups)
         return self.context.tracer.emit(events.FenceDisk(cause=causes, of=node, slots=slots, total_slots=total_slots))
 
-    def _is_import_done(self) -> bool:
-        """The import cannot tell a forgotten deletion from a path never written, and would bring the object back."""
-        return self.tiering.progress.is_done
-
 
 def _build_tiering(
     context: NodeContext, resolver: Resolver, fetcher: Fetcher, requests: RequestHandlers, on_bucket: OnBucket
 ) -> Tiering:
-    reader, scan = requests.reader, context.settings.init_scan
+    reader = requests.reader
     assigner = Assigner(context, resolver, reader, requests.coordinator, requests.uploads, fetcher)
     shipper = Shipper(context, resolver, assigner, reader, requests.uploads, fetcher)
-    default = resolver.default
-    importer = (
-        None
-        if default is None
-        else Importer(context, default, reader, requests.coordinator, scan=scan, on_bucket=on_bucket)
-    )
     quarantine = ArchiveQuarantine(context, resolver, shipper)
     conflicts = Conflicts(
         context,
@@ -267,4 +260,6 @@ def _build_tiering(
         coordinator=requests.coordinator,
         uploads=requests.uploads,
     )
-    return Tiering(context, resolver, assigner, fetcher, shipper, importer, reader, requests.lister, conflicts)
+    discovery = Discovery(context, resolver.default, reader, requests.coordinator, on_bucket)
+    lookup = Lookup(context, resolver, reader, requests.coordinator)
+    return Tiering(context, resolver, assigner, fetcher, shipper, discovery, lookup, requests.lister, conflicts)

@@ -47,8 +47,8 @@ class Change(msgspec.Struct, frozen=True):
 
     For a put, either `body` (inline) or `parts` holds the bytes. `write_id` is set for everything but a read. A put, or
     a mark, which writes a delete marker, creates a new version if `versioned`, and otherwise replaces the null version.
-    A delete removes `version`; an amend replaces its `attributes`. A put that `is_imported` has neither body nor parts:
-    its body has been in the archive since before this cluster existed. One that `is_rewrite` stores the null version
+    A delete removes `version`; an amend replaces its `attributes`. A put that `is_imported` has no parts:
+    its body is at the origin, where a lookup has found it. One that `is_rewrite` stores the null version
     again as it is, and so removes nothing. A read with `parts` puts them in the place of those with the same bytes: it
     changes how a body is coded, and nothing that a client can see. `attempt` is set if a client may repeat the write.
 

@@ -51,7 +51,6 @@ from impl.background import Job, JobGroup, task_metrics
 from impl.cluster.secret import Secret
 from impl.config.schema import Address
 from impl.errors import ConfigError
-from impl.node.cache.importer import no_bucket
 from impl.node.environment import NodeEnvironment
 from impl.node.runtime import NodeRuntime, build_node
 from impl.node.startup.bootstrap import Uninitialised
@@ -122,7 +121,7 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
     server: Server
 
     async def on_bucket(name: str) -> bool:
-        return await (server.services.buckets.adopt(name) if settings.s3.enabled else no_bucket(name))
+        return await server.services.buckets.adopt(name)
 
     context = await open_node(
         settings, cluster, config.me.node_id, environment.node, listeners.bootstrapping, may_migrate

@@ -54,14 +54,20 @@ async def amend_version(
 
 
 async def walk(
-    node: Node, start: str, limit: int | None = None, with_older: bool = False, after: str | None = None
+    node: Node,
+    start: str,
+    limit: int | None = None,
+    with_older: bool = False,
+    after: str | None = None,
+    is_abridged: bool = False,
 ) -> AsyncIterator[tuple[str, Head]]:
     """All live paths with this prefix, with their heads as lists have them, `limit` at a time. Raises NoQuorum.
 
-    `with_older`: all paths that have a version, with all their versions.
+    `with_older`: all paths that have a version, with all their versions. `is_abridged`: sizes suffice, so objects
+    that are only at an origin need not be looked up.
     """
     while True:
-        page = await node.list(start, limit or node.advanced.list_page_paths, after, False, with_older)
+        page = await node.list(start, limit or node.advanced.list_page_paths, after, False, with_older, is_abridged)
         for item in page.items:
             yield item
         if (after := page.next_after) is None:

@@ -4,9 +4,10 @@ A node's ordinary reads and lists show what its configuration selects. They leav
 
 - the registers of a bucket that is in `log.buckets`, and the log's entries of a bucket that is not;
 - a whole log that is no longer configured;
-- objects in the archive that are not imported yet (`ObjectNode.awaits_import`).
+- logs and buckets in the archive that are not discovered yet (`ObjectNode.awaits_import`).
 
 The first can be read through `ObjectNode.stores`. The others cannot, so a decision that depends on them is refused.
+Objects that are only at an exclusive origin are in every list (impl/node/cache/overlay.py).
 """
 
 from collections.abc import AsyncIterator
@@ -32,7 +33,7 @@ async def require_complete(node: ObjectNode) -> None:
     """Raises Conflict unless the node's stores have every head of the cluster, and ArchiveError."""
     await require_all_logs(node)
     if await node.awaits_import(""):
-        raise Conflict("the archive has objects that may not be imported yet; wait until the import is done")
+        raise Conflict("the archive has buckets that may not be discovered yet; try again in a moment")
 
 
 async def walk_stores(node: ObjectNode, prefix: str) -> AsyncIterator[tuple[ObjectNode, str, Head]]:

@@ -56,7 +56,7 @@ class Site(Logged):
         self.close()
         shutil.rmtree(self.root / "disks")
         self.restart(more={"init_scan": {"enabled": True}}, **changes)
-        wait_until(lambda: self.request("GET /_/api/v1/archive").json["is_import_done"])
+        wait_until(lambda: self.request("GET /_/api/v1/archive").json["discovery"] == "done")
 
     def parts(self) -> list[Path]:
         return list(self.root.glob("disks/*/slots/*/parts/*"))
@@ -236,7 +236,7 @@ def test_a_rebuilt_bucket_grants_nothing_until_all_its_settings_are_restored(tmp
         nodes.json("backup", "config", backup)
 
         nodes.rebuild(secrets=(NEW, OLD))
-        assert not readable() and nodes.request("GET /_/api/v1/archive").json["imported"] == 3
+        assert not readable()
         nodes.user("other", ["s3:*"], ["*"], by="alice")
         ended = nodes.amberio("restore", "config", backup, "--json")
         assert (ended.code, ended.json[f"/b/{LOGS}"], readable()) == (1, "withheld", set())

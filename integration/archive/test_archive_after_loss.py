@@ -33,7 +33,7 @@ class Importing(Nodes):
         return {"archive": archive, "init_scan": {"enabled": True}, "s3": {"anonymous": True}}
 
     def until_imported(self) -> None:
-        wait_until(lambda: self.ask("n1", "GET", "/_/api/v1/archive").json["is_import_done"])
+        wait_until(lambda: self.ask("n1", "GET", "/_/api/v1/archive").json["discovery"] == "done")
 
     def has_parts(self) -> bool:
         return any(len(file.name) == 64 for node in self.names for file in (self.disk(node) / "slots").rglob("*"))

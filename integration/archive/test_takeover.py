@@ -1,28 +1,32 @@
 """A new cluster that takes over its archive gets every object that S3 clients can write, under the same key."""
 
-import asyncio
 from collections.abc import Iterator
+from typing import Any
 from unittest.mock import Mock
 
 import pytest
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from impl.access.acl import PRIVATE, PUBLIC_READ
 from impl.api.s3.wire.metadata import of_acl, with_tags
 from impl.archive import labels
 from impl.archive.interface import Archive
 from impl.archive.remote import RemoteArchive
-from impl.config.tiers import KEY_BYTES_MAX, ArchiveSettings
+from impl.config.tiers import KEY_BYTES_MAX, ArchiveSettings, ScanSettings
 from impl.model import Attributes, Head
-from impl.node.cache.importer import PROGRESS_PATH, Importer, OnBucket
+from impl.node.cache.lookup import Lookup
+from impl.node.cache.overlay import Overlay
+from impl.node.cache.resolver import Resolver
 from impl.node.cache.tier import ArchiveTier
-from impl.node.tests.test_importer import Cluster, importer_of
-from impl.s3_errors import InvalidBucketName
-from impl.services.rules.bucket import Tag, check_bucket_name
+from impl.node.interface import Listing
+from impl.node.tests.rig import SETTINGS, context_of
+from impl.protocol.change import Change, apply
+from impl.services.rules.bucket import Tag
 from integration.archive.archives import PART_BYTES, Opened, bucket_of, in_own_server, opened
 from integration.support import presets
-from integration.support.cluster import Nodes, wait_until
+from integration.support.cluster import Nodes
 from integration.support.cluster import running as running_nodes
 from integration.support.moto_server import Moto, in_xml, running
 
@@ -50,24 +54,39 @@ def moto() -> Iterator[Moto]:
         yield server
 
 
-async def is_bucket(name: str) -> bool:
-    try:
-        return bool(check_bucket_name(name))
-    except InvalidBucketName:
-        return False
+class Registers:
+    """The reader, coordinator and lister of a cluster without replication."""
+
+    def __init__(self) -> None:
+        self.heads: dict[str, Head] = {}
+
+    async def head(self, path: str) -> Head | None:
+        return self.heads.get(path)
+
+    async def run(self, path: str, change: Change, absent_until_s: float) -> None:
+        if head := apply(change, self.heads.get(path)).head:
+            self.heads[path] = head
+
+    async def page(self, prefix: str, limit: int, after: str | None, *_: bool, **__: bool) -> Listing:
+        paths = sorted(path for path in self.heads if path.startswith(prefix) and path > (after or ""))
+        return Listing([(path, self.heads[path]) for path in paths], None)
 
 
-async def taken_over(of: Opened, keys: list[str], on_bucket: OnBucket = is_bucket) -> tuple[Cluster, Importer]:
-    """Put these objects into the archive of a new cluster, and import them; return the cluster's registers."""
-    cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
+async def taken_over(of: Opened, keys: list[str]) -> list[str]:
+    """Put these objects into the archive of a new cluster; returns what that lists, in pages."""
     for key in keys:
         await of.archive.put(PREFIX + key, key.encode())
-    importer = importer_of(cluster, ArchiveTier("o", of.archive, settings, Mock()), 7, on_bucket)
-    importer.start()
-    while not importer.progress.is_done:  # noqa: ASYNC110
-        await asyncio.sleep(0.001)
-    await importer.close()
-    return cluster, importer
+    registers: Any = Registers()
+    context = context_of(settings=replace(SETTINGS, init_scan=ScanSettings(enabled=True)))
+    tier = ArchiveTier("o", of.archive, ArchiveSettings(kind="directory", key_prefix=PREFIX), Mock())
+    resolver = Resolver(context, tier, registers.head)
+    overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers), registers)
+    paths, after = list[str](), None
+    while page := await overlay.page("", 7, after, False, False, False):
+        paths += (path for path, _ in page.items)
+        if (after := page.next_after) is None:
+            break
+    return paths
 
 
 @pytest.mark.parametrize("kind", EXAMPLES)
@@ -82,9 +101,7 @@ def test_every_legal_key_of_a_bucket_is_taken_over_as_it_is(kind: str, moto: Mot
             spelled = keys if archive.can_have_any_key else sorted({in_xml(key) for key in keys} - {""})
             left_bytes = KEY_BYTES_MAX - len(f"{PREFIX}{BUCKET}/")
             paths = [f"{BUCKET}/{key}" for key in spelled if len(key.encode()) <= left_bytes]
-            cluster, importer = archive.run(taken_over(archive, paths))
-            assert cluster.heads.keys() - {PROGRESS_PATH} == set(paths)
-            assert (importer.progress.imported, importer.progress.left_out) == (len(paths), 0)
+            assert archive.run(taken_over(archive, paths)) == sorted(paths)
 
     all_are_there()
 
@@ -147,33 +164,9 @@ def test_other_clients_of_the_archive_see_an_objects_headers(moto: Moto, body: b
     assert found == headers
 
 
-def test_what_no_client_could_ask_for_is_counted_and_named(moto: Moto) -> None:
+def test_what_no_client_could_ask_for_is_not_listed(moto: Moto) -> None:
     """Row A5."""
     strange = ["/etc/passwd", "..//x", "A\nB", "e\u0301"]
     with opened("simulated", moto) as archive:
-        cluster, importer = archive.run(taken_over(archive, [*strange, "photos/cat.jpg", "native path"]))
-    assert cluster.heads.keys() - {PROGRESS_PATH} == {"photos/cat.jpg", "native path"}
-    assert importer.progress.left_out == len(strange)
-    assert {left.key: bool(left.reason) for left in importer.progress.named} == {PREFIX + key: True for key in strange}
-
-
-def test_the_import_waits_at_a_key_that_it_may_not_read_and_says_so(moto: Moto) -> None:
-    async def scenario(of: Opened) -> None:
-        cluster, settings = Cluster(), ArchiveSettings(kind="s3", mode="write_back", key_prefix=PREFIX)
-        await of.archive.put(f"{PREFIX}photos/private", b"body")
-        moto.trouble = lambda environ: "refuse" if environ["REQUEST_METHOD"] == "HEAD" else None
-        importer = importer_of(cluster, ArchiveTier("o", of.archive, settings, Mock()), 7, is_bucket)
-        importer.start()
-        try:
-            await asyncio.to_thread(wait_until, lambda: importer.trouble is not None)
-            assert "photos/private" in str(importer.trouble) and not importer.progress.is_done
-            moto.trouble = before
-            await asyncio.to_thread(wait_until, lambda: importer.progress.is_done and importer.trouble is None)
-        finally:
-            moto.trouble = before
-            await importer.close()
-        assert "photos/private" in cluster.heads
-
-    before = moto.trouble
-    with opened("s3", moto) as archive:
-        archive.run(scenario(archive))
+        listed = archive.run(taken_over(archive, [*strange, "photos/cat.jpg", "native path"]))
+    assert listed == ["native path", "photos/cat.jpg"]

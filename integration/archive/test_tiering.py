@@ -48,7 +48,7 @@ def rows(nodes: TieredNodes, node: str, paths: set[str]) -> set[str]:
 
 
 def is_import_done(nodes: TieredNodes, node: str) -> bool:
-    return bool(nodes.ask(node, "GET", "/_/api/v1/archive").json["is_import_done"])
+    return bool(nodes.ask(node, "GET", "/_/api/v1/archive").json["discovery"] == "done")
 
 
 def test_what_is_written_back_comes_to_the_archive_under_its_key_with_its_metadata(
@@ -165,7 +165,7 @@ def test_parts_that_no_replica_has_come_from_the_archive_once_and_stay(moto: Mot
     assert moto.seen == []
 
 
-def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_page_by_page(moto: Moto, tmp_path: Path) -> None:
+def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto: Moto, tmp_path: Path) -> None:
     """Row A5: import, with bodies fetched on demand; a node is killed meanwhile, and the others continue."""
     nodes = tiered(moto, tmp_path, 3, mode="write_back")
     put = {"Bucket": nodes.bucket, "ContentType": "text/plain", "Metadata": {"who": "before"}}
@@ -299,33 +299,6 @@ def test_what_is_deleted_is_forgotten_when_it_is_gone_from_the_archive_for_good(
             assert nodes.put("n3", path, b"rewritten").json["generation"] == 3
         until_shipped(nodes)
         assert {body_in_archive(moto, nodes, path) for path in paths} == {b"rewritten"}
-
-
-def test_nothing_is_forgotten_before_the_import_is_done_as_it_would_come_back(moto: Moto, tmp_path: Path) -> None:
-    """Row A5: in this mode, deletions are not shipped, so the object is still in the archive."""
-    nodes = tiered(moto, tmp_path, 3, mode="none")
-    nodes.more = {
-        "init_scan": {"enabled": True},
-        "healing": {"every_s": 0.2, "tombstone_grace_s": 0.1, "tombstones_every_s": 0.1},
-    }
-    moto.client.put_object(Bucket=nodes.bucket, Key="old/1", Body=b"before")
-
-    def no_list(environ: dict[str, Any]) -> moto_server.Fault | None:
-        return "cut" if "list-type" in environ["QUERY_STRING"] else None
-
-    moto.trouble = no_list
-    try:
-        with running(nodes):
-            assert nodes.get("n1", "old/1").body == b"before"
-            assert nodes.delete("n1", "old/1").status == 200
-            time.sleep(1.5)
-            assert {nodes.get(node, "old/1").status for node in nodes.names} == {410}
-            moto.trouble = lambda _: None
-            wait_until(lambda: all(is_import_done(nodes, node) for node in nodes.names), "the import does not end")
-            wait_until(lambda: not any(rows(nodes, node, {"old/1"}) for node in nodes.names), "it is not forgotten")
-            assert {nodes.get(node, "old/1").status for node in nodes.names} == {404}
-    finally:
-        moto.reset()
 
 
 def test_the_tags_of_an_imported_object_can_be_changed_in_write_through_mode(moto: Moto, tmp_path: Path) -> None:

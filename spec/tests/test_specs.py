@@ -70,7 +70,7 @@ def test_every_spec_mutant_changes_exactly_one_line() -> None:
 
 
 def test_every_model_of_tiering_checks_every_invariant() -> None:
-    assert len({bounded.invariants for bounded in SUITES["tiering"].models}) == 1
+    assert len({bounded.invariants for bounded in SUITES["tiering"].models if bounded.module.stem == "TieringMC"}) == 1
 
 
 def test_every_model_of_the_register_checks_every_invariant() -> None:

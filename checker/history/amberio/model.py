@@ -12,6 +12,7 @@ from msgspec import field
 from checker.history.amberio import (
     archive,
     clients,
+    existing,
     lists,
     makers,
     pages,
@@ -100,18 +101,18 @@ def find_anomalies(
     If the result is empty, every path is linearizable and, with `responses`, the traces account for every response.
     """
     operations = read_operations(run) if operations is None else operations
+    anomalies, numbered = [*clients.check(operations), *existing.check(operations)], existing.numbered(run, operations)
     if responses is None:
-        return clients.check(operations) + check_operations(operations, forgotten(run))
+        return anomalies + check_operations(numbered, forgotten(run))
     # first, so that the memory for every step of a node is free again for the rest
     scanned = (
         [] if responses.scans is None else list(scans.check(run, responses.scans, responses.list, responses.internal))
     )
     traced, about = TracedResponses(run, responses), ClusterRunFile.read(run)
-    anomalies = clients.check(operations)
-    anomalies += check_operations([*operations, *rewrites(traced, operations)], forgotten(run))
+    anomalies += check_operations([*numbered, *rewrites(traced, operations)], forgotten(run))
     if responses.scans is not None:
         anomalies += pages.check_sources(traced)
-    anomalies += scanned + served.check(traced, operations, responses)
+    anomalies += scanned + served.check(traced, numbered, responses)
     return [
         *anomalies,
         *requests.check(traced, operations, responses, about.archive),

@@ -112,6 +112,12 @@ RIGHT = {
 }
 
 WRONG = {
+    "an object from before the run that a condition misses": Records(
+        [put("import-e", 0, 0, 1), replace(W1, condition="absent")], write(1, "w1", 1, condition="absent")
+    ),
+    "an object from before the run that is not found": Records(
+        [put("import-e", 0, 0, 1), operation("r", 20, 30, kind="get", generation=0, status=404, node="n1")], [read(0)]
+    ),
     # writes
     "a write that was never acknowledged": Records([W1], T1[:1]),
     "a write that its node only read": Records([W1], [read(1)], {"n2": T1}),

@@ -238,7 +238,7 @@ def error_response(error: AmberioError, request_id: str, headers: HeaderPairs = 
 
 async def respond_to(request: Request, operation: Operation) -> Response:
     """The response to a request; never raises. An unexpected error is logged and answered with a 500."""
-    ARRIVAL.set(arrival := Arrival(request.received_ms))
+    ARRIVAL.set(arrival := Arrival(request.received_ms, request.method == "GET"))
     named = None
     if client_id := request.headers.get(CLIENT_REQUEST_ID):
         CLIENT_REQUEST.set(named := ClientRequest(client_id[:CLIENT_REQUEST_ID_BYTES_MAX].decode(errors="replace")))

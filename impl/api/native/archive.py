@@ -109,7 +109,7 @@ class ArchiveApi:
         )
 
     async def status(self, request: Request) -> Response:
-        """What is waiting on this node to be shipped, what the archive refuses, and the progress of the import."""
+        """What is waiting on this node to be shipped, and what the origins refuse."""
         after = arguments.query_arguments(request.query).get("after", "")
         named = await self._operations.refusals.named(after, REFUSED_MAX)
         refused = [RefusedItem(path, why.reason, why.since_ms, why.is_dropped, why.is_conflict) for path, why in named]

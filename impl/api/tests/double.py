@@ -264,7 +264,13 @@ class NodeDouble:
         return ObjectListing([summary_of(path, head) for path, head in page.items], page.next_after)
 
     async def list(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool = False,
+        is_abridged: bool = False,
     ) -> Listing:
         self.calls.append("list")
         await self._pass()

@@ -27,17 +27,19 @@ from impl.errors import (
 from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.cache.assigner import Assigner
 from impl.node.cache.conflicts import Conflicts
+from impl.node.cache.discovery import Discovery
 from impl.node.cache.evictor import Evictor
 from impl.node.cache.fetcher import Fetcher
-from impl.node.cache.importer import Importer, ImportProgress
 from impl.node.cache.lanes import Lanes
+from impl.node.cache.lookup import Lookup
+from impl.node.cache.overlay import Overlay
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import PROBE_EVERY_S
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.lister import Lister
-from impl.node.coordinator.reader import ChosenHead, Reader
+from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import ArchiveRecord, Lag
 from impl.node.parts.uploads import Source
 from impl.protocol.change import Change
@@ -56,8 +58,8 @@ class Tiering(Job):
         assigner: Assigner,
         fetcher: Fetcher,
         shipper: Shipper,
-        importer: Importer | None,
-        reader: Reader,
+        discovery: Discovery,
+        lookup: Lookup,
         lister: Lister,
         conflicts: Conflicts,
     ) -> None:
@@ -67,10 +69,11 @@ class Tiering(Job):
         self._assigner = assigner
         self._shipper = shipper
         self._fetcher = fetcher
-        self.importer = importer
-        self._reader = reader
         self.refusals = refusals = conflicts.quarantine
         self.conflicts = conflicts
+        self.discovery = discovery
+        self.lookup = lookup
+        self.overlay = Overlay(context, resolver, lookup, lister)
         self._lanes = Lanes(context, resolver, shipper, refusals)
         self._evictor = Evictor(context, lister, above_bytes=settings.evict_above_bytes, is_held=self._may_evict)
         self._backlog = context.store.registers.backlog
@@ -134,21 +137,10 @@ class Tiering(Job):
         """The bytes [start, end) of an imported body. Raises as `Conflicts.watching`."""
         return self.conflicts.watching(path, head, self._fetcher.imported(path, slot, head, start, end))
 
-    async def head_or_import(self, path: str) -> Head | None:
-        """The head of a path, imported now if the import has not reached it yet."""
-        return await (self.importer.head_or_import if self.importer else self._reader.head)(path)
-
-    @property
-    def progress(self) -> ImportProgress:
-        """The progress of the import from the default origin."""
-        return self.importer.progress if self.importer else ImportProgress(is_done=True)
-
-    async def before_change(self, path: str, change: Change) -> Change:
-        """The change with its origin. Imports the path's object first: a precondition or a delete may depend on it."""
-        if self.importer and not self.importer.progress.is_done and not path.startswith(SYSTEM_START):
-            await self.importer.head_or_import(path)
+    async def run(self, path: str, change: Change) -> Chosen:
+        """Make a change, and queue it for the path's origin. Raises what `Lookup.run` does."""
         origin = (await self.resolver.route(path)).origin_for(path)
-        return replace(change, origin=origin) if origin else change
+        return await self.lookup.run(path, replace(change, origin=origin) if origin else change)
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
         """If the path's mode is write-through, return once the archive has what was written, or something newer.
@@ -222,6 +214,7 @@ class Tiering(Job):
         """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
         if (tier := (await self.resolver.route(path)).target) is None:
             raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/archive.md")
+        await self.lookup.head(path)
         await self._assigner.assign(path, on_demand=True)
         shipped = await self.refusals.retry(path)
         return shipped.generation, tier.key_of(path)
@@ -238,13 +231,13 @@ class Tiering(Job):
 
         Raises ChecksumMismatch if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
         """
-        head = await self.head_or_import(path)
+        head = await self.lookup.head(path)
         if head is None or head.deleted or head.generation != generation:
             return False
         try:
             await self._fetcher.verify(path, head)
         except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
-            if await self.head_or_import(path) != head:
+            if await self.lookup.head(path) != head:
                 return False
             raise ChecksumMismatch(f"the archive has no intact copy: {error}") from error
         return True
@@ -287,8 +280,7 @@ class Tiering(Job):
         return found, _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
 
     def lag(self) -> Lag:
-        """The backlog and the import's progress on this node."""
-        progress = self.progress
+        """The backlog on this node."""
         return Lag(
             pending=self._backlog.registers,
             pending_bytes=self._backlog.size_bytes,
@@ -298,11 +290,7 @@ class Tiering(Job):
             circuit=self._circuit(),
             trouble=next(filter(None, (tier.monitor.trouble for tier in self.resolver.tiers())), None),
             mode=self._settings.mode,
-            is_import_done=progress.is_done,
-            imported=progress.imported,
-            left_out=progress.left_out,
-            not_imported=progress.named,
-            import_trouble=None if progress.is_done or not self.importer else self.importer.trouble,
+            discovery=self.discovery.state,
         )
 
     def _request_metrics(self) -> Any:

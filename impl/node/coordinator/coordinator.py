@@ -4,14 +4,24 @@ The decisions are in `impl/protocol/proposer.py`; this module sends, waits and r
 path. If two do so concurrently, the higher ballot wins, and the other backs off.
 """
 
+import math
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TypeVar
 
 import msgspec
 
-from impl.errors import AmberioError, ChecksumMismatch, DiskFull, NoQuorum, NotReady, OutcomeUnknown, RegisterLost
-from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet
+from impl.errors import (
+    AmberioError,
+    ChecksumMismatch,
+    DiskFull,
+    LookupExpired,
+    NoQuorum,
+    NotReady,
+    OutcomeUnknown,
+    RegisterLost,
+)
+from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet, present
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases, QuorumWait
 from impl.node.replica import records
@@ -75,6 +85,7 @@ class _Operation:
         # the lowest generation that our proposals would make, once a replica may have accepted one
         self.sent_at_generation: int | None = None
         self.highest = NO_BALLOT
+        self.absent_until_s = math.inf
         self.full_disks = 0
         self.reply_epoch = 0
         self.epoch = 0
@@ -121,12 +132,12 @@ class Coordinator:
             self._leases_of = (self._fence.epoch, Leases(self._advanced))
         return self._leases_of[1]
 
-    async def run(self, path: str, change: Change) -> Chosen:
+    async def run(self, path: str, change: Change, absent_until_s: float = math.inf) -> Chosen:
         """Retry until a quorum has chosen, or the deadline has passed.
 
         Raises NoQuorum if certainly nothing was written, OutcomeUnknown if it may have been, DiskFull if replicas
         refused for lack of space, Overloaded if too many requests wait for this path, NotReady while this node must not
-        coordinate.
+        coordinate. Raises LookupExpired if it finds the path without a head after `absent_until_s` (Lookup.tla).
         """
         reason = self._context.not_ready()
         if reason is not None:
@@ -135,6 +146,7 @@ class Coordinator:
             self._tracer.emit(events.Admit(path=path, etag=etag))
         slot, group = self._locate(path)
         operation = _Operation(path, slot, group, change, self._clock.monotonic_s() + self._timing.request_s)
+        operation.absent_until_s = absent_until_s
         await self._queues.take(path)
         try:
             return await self._until(operation, self._attempt)
@@ -281,6 +293,9 @@ class Coordinator:
         sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
+        # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
+        if present(proposal.found) is None and self._clock.monotonic_s() >= operation.absent_until_s:
+            raise LookupExpired(f"{operation.path!r} must be looked up at its origin again")
         check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_lifetime_s)
         event = self._trace_proposal(operation, proposal) if self._tracer.enabled else ""
         tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")

@@ -6,7 +6,7 @@ on it. A replica that is down keeps all others from forgetting what it may hold.
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Final
 
@@ -40,11 +40,16 @@ class TombstoneTotals(msgspec.Struct):
 class TombstoneCollector(Job):
     """Forgets one node's tombstones.
 
-    `may_forget` returns whether anything may be forgotten yet.
+    `may_forget` returns whether a path's origin can do without its tombstone.
     """
 
     def __init__(
-        self, context: NodeContext, replica: Replica, *, grace_s: float, may_forget: Callable[[], bool]
+        self,
+        context: NodeContext,
+        replica: Replica,
+        *,
+        grace_s: float,
+        may_forget: Callable[[str, Register], Awaitable[bool]],
     ) -> None:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
@@ -113,11 +118,12 @@ class TombstoneCollector(Job):
             since_s = now_s
         if len(self._seen_s) < self._advanced.grace_timers_max:
             self._seen_s[path] = (register.accepted, since_s)
-        return now_s - since_s >= self._grace_s and self._may_forget()
+        return now_s - since_s >= self._grace_s
 
     async def _collect(self, path: str, accepted: Ballot) -> bool:
         try:
-            return await self._forget(path, accepted)
+            register = await self._store.registers.read(path)
+            return await self._may_forget(path, register) and await self._forget(path, accepted)
         except Exception as error:  # a failure of one path must not block the others
             if isinstance(error, AmberioError):
                 log.debug("not forgotten", path=path, reason=str(error))

@@ -21,6 +21,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
+from impl.archive.interface import PAGE_MAX
 from impl.bodies.shard import code_of
 from impl.errors import AmberioError, ChecksumMismatch, NoQuorum
 from impl.model import PartRef, ReplicaSet, replicated, slot_of
@@ -144,9 +145,8 @@ class Ledger:
         """Fill `latest` with a pass over all registers, and then with these checks."""
         found = self.latest
         found.kinds = {kind: KindTotals() for kind in KINDS if kind not in ("log", "keys")}
-        if self._tiering is not None and not self._tiering.progress.is_done:
-            found.kinds["archive"].add(is_unchecked=True, note="the objects that are not imported yet")
         try:
+            await self._import_all(found.kinds["archive"])
             slots = range(len(self._epochs.current.groups))
             async for entries, _ in self.pages(slots, is_full=True, repairs=found.repairs):
                 for entry in entries:
@@ -157,6 +157,18 @@ class Ledger:
             found.trouble = str(error)
         else:
             found.ended_ms = self._clock.now_ms()
+
+    async def _import_all(self, totals: KindTotals) -> None:
+        """Objects that are only at an origin are verified through their registers, which a list makes."""
+        after = None
+        try:
+            while self._tiering and (
+                page := await self._tiering.overlay.page("", PAGE_MAX, after, False, False, False)
+            ):
+                if (after := page.next_after) is None:
+                    return
+        except AmberioError as error:
+            totals.add(is_unchecked=True, note=f"the objects that are only at an origin: {error}")
 
     async def of_path(self, path: str) -> LedgerEntry | None:
         """The entry of one object; None if there is no such object. Raises NoQuorum."""

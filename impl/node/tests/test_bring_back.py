@@ -86,7 +86,7 @@ class Tiering:
     """
 
     def __init__(self, register: Register, lags: bool) -> None:
-        self.head_or_import = register.head
+        self.lookup, self.run = register, register.run
         self._lags = lags
         self._register, self._shipped = register, register.head_now
 
@@ -98,9 +98,6 @@ class Tiering:
         return True
 
     def source(self, path: str, head: Head) -> None: ...
-
-    async def before_change(self, path: str, change: Change) -> Change:
-        return change
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None: ...
 

@@ -4,6 +4,7 @@ import asyncio
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -91,4 +92,6 @@ def _collector(store: Store, clock: Clock) -> TombstoneCollector:
         tracer=Remembering(),
         is_epoch_final=lambda: True,
     )
-    return TombstoneCollector(context, Replica(context, unused, unused), grace_s=GRACE_S, may_forget=lambda: True)
+    return TombstoneCollector(
+        context, Replica(context, unused, unused), grace_s=GRACE_S, may_forget=AsyncMock(return_value=True)
+    )

@@ -171,11 +171,12 @@ class Rotation(Job):
                 await self._requested.wait()
 
     async def _record_imported(self) -> bool:
-        """Add the keys of imported objects to the canary, or they would count as unused. False during the import."""
+        """Add the keys of the archive's objects to the canary, or they would count as unused. False: not yet."""
         lag = self._node.lag()
-        if lag is not None and not lag.is_import_done:
+        if lag is not None and lag.discovery == "running":
             return False
-        if lag is not None and lag.imported and await self._node.head(IMPORT_RECORDED) is None:
+        has_keys = len(self.keys.keys.by_id) > 1  # besides the cluster's secret; the walk looks up every object
+        if lag is not None and lag.discovery == "done" and has_keys and await self._node.head(IMPORT_RECORDED) is None:
             used: Canary = {}
             async for _, name, value in walk_sealed(self._node):
                 with suppress(BadSeal, NoSuchMasterKey):  # no key opens such an envelope

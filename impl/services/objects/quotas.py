@@ -183,7 +183,7 @@ class Quotas:
             async for _, part in walk(self._node, f"{UPLOAD_PARTS_START}{upload.rpartition('/')[2]}/"):
                 usage.upload_bytes += part.size_bytes
         usage.size_bytes = usage.upload_bytes
-        async for _, head in walk(self._node, f"{name}/", PAGE, with_older=True):
+        async for _, head in walk(self._node, f"{name}/", PAGE, with_older=True, is_abridged=True):
             sizes = [version.size_bytes for version in head.versions if not version.marker]
             usage.objects += not head.deleted
             usage.versions += len(sizes)

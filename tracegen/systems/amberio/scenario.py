@@ -33,7 +33,7 @@ OF_THE_HARNESS: Final = ("archive_type", "s3", "directory", "key_prefix")
 """Keys of the nodes' configuration that the harness sets itself."""
 
 IMPORT_PAGE: Final = 4
-"""How many objects nodes import at a time: few, so that clients hit those that are not imported yet."""
+"""How many objects nodes list at a time in their search for buckets: few, so that it takes several pages."""
 KEY_PREFIX: Final = "cluster/"
 """The prefix of all keys in the archive. Nodes must not assume that the whole bucket is theirs."""
 
@@ -405,9 +405,6 @@ def _no_import(scenario: AmberioScenario) -> str:
     """Why clients of this scenario cannot be checked while the cluster imports objects; "" if they can."""
     if scenario.archive.kind != "s3":
         return 'the harness only puts objects into an S3: use kind = "s3"'
-    kinds = [each.kind for each in scenario.operations] or scenario.workload.mix
-    if set(kinds) & set(operations.LISTS):
-        return "a list has only what is imported: give a mix without lists"
     return ""
 
 

@@ -36,7 +36,7 @@ from tracegen.systems.amberio.workload.bucket_settings import SettingsRace
 from tracegen.systems.amberio.workload.client import ObjectClient, Shared
 from tracegen.systems.amberio.workload.final import await_responses, final_reader, read_everything, write_everywhere
 from tracegen.systems.amberio.workload.mix import Arrivals, Script, as_listed, think
-from tracegen.systems.amberio.workload.prefill import FOREVER_US, await_import, existing, write_first
+from tracegen.systems.amberio.workload.prefill import FOREVER_US, existing, write_first
 from tracegen.systems.amberio.workload.recording import ObjectRecorder
 
 PROBLEMS_MAX: Final = 20
@@ -137,9 +137,8 @@ class ObjectClients(_OfScenario):
 
     async def final(self) -> list[str]:
         self.context.notify("reading everything from every node")
-        problems = await await_import(self.shared) if self.scenario.archive.holds else []
         self._final_readers = tuple(map(final_reader, self.scenario.nodes))
-        return problems + await read_everything(self.shared)
+        return await read_everything(self.shared)
 
     def post_mortem(self) -> list[str]:
         unexpected = [

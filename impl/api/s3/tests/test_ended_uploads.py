@@ -48,7 +48,13 @@ class Listed(NodeDouble):
     before: Callable[[str, str | None], Awaitable[None]] | None = None
 
     async def list(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool = False,
+        is_abridged: bool = False,
     ) -> Listing:
         if self.before is not None:
             await self.before(prefix, after)

@@ -124,7 +124,13 @@ class Interrupted(NodeDouble):
     meanwhile: Any = None
 
     async def list(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool = False,
+        is_abridged: bool = False,
     ) -> Listing:
         page = await super().list(prefix, limit, after, include_deleted, with_older)
         if with_older:

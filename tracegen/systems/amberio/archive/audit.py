@@ -105,7 +105,9 @@ async def _await_shipping(
             held = await archive.contents()
             if scenario.cluster.feature != "none":  # it checks its own buckets
                 held = {key: each for key, each in held.items() if key.startswith(keys.prefix + keys.paths)}
-            wrong = compare(current, held, scenario.archive, keys, tagged)
+            puts = (each for each in shared.recorder.operations if each.kind in ("put", "copy") and each.node)
+            unwritten = current.keys() - {each.path for each in puts if each.outcome == "ok"}
+            wrong = compare(current, held, scenario.archive, keys, {*tagged, *unwritten})
         if not wrong:
             return []
         if clock() > end_s:
@@ -179,16 +181,17 @@ def compare(
     held: Mapping[str, ArchiveEntry],
     shape: ArchiveShape,
     keys: ArchiveKeys,
-    tagged: Collection[str] = (),
+    imported: Collection[str] = (),
 ) -> list[str]:
     """One line per difference between what clients can read and what the archive holds, once all is shipped.
 
-    New tags of an imported object are not shipped, so those of the paths in `tagged` may be at any generation.
+    The paths in `imported` may have an object from before the cluster at any generation: a lookup continues above
+    those that are forgotten, and new tags of an imported object are not shipped.
     """
     lines = []
     for path, head in sorted(current.items()):
         there = held.get(keys.prefix + path)
-        if shape.holds and path in tagged and there is not None and there.generation is None:
+        if shape.holds and path in imported and there is not None and there.generation is None:
             head = replace(head, generation=1)
         wrong = _difference(head, there, shape.mode_of(path), may_be_older=shape.holds > 0)
         if wrong:

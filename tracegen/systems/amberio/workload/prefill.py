@@ -1,18 +1,15 @@
 """What exists before the load: objects to import from the archive, and writes from before versioning was changed.
 
-For clients, archived objects exist from the start: each is the first generation of its path, and is found by every read
-and every condition, whether it is imported yet or not. Only lists need not have it before the import is done.
+For clients, archived objects exist from the start: each is found by every read, condition and list, whether it is
+imported yet or not.
 """
 
 import asyncio
 import hashlib
 from typing import Final
 
-import msgspec
-
 from checker.history.amberio.operations import ObjectOperation
-from tracegen.core.cluster import Connection, ExistingObject
-from tracegen.core.errors import Lost, NotSent
+from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape
 from tracegen.systems.amberio.workload.client import ObjectClient, Shared
@@ -24,9 +21,6 @@ BEFORE: Final = "before"
 SIZES_BYTES: Final = (40, 2_000, 70_000, 0, 132_000)
 """The last is a whole number of small parts."""
 STATE: Final = "/_/api/v1/archive"
-IMPORTED_S: Final = 60.0
-POLL_S: Final = 0.1
-ASK_S: Final = 5.0
 FIRST: Final = "first"
 """The client that makes them."""
 KEYS_MAX: Final = 6
@@ -36,10 +30,6 @@ OF_PARTS_BYTES: Final = 66_000
 EVICTED_S: Final = 3.0
 """How long nodes take to evict what is in the archive, in addition to two request lifetimes."""
 FOREVER_US: Final = 1 << 62
-
-
-class _State(msgspec.Struct):
-    is_import_done: bool
 
 
 def existing(shared: Shared, count: int) -> list[ExistingObject]:
@@ -74,36 +64,6 @@ def existing(shared: Shared, count: int) -> list[ExistingObject]:
         media_type = content_type("" if shared.workload.api == "s3" else sha256)
         objects.append(ExistingObject(KEY_PREFIX + path, content, media_type))
     return objects
-
-
-async def await_import(shared: Shared) -> list[str]:
-    """Wait until all nodes know that the import is done. Returns one line for each that does not."""
-    problems = await asyncio.gather(*(_await_import(shared.cluster.connection(node)) for node in shared.cluster.nodes))
-    return [
-        f"{node} has not finished the import: {problem}"
-        for node, problem in zip(shared.cluster.nodes, problems, strict=True)
-        if problem
-    ]
-
-
-async def _await_import(connection: Connection) -> str:
-    clock = asyncio.get_running_loop().time
-    end_s = clock() + IMPORTED_S
-    result = ""
-    try:
-        while clock() < end_s:
-            try:
-                response = await connection.request("GET", STATE, (), None, ASK_S)
-            except (Lost, NotSent) as error:
-                result = str(error)
-            else:
-                result = f"{response.status} {response.body[:200].decode('utf-8', 'replace')}"
-                if response.status == 200 and msgspec.json.decode(response.body, type=_State).is_import_done:
-                    return ""
-            await asyncio.sleep(POLL_S)
-        return result
-    finally:
-        connection.close()
 
 
 async def write_first(shared: Shared, archive: ArchiveShape) -> None:

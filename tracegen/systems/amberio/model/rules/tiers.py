@@ -37,7 +37,7 @@ def restore_object(request: Request) -> Document:
 @rule("archive:GetStatus")
 def get_archive_status(request: Request) -> object:
     request.require(principal_of(request).is_root, DENIED)
-    return Including({"mode": request.state.archive_mode, "left_out": 0, "not_imported": []})
+    return Including({"mode": request.state.archive_mode})
 
 
 @rule("archive:ListIndex")

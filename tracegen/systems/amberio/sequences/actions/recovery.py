@@ -89,9 +89,9 @@ async def rebuild(operator: Operator) -> None:
             expect("a body during the import", found["Body"], bucket.objects[key][0].body)
 
     async def is_imported() -> bool:
-        return all(each["is_import_done"] for each in await _of_all(operator, "archive:GetStatus"))
+        return all(each["discovery"] == "done" for each in await _of_all(operator, "archive:GetStatus"))
 
-    await until("the import is done", is_imported, POLL_S)
+    await until("the buckets are discovered", is_imported, POLL_S)
 
 
 async def set_logged_buckets(operator: Operator, names: list[str]) -> None:

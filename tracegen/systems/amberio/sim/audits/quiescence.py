@@ -123,6 +123,8 @@ class Quiescence:
         ]
         for node, inside in nodes if self._forgets else ():
             for path, _, register in inside.rows:
+                if self._archive.holds and self._archive.mode_of(path) == "none":
+                    continue  # its tombstone hides an object that stays in the archive
                 if register is not None and register.is_tombstone and not path.startswith(SYSTEM_START):
                     yield f"{node.name} still has the tombstone of {path}"
         for node, _ in nodes if self._shape.engine == "memory" else ():

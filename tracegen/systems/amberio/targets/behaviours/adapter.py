@@ -149,7 +149,13 @@ class SteppedNode(Node):
         return self.heads.get(path)
 
     async def list(
-        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool = False
+        self,
+        prefix: str,
+        limit: int,
+        after: str | None,
+        include_deleted: bool,
+        with_older: bool = False,
+        is_abridged: bool = False,
     ) -> Listing:
         """A list is no snapshot, so the behaviour decides what it finds; by default, nothing."""
         return await Process.before(f"list {prefix}") or Listing([], None)

@@ -3,9 +3,13 @@
 import asyncio
 import shutil
 from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Final
+from unittest.mock import patch
 
+from impl.archive.interface import ArchivedObject
 from impl.config.tiers import KEY_BYTES_MAX
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
@@ -157,7 +161,7 @@ async def imports_are_restored(site: IncidentSite) -> None:
 async def stopped_while_it_hangs(site: IncidentSite) -> None:
     """Nodes stop in time while the archive is silent, and ship what was in progress after their next start."""
     site.bodies |= OLD
-    await asyncio.sleep(A_WHILE_S)
+    expect("the objects", await site.listed(), sorted(OLD))
     site.archive.faults.outage = "silent"
     site.bodies["a"] = b"under way"
     asking = asyncio.gather(site.ask("PUT", "a", b"under way"), site.ask("GET", "old/large"))
@@ -212,7 +216,7 @@ async def refusal_comes_late(site: IncidentSite) -> None:
 
 
 async def import_during_an_outage(site: IncidentSite) -> None:
-    """While an import waits for the archive, no path that may be there is called missing, nor its bucket free."""
+    """While the archive is unreachable, no path that may be there is called missing, nor its bucket free."""
     site.bodies |= OLD
     site.archive.faults.outage = "refuses"
     await site.must(503, "GET", "unknown")
@@ -220,6 +224,55 @@ async def import_during_an_outage(site: IncidentSite) -> None:
     await site.change("limit 1000000")
     site.archive.faults.outage = None
     await asyncio.sleep(A_WHILE_S)
+
+
+async def lookup_is_overtaken(site: IncidentSite) -> None:
+    """The response to a lookup does not undo a write or a delete that was made while it was on its way."""
+    site.bodies |= OLD
+    async with _late_lookup(site, "old/small"):
+        await site.put("old/small", at="n2")
+    async with _late_lookup(site, "old/large"):
+        await site.delete("old/large", at="n2")
+    await site.read(*OLD)
+
+
+async def lookup_comes_late(site: IncidentSite) -> None:
+    """Nor does it bring back an object whose deletion has been shipped, and forgotten by all replicas."""
+    site.bodies |= OLD
+    async with _late_lookup(site, "old/small"):
+        await site.delete("old/small", at="n2")
+        await until("it is forgotten", lambda: not any("old/small" in site.rows(node) for node in site.ready()))
+    await site.must(404, "HEAD", "old/small")
+
+
+async def deletion_is_not_shipped(site: IncidentSite) -> None:
+    """In the mode `none`, a tombstone stays for as long as the archive has the object, and no longer."""
+    site.bodies |= OLD
+    await site.delete("old/small")
+    await asyncio.sleep(A_WHILE_S)
+    expect("the objects", await site.listed(), sorted(OLD.keys() - {"old/small"}))
+    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}old/small", None)
+    await until("it is forgotten", lambda: "old/small" not in site.rows("n1"))
+
+
+@asynccontextmanager
+async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
+    """n1 has asked the archive for a path, and gets the response at the end of this context."""
+    archive = site.running("n1").tiering.resolver.tiers()[0].archive
+    head, is_asked, is_due = archive.head, asyncio.Event(), asyncio.Event()
+
+    async def late(key: str) -> ArchivedObject:
+        about = await head(key)
+        is_asked.set()
+        await is_due.wait()
+        return about
+
+    with patch.object(archive, "head", late):
+        asking = asyncio.ensure_future(site.ask("HEAD", path, at="n1"))
+        await is_asked.wait()
+    yield
+    is_due.set()
+    await asking
 
 
 async def shipment_takes_too_long(site: IncidentSite) -> None:
@@ -260,6 +313,7 @@ async def _quarantined(site: IncidentSite) -> list[str]:
 
 
 THREE: Final = ClusterShape(slots=2, parts_grace_s=2.0)
+FORGETTING: Final = replace(THREE, heal_every_s=0.3, tombstone_grace_s=0.5)
 ONE: Final = ClusterShape(1, 1, 1, slots=2)
 BACK: Final = ArchiveShape("s3", "write_back", request_lifetime_s=2.0)
 THROUGH: Final = replace(BACK, mode="write_through")
@@ -285,6 +339,9 @@ INCIDENTS: Final = {
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
     "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"quarantine_retry_s": 3600})),
     "import-during-an-outage": Incident(import_during_an_outage, THREE, IMPORTING, EXISTING),
+    "lookup-is-overtaken": Incident(lookup_is_overtaken, THREE, IMPORTING, EXISTING),
+    "lookup-comes-late": Incident(lookup_comes_late, FORGETTING, IMPORTING, EXISTING),
+    "deletion-is-not-shipped": Incident(deletion_is_not_shipped, FORGETTING, replace(IMPORTING, mode="none"), EXISTING),
     "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
     "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_lifetime_s=0.5)),
     "index-has-gaps": Incident(index_has_gaps, ONE, BACK),

@@ -1,0 +1,104 @@
+"""Finds the buckets in the default origin, once, for a cluster with `init_scan`. Objects are looked up (lookup.py).
+
+The list skips from each top-level folder to the next, so it takes at most a request for each, whatever they hold. It
+does no harm if two nodes do this, or one does it twice.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from impl.background import BackgroundTask, Job
+from impl.model import LOGS_START, SYSTEM_START
+from impl.node.cache.tier import ArchiveTier
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.node.interface import DiscoveryState
+from impl.protocol.change import Change, Condition
+
+DONE_START: Final = SYSTEM_START + "discovered/"
+"""Followed by an origin's id: a register that exists once its buckets do."""
+AGAIN_S: Final = 2.0
+AFTER_SLASH: Final = chr(ord("/") + 1)
+
+OnBucket = Callable[[str], Awaitable[object]]
+"""Creates a bucket for a folder, if its name allows that, and there is none."""
+
+
+class Discovery(Job):
+    """The search for buckets, as one node runs it or waits for it."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        tier: ArchiveTier | None,
+        reader: Reader,
+        coordinator: Coordinator,
+        on_bucket: OnBucket,
+    ) -> None:
+        self._context = context
+        self._tier = tier
+        self._reader = reader
+        self._coordinator = coordinator
+        self._on_bucket = on_bucket
+        self.is_done = not context.settings.init_scan.enabled
+        self.tasks = (
+            () if self.is_done else (BackgroundTask("discovery", self.run_pass, self._wait, waits_first=False),)
+        )
+
+    @property
+    def state(self) -> DiscoveryState:
+        """The progress, as far as this node knows."""
+        if not self._context.settings.init_scan.enabled:
+            return "off"
+        return "done" if self.is_done else "running"
+
+    async def may_find(self, prefix: str) -> bool:
+        """Whether the search is unfinished, and the origin has an object with this prefix. Raises ArchiveError."""
+        if self.is_done or self._tier is None:
+            return False
+        return bool((await self._tier.archive.list(self._tier.key_of(prefix), None, 1)).objects)
+
+    async def run_pass(self) -> None:
+        """Search if that is not done, and this node is responsible. Raises AmberioError."""
+        assert self._tier is not None, "init_scan needs an archive"
+        topology, done = self._context.topology, DONE_START + self._tier.id
+        if await self._reader.head(done) is None:
+            if self._context.liveness.first_live(topology.locate(done)[1].nodes) != topology.node_id:
+                return
+            await self._search(self._tier)
+            await self._record(done)
+        self.is_done = True
+
+    async def _search(self, tier: ArchiveTier) -> None:
+        settings, start, token = self._context.settings, tier.settings.key_prefix, None
+        while True:
+            page = await tier.archive.list(start, token, settings.init_scan.page_size)
+            paths = [each.key.removeprefix(start) for each in page.objects]
+            for name in dict.fromkeys(path.partition("/")[0] for path in paths if "/" in path):
+                if settings.log.backend != "none" and f"{name}/" == settings.log.prefix:
+                    # the cluster must miss this log if it is ever taken out (impl/services/stores.py)
+                    await self._record(LOGS_START + settings.log.name)
+                elif settings.s3.enabled:
+                    await self._on_bucket(name)
+            if page.next_token is None:
+                return
+            name, slash, _ = paths[-1].partition("/")
+            token = start + name + AFTER_SLASH if slash else page.next_token
+
+    async def _record(self, path: str) -> None:
+        change = Change(
+            operation="put",
+            write_id=self._context.random.token(),
+            condition=Condition("absent"),
+            etag="discovered",
+            updated_at_ms=self._context.clock.now_ms(),
+            body=b"",
+        )
+        await self._coordinator.run(path, change)
+
+    async def _wait(self) -> None:
+        if self.is_done:
+            await asyncio.get_running_loop().create_future()  # forever
+        await self._context.clock.sleep(AGAIN_S)

@@ -1,0 +1,158 @@
+"""Lists the registers together with the objects of their origins that have none. Spec: Answer of Lookup.tla.
+
+The origins are listed first, and then the registers with their tombstones. A path with a register is listed as that
+says. For any other, the origin's entry counts like the response to a lookup, and for as long.
+"""
+
+import asyncio
+import re
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.archive.interface import PAGE_MAX, ArchiveEntry
+from impl.config.tiers import KEY_BYTES_MAX
+from impl.model import BUCKETS_START, SYSTEM_START, Head, PathError, normalise_path
+from impl.node.cache.lookup import Lookup, decides
+from impl.node.cache.resolver import Resolver
+from impl.node.cache.tier import ArchiveTier
+from impl.node.context import NodeContext
+from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
+from impl.node.interface import Listing
+from impl.origin.definition import origin_of
+
+_IN_BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]/.", re.DOTALL)
+
+Entries = dict[str, tuple[ArchiveTier, ArchiveEntry]]
+
+
+class Overlay:
+    """Merged lists for one node."""
+
+    def __init__(self, context: NodeContext, resolver: Resolver, lookup: Lookup, lister: Lister) -> None:
+        self._settings = context.settings
+        self._clock = context.clock
+        self._resolver = resolver
+        self._lookup = lookup
+        self._lister = lister
+
+    async def page(
+        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool, is_abridged: bool
+    ) -> Listing | None:
+        """As `Lister.page`; None if no origin adds to it. Raises NoQuorum, ArchiveError.
+
+        Listed objects without a register are imported. If `is_abridged`, those of a bucket's own origin are not: their
+        heads have the generation 0, and only what the origin lists.
+        """
+        if not (sources := await self._sources(prefix)):
+            return None
+        items: list[tuple[str, Head]] = []
+        scans: tuple[str, ...] = ()
+        rows = min(limit + 1, PAGE_MAX)
+        while True:
+            own, entries, after = await self._range(sources, prefix, rows, after, with_older)
+            scans += own.scans
+            heads = {
+                path: head
+                for path, head in own.items
+                if include_deleted or not head.deleted or (with_older and head.version_ids)
+            }
+            paths = sorted(path for path in heads.keys() | entries.keys() if after is None or path <= after)
+            if len(paths) > (wanted := limit + 1 - len(items)):
+                paths, after = paths[:wanted], paths[wanted - 1]
+            heads |= await self._heads({path: entries[path] for path in paths if path in entries}, is_abridged)
+            items += ((path, heads[path]) for path in paths if path in heads)
+            if len(items) > limit:
+                return Listing(items[:limit], items[limit - 1][0], scans)
+            if after is None:
+                return Listing(items, None, scans)
+            if len(items) >= PAGE_MAX or sum(listed_bytes(head) for _, head in items) > PAGE_BYTES_MAX:
+                return Listing(items, items[-1][0], scans)
+            rows = min(4 * rows, PAGE_MAX)
+
+    async def _sources(self, prefix: str) -> list[ArchiveTier]:
+        """The origins in which paths with this prefix are looked up."""
+        if prefix.startswith(SYSTEM_START):
+            return []
+        routes = [await self._resolver.route(prefix)]
+        has_more, after = "/" not in prefix and self._settings.s3.enabled, None
+        while has_more:
+            page = await self._lister.page(BUCKETS_START + prefix, PAGE_MAX, after, include_deleted=False)
+            names = [path.removeprefix(BUCKETS_START) for path, head in page.items if origin_of(head)]
+            own = [await self._resolver.route(f"{name}/") for name in names]
+            routes += (route for route in own if route.lookup and route.lookup.bucket)
+            has_more, after = page.next_after is not None, page.next_after
+        return [route.lookup for route in routes if route.lookup is not None]
+
+    async def _range(
+        self, sources: list[ArchiveTier], prefix: str, rows: int, after: str | None, with_older: bool
+    ) -> tuple[Listing, Entries, str | None]:
+        """The next registers, the entries that these do not hide, and the path up to which both are complete."""
+        asked_s = self._clock.monotonic_s()
+        entries: Entries = {}
+        ends: list[str] = []
+        for tier in sources:
+            if ends and f"{tier.bucket}/" > min(ends):
+                continue
+            found, end = await _list(tier, prefix, rows, after)
+            entries |= {path: (tier, entry) for path, entry in found.items() if await self._belongs(tier, path)}
+            ends += filter(None, (end,))
+        own = await self._lister.page(prefix, rows, after, True, with_older)
+        if self._clock.monotonic_s() - asked_s >= self._lookup.valid_s:
+            raise self._lookup.too_slow(prefix)
+        for path, head in own.items:
+            if path in entries and decides(await self._resolver.route(path), head):
+                del entries[path]
+        return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
+
+    async def _belongs(self, tier: ArchiveTier, path: str) -> bool:
+        if not _is_addressable(path) or not self._lookup.may_have(tier, path):
+            return False
+        return bool(tier.bucket) or (await self._resolver.route(path)).lookup is tier
+
+    async def _heads(self, entries: Entries, is_abridged: bool) -> dict[str, Head]:
+        """The heads of those entries that are still objects."""
+        heads = {path: _abridged(entry) for path, (tier, entry) in entries.items() if is_abridged and tier.bucket}
+        left, concurrency = [path for path in entries if path not in heads], self._settings.advanced.job_concurrency
+        for first in range(0, len(left), concurrency):
+            batch = left[first : first + concurrency]
+            lookups = (self._lookup.listed(entries[path][0], path) for path in batch)
+            for path, head in zip(batch, await asyncio.gather(*lookups, return_exceptions=True), strict=True):
+                if isinstance(head, BaseException):
+                    raise head
+                if head is not None and not head.deleted:
+                    heads[path] = replace(head, body=None)
+        return heads
+
+
+async def _list(
+    tier: ArchiveTier, prefix: str, rows: int, after: str | None
+) -> tuple[dict[str, ArchiveEntry], str | None]:
+    """A page of an origin by path, and its last path if there may be more."""
+    start = f"{tier.bucket}/" if tier.bucket else ""
+    prefix = max(prefix, start, key=len)
+    if after is not None and not after.startswith(prefix):
+        if after > prefix:
+            return {}, None
+        after = None
+    if tier.excess_bytes(prefix) > 0:
+        return {}, None
+    token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
+    while True:
+        page = await tier.archive.list(tier.key_of(prefix), token, rows)
+        by_path = ((start + each.key.removeprefix(tier.settings.key_prefix), each) for each in page.objects)
+        found = {path: each for path, each in by_path if path > (after or start)}
+        if (token := page.next_token) is None or found:
+            return found, None if token is None else max(found)
+
+
+def _abridged(entry: ArchiveEntry) -> Head:
+    return Head(0, False, entry.etag, entry.size_bytes, "", entry.modified_at_ms, None, (), (), is_imported=True)
+
+
+def _is_addressable(path: str) -> bool:
+    """Can a client of S3 or of the native API name this path?"""
+    try:
+        return bool(_IN_BUCKET.match(path)) or normalise_path(path) == path
+    except PathError:
+        return False
