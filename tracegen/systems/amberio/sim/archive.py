@@ -93,7 +93,7 @@ class SimBucket:
         self.in_flight_most = 0
         self._loop = loop
         self._draw = draw
-        self._fake_bucket = FakeBucket(loop.time, part_bytes)
+        self.fake_bucket = FakeBucket(loop.time, part_bytes)
         self._lifetime_s = request_lifetime_s
         self._ways = {node: ArchiveRoute() for node in nodes}
         self._displaced: dict[str, tuple[ArchivedObject, bytes] | None] = {}
@@ -101,7 +101,7 @@ class SimBucket:
 
     def access(self, name: str) -> ArchiveBucket:
         """The bucket as this node reaches it. While the name is in `cut_off`, the node sees a silent outage."""
-        client = SimBotoClient(self._fake_bucket, partial(self._send, name))
+        client = SimBotoClient(self.fake_bucket, partial(self.send, name))
         return S3Bucket(client, "simulated", client, FOR_EVER_S, SimClock(self._loop))
 
     # -- for the harness
@@ -109,38 +109,38 @@ class SimBucket:
     def hold(self, existing: Sequence[ExistingObject], metadata: Mapping[str, str] | None = None) -> None:
         """Have these objects from the start, each with this metadata."""
         for each in existing:
-            self._fake_bucket.put_object(
+            self.fake_bucket.put_object(
                 each.key, each.body, ObjectLabel(each.content_type, dict(metadata or {})), ALWAYS
             )
-        self._fake_bucket.changes.clear()
+        self.fake_bucket.changes.clear()
 
     def objects(self) -> dict[str, tuple[ArchivedObject, bytes]]:
         """All objects by key, as stored."""
-        return dict(self._fake_bucket.objects)
+        return dict(self.fake_bucket.objects)
 
     @property
     def uploads(self) -> int:
         """Multipart uploads that have begun and are neither completed nor aborted."""
-        return len(self._fake_bucket.uploads)
+        return len(self.fake_bucket.uploads)
 
     def flip_bit(self, key: str) -> None:
         """Flip a bit of an object, which must not be empty."""
-        about, content = self._fake_bucket.objects[key]
+        about, content = self.fake_bucket.objects[key]
         corrupt = bytearray(content)
         corrupt[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
-        self._fake_bucket.objects[key] = (about, bytes(corrupt))
+        self.fake_bucket.objects[key] = (about, bytes(corrupt))
 
     def write_foreign(self, share: float) -> int:
-        keys = sorted({change.key for change in self._fake_bucket.changes} - self._displaced.keys())
+        keys = sorted({change.key for change in self.fake_bucket.changes} - self._displaced.keys())
         for key in self._draw.sample(keys, math.ceil(share * len(keys))):
             body = self._draw.randbytes(16)
             about = ArchivedObject(key, len(body), body.hex(), SimClock(self._loop).now_ms(), "text/plain", {}, None)
-            self._displaced[key] = self._fake_bucket.swap(key, (about, body))
+            self._displaced[key] = self.fake_bucket.swap(key, (about, body))
         return len(self._displaced)
 
     def revert_foreign(self) -> None:
         while self._displaced:
-            self._fake_bucket.swap(*self._displaced.popitem())
+            self.fake_bucket.swap(*self._displaced.popitem())
 
     def route(self, node: str) -> ArchiveRoute:
         return self._ways[node]
@@ -156,25 +156,26 @@ class SimBucket:
         result: Literal["answered", "broken", "stalled"]
         try:
             async with asyncio.timeout(timeout_s):
-                reply = await self._send(node, BucketRequest("list_objects", dict))
+                reply = await self.send(node, BucketRequest("list_objects", dict))
             result = "broken" if reply == BucketFailure() else "answered"
         except TimeoutError:
             result = "stalled"
         return ProbeResult(result, (self._loop.time() - began_s) * 1000)
 
     async def contents(self) -> dict[str, ArchiveEntry]:
-        return entries_of(self._fake_bucket.objects)
+        return entries_of(self.fake_bucket.objects)
 
     def had_part(self, digest: str) -> bool:
         """Did any object ever have a part with this SHA-256, if split as nodes split bodies?"""
-        return digest in self._fake_bucket.digests
+        return digest in self.fake_bucket.digests
 
     def changes(self) -> Sequence[ArchiveChange]:
-        return self._fake_bucket.changes
+        return self.fake_bucket.changes
 
     # -- a request in flight
 
-    def _send(self, name: str, request: BucketRequest) -> "asyncio.Future[Fields | BucketFailure]":
+    def send(self, name: str, request: BucketRequest) -> "asyncio.Future[Fields | BucketFailure]":
+        """Send a request over the route of this node. In a silent outage, the result never comes."""
         asked = _Asked(name, request, self._loop.create_future(), self._loop.time())
         slow_s = self._draw.random() * self.faults.slow_s
         if slow_s:
@@ -222,7 +223,7 @@ class SimBucket:
         response: Fields = {}
         error = fate.error
         if fate.is_done:
-            self._fake_bucket.sent_at_s = asked.at_s
+            self.fake_bucket.sent_at_s = asked.at_s
             try:
                 response = asked.step()
             except BucketFailure as refusal:

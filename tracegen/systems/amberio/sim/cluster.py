@@ -45,6 +45,7 @@ from tracegen.systems.amberio.sim.glitching import Glitching
 from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
 from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.operators import SimOperators
+from tracegen.systems.amberio.sim.origin import SimTransport
 from tracegen.systems.amberio.sim.settings import (
     SECRET,
     body_settings,
@@ -190,6 +191,13 @@ class SimCluster:
             node.on_removed = functools.partial(self._removed, node)
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
+        self.origin = self._bucket or SimBucket(loop, random.Random(f"{seed}/archive"), self._names)
+        """The S3 that nodes find at every origin's address."""
+        self.transports = {
+            name: SimTransport(self.origin, name, random.Random(f"{seed}/{name}")) for name in self._names
+        }
+        for name, transport in self.transports.items():
+            self._nodes[name].open_transport = transport.open
         self.glitching = Glitching(loop, self._nodes)
         self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
         self._quiescence = Quiescence(tuple(self._nodes.values()), shape, archive)
