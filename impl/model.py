@@ -60,6 +60,8 @@ STORED_BYTES: Final = STATE_START + "stored-bytes"
 """The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
 ARCHIVED_ETAG: Final = STATE_START + "archived-etag"
 """The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
+COPIED_FROM: Final = STATE_START + "copied-from"
+"""The attribute of a large copy with the generation and the path of its source, so that their origin can copy it."""
 BODY_SLOT: Final = STATE_START + "body-slot"
 """The attribute of an upload's part with the slot that holds its bytes: that of its object, not of its register."""
 

@@ -14,12 +14,19 @@ from typing import Final, TypeVar
 import structlog
 
 from impl.archive.failures import of_directory
-from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel, UploadedPart
+from impl.archive.interface import (
+    ArchiveCondition,
+    ArchivedObject,
+    ArchiveEntry,
+    ArchivePage,
+    ObjectLabel,
+    UploadedPart,
+)
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import ArchiveLimits
 from impl.archive.tree import ArchiveTree, ObjectMetadata, PartFile
 from impl.environment import Clock, Disk, Random, RealDisk
-from impl.errors import ArchiveUnavailable, NotInArchive
+from impl.errors import ArchiveRefused, ArchiveUnavailable, NotInArchive
 
 THREADS: Final = 4
 
@@ -78,10 +85,16 @@ class DirectoryBucket:
     async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
         return await self._run(partial(self._tree.page, prefix, after, limit), prefix)
 
-    async def create_upload(self, key: str, label: ObjectLabel) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
         upload = self._tree.new_token()
         self._uploads[upload] = (label, {})
         return upload
+
+    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
+        raise ArchiveRefused("a directory cannot copy objects by itself")
+
+    async def get_tags(self, key: str) -> str:
+        return ""
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         _, parts = self._of(upload)

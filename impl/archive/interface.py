@@ -10,7 +10,7 @@ them.
 
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from email.utils import format_datetime, parsedate_to_datetime
 from typing import Final, Protocol
 
@@ -74,6 +74,7 @@ class ArchivedObject(msgspec.Struct, frozen=True):
     metadata: dict[str, str]
     sha256: str | None
     headers: dict[str, str] = {}
+    has_tags: bool = False
 
 
 @dataclass(frozen=True)
@@ -90,6 +91,15 @@ class Fetched:
     start: int
     stop: int
     chunks: AsyncIterator[bytes]
+
+
+@dataclass
+class UploadProgress:
+    """How far a `put` of a large body got. `upload` is "" unless it can be resumed."""
+
+    upload: str = ""
+    parts: list["UploadedPart"] = field(default_factory=list)
+    sent_bytes: int = 0
 
 
 class Archive(Protocol):
@@ -115,6 +125,8 @@ class Archive(Protocol):
         size_bytes: int | None = None,
         if_match: str | None = None,
         if_absent: bool = False,
+        tags: str = "",
+        progress: UploadProgress | None = None,
     ) -> str:
         """Create or replace an object, and return its etag. The object is durable on return.
 
@@ -129,7 +141,26 @@ class Archive(Protocol):
         ArchiveCorrupted or BodyCutShort if the body does not match its digest or size, TooLarge, and whatever reading
         `body` raises; nothing was written then. If a response was lost and the retry finds its own object,
         ArchiveUnavailable is raised: call `head` to find out.
+
+        `tags` are as in the header x-amz-tagging; an archive that does not take them stores the object without.
+
+        With `progress`, an upload in parts that is interrupted stays open. The caller must `abandon` it, or repeat the
+        call with the body from `progress.sent_bytes` on; the metadata is then that of the first call.
         """
+        ...
+
+    def abandon(self, key: str, progress: UploadProgress) -> None:
+        """Abort an interrupted upload in the background, if there is one."""
+
+    async def copy(self, key: str, source: ArchiveEntry, label: "ObjectLabel", condition: "ArchiveCondition") -> str:
+        """Like `put`, with the bytes of another object, which are not transferred. The copy has an etag of its own.
+
+        Also raises ArchiveChanged or NotInArchive if the source has changed, ArchiveRefused if the archive cannot copy.
+        """
+        ...
+
+    async def tags(self, key: str) -> str:
+        """The tags of an object that `has_tags`, as in the header x-amz-tagging. Raises NotInArchive."""
         ...
 
     async def get(self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None) -> Fetched:
@@ -238,6 +269,7 @@ class ObjectLabel(msgspec.Struct, frozen=True):
     metadata: Mapping[str, str]
     headers: Mapping[str, str] = NO_METADATA
     """Names are from `interface.HEADERS`."""
+    tags: str = ""
 
 
 class ArchiveCondition(msgspec.Struct, frozen=True):
@@ -251,7 +283,7 @@ ALWAYS: Final = ArchiveCondition()
 
 
 class UploadedPart(msgspec.Struct, frozen=True):
-    """An uploaded part. Numbers start at 1; `sha256` is lower-case hex."""
+    """An uploaded part. Numbers start at 1; `sha256` is lower-case hex, or "" if the part was copied."""
 
     number: int
     etag: str
@@ -288,9 +320,15 @@ class ArchiveBucket(Protocol):
         """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
         ...
 
-    async def create_upload(self, key: str, label: ObjectLabel) -> str:
-        """Start a multipart upload and return its id."""
+    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
+        """Start a multipart upload and return its id. The parts of a copy have no digests."""
         ...
+
+    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
+        """Make a part of these bytes of another object, if that still has its etag."""
+        ...
+
+    async def get_tags(self, key: str) -> str: ...
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         """Raises NotInArchive if the upload no longer exists."""

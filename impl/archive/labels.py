@@ -2,8 +2,8 @@
 
 An object has the content type, headers and user metadata of its head, as every S3 client knows them, and some names of
 ours: the head's generation, the trace event that shipped it (and of which node), the cluster it belongs to, its etag in
-Amberio, and its ACL and tags, if it has any. These are not the archive's own ACL and tags: nodes may lack the right to
-set those, and nobody should be able to read an object directly in the archive because of its ACL here.
+Amberio, and its ACL and tags, if it has any. Its tags are also set as real ones, where nodes have the right to. Its ACL
+is not: nobody should be able to read an object directly in the archive because of its ACL here.
 
 An encrypted object is its ciphertext followed by its envelope, so the archive and the master keys are all that a new
 cluster needs. The envelope of an upload with many parts would not fit into the metadata, which says where it begins.
@@ -28,8 +28,8 @@ from impl.archive.interface import (
     check_headers,
     check_metadata,
 )
-from impl.errors import InvalidArgument
-from impl.model import ARCHIVED_ETAG, ENVELOPE, STATE_START, STORED_BYTES, Attributes, Head
+from impl.errors import ArchiveRefused, InvalidArgument
+from impl.model import ARCHIVED_ETAG, ENVELOPE, STATE_START, STORED_BYTES, Attributes, Head, attribute, with_attribute
 from impl.protocol.tiering import Seen, write_of
 
 ENCRYPTED: Final = "amberio-encrypted"
@@ -39,7 +39,7 @@ _LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<e
 
 
 class Imported(msgspec.Struct, frozen=True):
-    """An archived object as clients will see it, and the attributes that are needed to decrypt it."""
+    """An archived object as clients will see it."""
 
     etag: str
     size_bytes: int
@@ -59,8 +59,20 @@ def encryption_metadata(head: Head) -> dict[str, str]:
 async def imported(archive: Archive, key: str, about: ArchivedObject) -> Imported:
     """Describe an object, encrypted or not, for its import. Raises what the archive does.
 
-    One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext.
+    Real tags win over those in the metadata.
     """
+    described = await _described(archive, key, about)
+    found = (*attributes(about), *described.attributes)
+    if about.has_tags:
+        try:
+            found = with_attribute(with_attribute(found, TAGS_LOST, ""), TAGS, await archive.tags(key))
+        except ArchiveRefused:  # reading tags needs a permission of its own
+            found = found if attribute(found, TAGS) else with_attribute(found, TAGS_LOST, "true")
+    return msgspec.structs.replace(described, attributes=found)
+
+
+async def _described(archive: Archive, key: str, about: ArchivedObject) -> Imported:
+    """One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext."""
     if ENCRYPTED not in about.metadata:
         return Imported(about.etag, about.size_bytes)
     label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
@@ -81,11 +93,12 @@ WRITE: Final = "amberio-write"
 KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-redirect-location")}
 """Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
+TAGS: Final = "x-amz-tagging"
 TAGS_LOST: Final = f"{STATE_START}tags-lost"
 """The attribute of an imported object whose tags did not fit into the metadata. A policy may have depended on them."""
 RIGHTS: Final = {
     "amberio-acl": ("x-amz-acl", re.compile("public-read")),
-    "amberio-tags": ("x-amz-tagging", re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),
+    "amberio-tags": (TAGS, re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),
     "amberio-tags-lost": (TAGS_LOST, re.compile("true")),
 }
 """Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
@@ -110,7 +123,7 @@ def label(head: Head, cluster_id: str, ship: str) -> ObjectLabel:
     for kept_as, (name, form) in RIGHTS.items():
         if form.fullmatch(value := attributes.get(name, "")):
             _add(metadata, kept_as, value)
-    if attributes.get("x-amz-tagging") and "amberio-tags" not in metadata:
+    if attributes.get(TAGS) and "amberio-tags" not in metadata:
         metadata["amberio-tags-lost"] = "true"
     for kept_as, name in KEPT.items():
         if value := attributes.get(name, ""):
@@ -122,7 +135,7 @@ def label(head: Head, cluster_id: str, ship: str) -> ObjectLabel:
     for name, value in head.attributes:
         if name.startswith(USER) and name.removeprefix(USER) not in OURS:
             _add(metadata, name.removeprefix(USER), _encoded(value))
-    return ObjectLabel(_content_type(head.content_type), metadata, headers)
+    return ObjectLabel(_content_type(head.content_type), metadata, headers, attributes.get(TAGS, ""))
 
 
 def seen(about: ArchivedObject, cluster_id: str) -> Seen:

@@ -8,7 +8,7 @@ import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing
+from contextlib import aclosing, asynccontextmanager
 from functools import partial
 from typing import Final
 
@@ -24,11 +24,13 @@ from impl.archive.interface import (
     ArchiveBucket,
     ArchiveCondition,
     ArchivedObject,
+    ArchiveEntry,
     ArchivePage,
     Body,
     Fetched,
     ObjectLabel,
     UploadedPart,
+    UploadProgress,
     check_digest,
     check_headers,
     check_key,
@@ -43,15 +45,22 @@ from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,
     ArchiveError,
+    ArchiveThrottled,
     ArchiveUnavailable,
     BodyCutShort,
     InvalidArgument,
+    NoQuorum,
     NotInArchive,
+    Overloaded,
     TooLarge,
 )
 
 PARTS_MAX: Final = 10_000
 """The most parts that S3 accepts per object."""
+COPY_PART_BYTES: Final = 512 * 1024 * 1024
+"""Little enough for a bucket to copy within one attempt."""
+INTERRUPTIONS: Final = (ArchiveUnavailable, ArchiveThrottled, NoQuorum, Overloaded, asyncio.CancelledError)
+"""After these errors, of the archive or of reading the body, an upload is worth resuming."""
 INLINE_HASH_BYTES_MAX: Final = 64 * 1024
 """Hashing less than this is faster than handing it to a thread."""
 
@@ -81,6 +90,8 @@ class RemoteArchive:
         size_bytes: int | None = None,
         if_match: str | None = None,
         if_absent: bool = False,
+        tags: str = "",
+        progress: UploadProgress | None = None,
     ) -> str:
         check_key(key)
         check_metadata(content_type, metadata)
@@ -88,17 +99,48 @@ class RemoteArchive:
         check_digest(sha256)
         if if_match is not None and if_absent:
             raise InvalidArgument("an object cannot both have an etag and be absent; give one condition")
-        label = ObjectLabel(content_type, metadata, headers)
+        label = ObjectLabel(content_type, metadata, headers, tags)
         condition = ArchiveCondition(if_match, if_absent)
+        is_resumed = progress is not None and bool(progress.upload)
         reading = _Reading(key, sha256, size_bytes)
+        if progress is not None and progress.sent_bytes:
+            reading = _Reading(key, None, size_bytes and size_bytes - progress.sent_bytes)
         part_bytes = max(self._limits.part_bytes, -(-(size_bytes or 0) // PARTS_MAX))
         async with aclosing(cut(body, part_bytes)) as parts:
             first, is_last = await anext(parts)
             digest = await self._digest(reading, first)
-            if is_last:
+            if is_last and not is_resumed:
                 self._check_put(reading)
                 return await self._put_object(key, first, digest, label, condition)
-            return await self._put_parts(key, first, digest, parts, reading, label, condition)
+            async with self._uploading(key, progress) as sent:
+                label = label if sha256 is None else _labelled(label, sha256)
+                if not is_resumed:
+                    sent.upload = await self._requests.ask(
+                        "create_upload", partial(self._bucket.create_upload, key, label)
+                    )
+                await self._put_parts(key, sent, first, digest, parts, reading)
+                return await self._complete(key, sent.upload, sent.parts, condition, label, sent.sent_bytes)
+
+    def abandon(self, key: str, progress: UploadProgress) -> None:
+        self._begin_abort(key, progress)
+
+    async def copy(self, key: str, source: ArchiveEntry, label: ObjectLabel, condition: ArchiveCondition) -> str:
+        """By an upload in parts: many stores ignore a condition on the target of CopyObject."""
+        check_key(key)
+        async with self._uploading(key, None) as sent:
+            sent.upload = await self._requests.ask(
+                "create_upload", partial(self._bucket.create_upload, key, label, True)
+            )
+            for number, start in enumerate(range(0, source.size_bytes, COPY_PART_BYTES), start=1):
+                span = range(start, min(start + COPY_PART_BYTES, source.size_bytes))
+                copy = partial(self._bucket.copy_part, key, sent.upload, number, source, span)
+                sent.parts.append(await self._requests.ask("copy_part", copy))
+            if (await self.head(source.key)).etag != source.etag:  # some ignore the condition on the source, too
+                raise ArchiveChanged(f"{source.key} was replaced while it was copied")
+            return await self._complete(key, sent.upload, sent.parts, condition, label, source.size_bytes)
+
+    async def tags(self, key: str) -> str:
+        return await self._requests.ask("get_tags", partial(self._bucket.get_tags, key))
 
     async def get(self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None) -> Fetched:
         check_key(key)
@@ -139,46 +181,54 @@ class RemoteArchive:
         self.metrics.sent_bytes += len(body)
         return etag
 
+    @asynccontextmanager
+    async def _uploading(self, key: str, kept: UploadProgress | None) -> AsyncIterator[UploadProgress]:
+        """Aborts the upload if it fails, unless the caller keeps its progress and can resume it."""
+        progress = kept or UploadProgress()
+        try:
+            yield progress
+        except (Exception, asyncio.CancelledError) as error:
+            if kept is None or not isinstance(error, INTERRUPTIONS) or isinstance(error, (_UploadGone, InDoubt)):
+                abort = self._begin_abort(key, progress)
+                if abort is not None and not isinstance(error, asyncio.CancelledError):
+                    await asyncio.shield(abort)
+            raise
+        progress.upload, progress.parts, progress.sent_bytes = "", [], 0
+
+    def _begin_abort(self, key: str, progress: UploadProgress) -> asyncio.Task[None] | None:
+        if not progress.upload:
+            return None
+        abort = asyncio.ensure_future(self._abort(key, progress.upload))
+        progress.upload, progress.parts, progress.sent_bytes = "", [], 0
+        self._aborts.add(abort)
+        abort.add_done_callback(self._aborts.discard)
+        return abort
+
     async def _put_parts(
         self,
         key: str,
+        sent: UploadProgress,
         body: bytes,
         digest: str,
         rest: AsyncIterator[tuple[bytes, bool]],
         reading: "_Reading",
-        label: ObjectLabel,
-        condition: ArchiveCondition,
-    ) -> str:
-        if reading.sha256 is not None:
-            label = _labelled(label, reading.sha256)
-        upload = await self._requests.ask("create_upload", partial(self._bucket.create_upload, key, label))
-        try:
-            parts = [await self._upload_part(key, upload, 1, body, digest)]
-            async for body, _ in rest:
-                if len(parts) == PARTS_MAX:
-                    raise TooLarge(
-                        f"{key} has more than {PARTS_MAX} parts of {len(body)} bytes; state its size beforehand"
-                    )
-                digest = await self._digest(reading, body)
-                parts.append(await self._upload_part(key, upload, len(parts) + 1, body, digest))
-            self._check_put(reading)
-            return await self._complete(key, upload, parts, condition, label, reading)
-        except (Exception, asyncio.CancelledError) as error:
-            abort = asyncio.ensure_future(self._abort(key, upload))
-            self._aborts.add(abort)
-            abort.add_done_callback(self._aborts.discard)
-            if not isinstance(error, asyncio.CancelledError):
-                await asyncio.shield(abort)
-            raise
+    ) -> None:
+        if body:  # else only the completion was interrupted
+            await self._upload_part(key, sent, body, digest)
+        async for body, _ in rest:
+            if len(sent.parts) == PARTS_MAX:
+                raise TooLarge(f"{key} has more than {PARTS_MAX} parts of {len(body)} bytes; state its size beforehand")
+            await self._upload_part(key, sent, body, await self._digest(reading, body))
+        self._check_put(reading)
 
-    async def _upload_part(self, key: str, upload: str, number: int, body: bytes, digest: str) -> UploadedPart:
-        send = partial(self._bucket.upload_part, key, upload, number, body, digest)
+    async def _upload_part(self, key: str, sent: UploadProgress, body: bytes, digest: str) -> None:
+        send = partial(self._bucket.upload_part, key, sent.upload, len(sent.parts) + 1, body, digest)
         try:
-            part = await self._requests.ask("upload_part", send)
+            sent.parts.append(await self._requests.ask("upload_part", send))
         except NotInArchive as error:
-            raise ArchiveUnavailable(f"the upload of {key} is gone; begin again") from error
+            raise _UploadGone(f"the upload of {key} is gone; begin again") from error
+        sent.sent_bytes += len(body)
         self.metrics.sent_bytes += len(body)
-        return part
 
     async def _complete(
         self,
@@ -187,18 +237,18 @@ class RemoteArchive:
         parts: Sequence[UploadedPart],
         condition: ArchiveCondition,
         label: ObjectLabel,
-        reading: "_Reading",
+        size_bytes: int,
     ) -> str:
         complete = partial(self._bucket.complete_upload, key, upload, parts, condition)
         try:
             return await self._requests.ask("complete_upload", complete)
         except NotInArchive as error:
-            raise ArchiveUnavailable(f"the upload of {key} is gone; begin again") from error
+            raise _UploadGone(f"the upload of {key} is gone; begin again") from error
         except InDoubt as in_doubt:
             # equal bytes do not prove who wrote them, and a condition exists to tell writers apart
             if condition != ALWAYS or DIGEST_NAME not in label.metadata:
                 raise
-            return await self._is_there_after_all(key, reading.size_bytes, label, in_doubt)
+            return await self._is_there_after_all(key, size_bytes, label, in_doubt)
 
     async def _is_there_after_all(self, key: str, size_bytes: int, label: ObjectLabel, in_doubt: InDoubt) -> str:
         """Return the object's etag if it is exactly what was to be written: an earlier attempt has completed it."""
@@ -262,6 +312,10 @@ class RemoteArchive:
             raise BodyCutShort(f"the body for {reading.key}: {mismatch}; nothing was written")
         self.metrics.corrupted += 1
         raise ArchiveCorrupted(f"the body for {reading.key}: {mismatch}; nothing was written")
+
+
+class _UploadGone(ArchiveUnavailable):
+    """The archive no longer knows an upload."""
 
 
 class _Reading:

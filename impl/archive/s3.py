@@ -13,8 +13,10 @@ from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from typing import Any, Final, ParamSpec, TypeVar, cast
+from urllib.parse import quote
 
 import boto3.session
+import structlog
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -45,6 +47,10 @@ READ_BYTES: Final = 256 * 1024
 CLOSE_S: Final = 3.0
 """How long a stopping node waits for the archive's responses."""
 
+BUCKET_KNOWN_S: Final = 60.0
+"""For this long after any success, a 404 is taken to be about the object."""
+
+log = structlog.get_logger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
@@ -103,6 +109,7 @@ class S3Bucket:
         self._clock = clock
         self._sending: dict[str, set[Future[Any]]] = {}
         self._under_way: set[Future[Any]] = set()
+        self._known_until_s = clock.monotonic_s()
 
     def _begin(self, request: Callable[P, T], *of: P.args, **more: P.kwargs) -> Future[T]:
         begun = self._threads.submit(request, *of, **more)
@@ -114,7 +121,7 @@ class S3Bucket:
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
     ) -> str:
         given = {**_described(label), **_conditions(condition), "ChecksumSHA256": _base64(sha256)}
-        return _etag(await self._call("put_object", {"Key": key, "Body": body, **given}, missing=ArchiveChanged))
+        return _etag(await self._call_with_tags("put_object", {"Key": key, "Body": body, **given}, label.tags))
 
     async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         try:
@@ -154,10 +161,21 @@ class S3Bucket:
             raise ArchiveUnavailable("list_objects: an empty page that is not the last; try again")
         return ArchivePage(objects, objects[-1].key)
 
-    async def create_upload(self, key: str, label: ObjectLabel) -> str:
-        given = {"Key": key, "ChecksumAlgorithm": "SHA256", **_described(label)}
-        response = await self._call("create_multipart_upload", given)
+    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
+        given = {"Key": key, **({} if is_copy else {"ChecksumAlgorithm": "SHA256"}), **_described(label)}
+        response = await self._call_with_tags("create_multipart_upload", given, label.tags)
         return str(response["UploadId"])
+
+    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
+        given = {"Key": key, "UploadId": upload, "PartNumber": number, "CopySourceIfMatch": f'"{source.etag}"'}
+        given["CopySource"] = {"Bucket": self._name, "Key": source.key}
+        if len(span) < source.size_bytes:  # S3 takes no range of a small object
+            given["CopySourceRange"] = f"bytes={span.start}-{span.stop - 1}"
+        return UploadedPart(number, _etag((await self._call("upload_part_copy", given))["CopyPartResult"]), "")
+
+    async def get_tags(self, key: str) -> str:
+        tags = (await self._call("get_object_tagging", {"Key": key}))["TagSet"]
+        return "&".join(f"{quote(tag['Key'], safe='')}={quote(tag['Value'], safe='')}" for tag in tags)
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         given = {"Key": key, "UploadId": upload, "PartNumber": number, "Body": body, "ChecksumSHA256": _base64(sha256)}
@@ -169,7 +187,8 @@ class S3Bucket:
         self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
     ) -> str:
         listed = [
-            {"PartNumber": part.number, "ETag": f'"{part.etag}"', "ChecksumSHA256": _base64(part.sha256)}
+            {"PartNumber": part.number, "ETag": f'"{part.etag}"'}
+            | ({"ChecksumSHA256": _base64(part.sha256)} if part.sha256 else {})
             for part in parts
         ]
         given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}, **_conditions(condition)}
@@ -191,7 +210,18 @@ class S3Bucket:
                 await _ended(tuple(self._under_way))
         self._threads.shutdown(wait=False, cancel_futures=True)
 
+    async def _call_with_tags(self, operation: str, given: Mapping[str, Any], tags: str) -> Response:
+        """Tags need a permission of their own, and some stores have none. The object matters more."""
+        if tags:
+            try:
+                return await self._call(operation, {**given, "Tagging": tags}, missing=ArchiveChanged)
+            except ArchiveRefused as error:
+                log.warning("refused with tags; trying without", reason=str(error))
+        return await self._call(operation, given, missing=ArchiveChanged)
+
     async def _check_bucket(self) -> None:
+        if self._clock.monotonic_s() < self._known_until_s:
+            return
         try:
             await self._call("head_bucket", {})
         except NotInArchive:
@@ -201,9 +231,11 @@ class S3Bucket:
         self, operation: str, given: Mapping[str, Any], missing: type[AmberioError] = NotInArchive
     ) -> Response:
         try:
-            return await asyncio.wrap_future(self._begin(self._ask, operation, given))
+            response = await asyncio.wrap_future(self._begin(self._ask, operation, given))
         except NotInArchive as error:
             raise missing(str(error)) from error
+        self._known_until_s = self._clock.monotonic_s() + BUCKET_KNOWN_S
+        return response
 
     # -- on a thread
 
@@ -265,6 +297,7 @@ def _archived(key: str, response: Response) -> ArchivedObject:
             for name, field in (*_FIELDS.items(), ("expires", "ExpiresString"))
             if response.get(field)
         },
+        has_tags=bool(response.get("TagCount")),
     )
 
 

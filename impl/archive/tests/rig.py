@@ -4,7 +4,14 @@ import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
 
-from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel, UploadedPart
+from impl.archive.interface import (
+    ArchiveCondition,
+    ArchivedObject,
+    ArchiveEntry,
+    ArchivePage,
+    ObjectLabel,
+    UploadedPart,
+)
 from impl.errors import NotInArchive
 
 
@@ -86,11 +93,17 @@ class StubBucket:
         await self._ask("list_objects")
         return ArchivePage((), None)
 
-    async def create_upload(self, key: str, label: ObjectLabel) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
         await self._ask("create_upload")
         upload = f"upload-{len(self.asked)}"
         self.uploads[upload] = (label, {})
         return upload
+
+    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
+        raise NotImplementedError
+
+    async def get_tags(self, key: str) -> str:
+        raise NotImplementedError
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         await self._ask("upload_part")

@@ -119,7 +119,7 @@ class Conflicts:
             size_bytes=theirs.size_bytes,
             content_type=about.content_type,
             updated_at_ms=about.modified_at_ms,
-            attributes=(*labels.attributes(about), *theirs.attributes),
+            attributes=theirs.attributes,
             is_imported=not is_versioned,
             versioned=is_versioned,
             origin_etag=about.etag,

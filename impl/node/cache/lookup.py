@@ -164,7 +164,7 @@ class Lookup:
             content_type=about.content_type,
             updated_at_ms=about.modified_at_ms,
             body=body,
-            attributes=(*labels.attributes(about), *seen.attributes),
+            attributes=seen.attributes,
             is_imported=True,
             origin=tier.id,
         )

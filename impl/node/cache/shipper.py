@@ -14,10 +14,20 @@ from typing import Final, Literal
 import msgspec
 
 from impl.archive import labels
-from impl.errors import ArchiveChanged, ArchiveUnavailable, NotInArchive, ObjectRefused, OriginConflict
-from impl.model import Head, present
+from impl.archive.interface import ArchiveCondition, ArchiveEntry, ObjectLabel
+from impl.errors import (
+    ArchiveChanged,
+    ArchiveRefused,
+    ArchiveUnavailable,
+    NoQuorum,
+    NotInArchive,
+    ObjectRefused,
+    OriginConflict,
+)
+from impl.model import COPIED_FROM, Head, attribute, present
 from impl.node.cache.assigner import Assigner
 from impl.node.cache.fetcher import Fetcher
+from impl.node.cache.interrupted import InterruptedUploads
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
@@ -95,6 +105,7 @@ class Shipper:
         self._queues = AttemptQueues(context.settings.advanced)
         self._has_our_etags: dict[str, bool] = {}
         """By origin, whether the last small object got the etag of its head."""
+        self.interrupted = InterruptedUploads(context.clock)
         self.objects = 0
         self.size_bytes = 0
 
@@ -161,8 +172,7 @@ class Shipper:
 
     async def is_held(self, path: str, head: Head) -> bool:
         """Does the archive hold this very head now? Nothing is recorded. Raises what Archive does."""
-        seen = await self.seen(path, head)
-        return seen.etag == head.origin_etag if head.is_imported else holds(head, seen)
+        return _is_held(head, await self.seen(path, head))
 
     async def seen(self, path: str, head: Head) -> Seen:
         """What the archive holds now in the place of this head. Nothing is recorded. Raises what Archive does."""
@@ -192,7 +202,8 @@ class Shipper:
             if not may_send:
                 return None
             try:
-                return await self._send(path, probed)
+                if (shipped := await self._send(path, probed)) is not None:
+                    return shipped
             except ArchiveChanged:
                 pass
             except ArchiveUnavailable:
@@ -269,7 +280,8 @@ class Shipper:
         except NotInArchive:
             return NOTHING
 
-    async def _send(self, path: str, probed: ProbeResult) -> ShipResult:
+    async def _send(self, path: str, probed: ProbeResult) -> ShipResult | None:
+        """None if the object names an earlier Ship event: then a probe must confirm it."""
         head, seen = probed.head, probed.seen
         tier = await self._resolver.holding(path, head)
         if not tier.can_hold(path):
@@ -293,16 +305,19 @@ class Shipper:
             )
         )
         self._tracer.flush()
+        is_resumed = False
         try:
             async with asyncio.timeout(left_s):
                 if way_of(head, seen) == "delete":
                     await tier.archive.delete(tier.key_of(path), if_match=seen.etag)
                 else:
-                    await self._put(tier, path, head, seen, ship)
+                    is_resumed = await self._put(tier, path, head, seen, ship)
         except TimeoutError:
             raise self._too_slow(path) from None
         self.objects += 1
         self.size_bytes += head.size_bytes
+        if is_resumed:
+            return None
         done = self._tracer.emit(events.Shipped(path=path, cause=(ship,) if ship else (), generation=head.generation))
         return await self._confirm(path, head.generation, "ship", done)
 
@@ -312,34 +327,63 @@ class Shipper:
             "raise archive.request_lifetime_s for objects that take this long"
         )
 
-    async def _put(self, tier: ArchiveTier, path: str, head: Head, seen: Seen, ship: str) -> None:
+    async def _put(self, tier: ArchiveTier, path: str, head: Head, seen: Seen, ship: str) -> bool:
+        """Returns whether it has resumed the upload of an earlier shipment, whose label the object then has."""
         label = labels.label(head, self._cluster_id, ship)
         trailer = labels.trailer(head)
-        async with contextlib.aclosing(self._parts(path, head)) as parts:  # they hold memory, also if the put fails
-            etag = await tier.archive.put(
-                tier.key_of(path),
-                head.body + trailer if head.body is not None else parts,
-                content_type=label.content_type,
-                metadata=label.metadata,
-                headers=label.headers,
-                size_bytes=head.stored_bytes + len(trailer),
-                if_match=seen.etag,
-                if_absent=not seen.is_present,
-            )
+        with self.interrupted.resuming(tier, path, (head.generation, seen.etag)) as progress:
+            is_resumed = bool(progress.upload)
+            if not is_resumed and await self._copy(tier, path, head, seen, label):
+                return False
+            # the parts hold memory, also if the put fails
+            async with contextlib.aclosing(self._parts(path, head, progress.sent_bytes)) as parts:
+                etag = await tier.archive.put(
+                    tier.key_of(path),
+                    (head.body + trailer)[progress.sent_bytes :] if head.body is not None else parts,
+                    content_type=label.content_type,
+                    metadata=label.metadata,
+                    headers=label.headers,
+                    tags=label.tags,
+                    size_bytes=head.stored_bytes + len(trailer),
+                    progress=progress,
+                    if_match=seen.etag,
+                    if_absent=not seen.is_present,
+                )
         if head.body is not None:
             self._has_our_etags[head.origin] = etag == head.etag
+        return is_resumed
 
-    async def _parts(self, path: str, head: Head) -> AsyncGenerator[bytes, None]:
+    async def _copy(self, tier: ArchiveTier, path: str, head: Head, seen: Seen, label: ObjectLabel) -> bool:
+        """Have the origin copy the body, if the head is a copy of an object that is still there."""
+        generation, _, source_path = attribute(head.attributes, COPIED_FROM).partition(" ")
+        if not source_path or labels.trailer(head):
+            return False
+        try:
+            source = await self._reader.head(source_path)
+            if source is None or (source.generation, source.origin) != (int(generation), head.origin):
+                return False
+            there = await self.seen(source_path, source)
+            if there.etag is None or not _is_held(source, there):
+                return False
+            entry = ArchiveEntry(tier.key_of(source_path), head.size_bytes, there.etag, 0)
+            await tier.archive.copy(tier.key_of(path), entry, label, ArchiveCondition(seen.etag, not seen.is_present))
+        except (ArchiveRefused, NotInArchive, NoQuorum):
+            return False
+        return True
+
+    async def _parts(self, path: str, head: Head, start: int) -> AsyncGenerator[bytes, None]:
         slot, group = self._locate(path)
         source = self._fetcher.source(path, head)  # an amended head is shipped again, and its parts may be evicted
-        async with contextlib.aclosing(self._uploads.read(slot, group, head, 0, head.stored_bytes, source)) as pieces:
+        body = self._uploads.read(slot, group, head, min(start, head.stored_bytes), head.stored_bytes, source)
+        async with contextlib.aclosing(body) as pieces:
             async for piece in pieces:
                 yield bytes(piece)
-        if trailer := labels.trailer(head):
+        if trailer := labels.trailer(head)[max(start - head.stored_bytes, 0) :]:
             yield trailer
 
     async def _confirm(self, path: str, generation: int, by: Literal["ship", "probe"], event: str) -> ShipResult:
         """Record, here and on the other replicas, that the archive holds a generation."""
+        self.interrupted.abandon(path)
         slot, group = self._locate(path)
         if self._node_id in group.nodes:
             decide = partial(on_confirm, path=path, generation=generation, by=by, cause=event)
@@ -360,3 +404,7 @@ class Shipper:
             yield
         finally:
             self._queues.give_back(path)
+
+
+def _is_held(head: Head, seen: Seen) -> bool:
+    return seen.etag == head.origin_etag if head.is_imported else holds(head, seen)

@@ -105,6 +105,7 @@ class Tiering(Job):
         for waiting in self._waiting:
             waiting.cancel()
         await asyncio.gather(*self._waiting, return_exceptions=True)
+        self._shipper.interrupted.close()
         await self._fetcher.close()
         await self.resolver.close()
 

@@ -102,7 +102,7 @@ async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], A
             head = await objects.requested_version(call)
             attributes = change(head.attributes)
             await _check_free_space(call, head.attributes, attributes)
-            if head.is_imported and _may_withdraw_access(call.found, head.attributes, attributes):
+            if head.is_imported and _must_be_shipped(call.found, head.attributes, attributes):
                 # An imported object is never shipped, so a rebuild would bring back its former ACL and tags.
                 await call.node.restore(call.path)
                 continue
@@ -126,9 +126,10 @@ async def _check_free_space(call: S3Call, old: Attributes, new: Attributes) -> N
         raise InvalidRequest(problem)
 
 
-def _may_withdraw_access(bucket: Bucket, old: Attributes, new: Attributes) -> bool:
+def _must_be_shipped(bucket: Bucket, old: Attributes, new: Attributes) -> bool:
+    """Does the change withdraw access, or alter the tags in a bucket with an origin of its own?"""
     before, after = metadata.for_access(old), metadata.for_access(new)
-    if before.acl not in (PRIVATE, after.acl):
+    if before.acl not in (PRIVATE, after.acl) or (bucket.origin is not None and before.tags != after.tags):
         return True
     if before.tags == after.tags or bucket.policy is None:
         return False

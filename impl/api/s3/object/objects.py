@@ -19,7 +19,7 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
-from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored
+from impl.model import COPIED_FROM, INLINE_BODY_BYTES_MAX, PART_BYTES, Attributes, Head, Stored
 from impl.node.interface import Written
 from impl.protocol.change import Condition
 from impl.s3_errors import (
@@ -260,6 +260,8 @@ async def copy(call: S3Call) -> Response:
     content_type, attributes = metadata_of_copy(call, source, head)
     stored, checksum = await _stored_copy(call, content)
     attributes = (*attributes, *metadata.of_checksum(checksum))
+    if is_plain and head.origin and source.version_id is None and head.size_bytes > PART_BYTES:
+        attributes = (*attributes, (COPIED_FROM, f"{head.generation} {content.path}"))
     # recognise a retry by the request, not by its result: the source may have changed between two attempts
     requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
     write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
