@@ -18,6 +18,7 @@ LEFT_OUT: Final = (
     "api/console",
     "api/block",
     "server/__main__.py",
+    "server/cache_command.py",
     "server/command_line.py",
     "server/quickstart.py",
 )

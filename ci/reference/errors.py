@@ -10,9 +10,8 @@ import tracegen.cli.main
 from impl import errors, s3_errors
 from impl.access.iam import errors as iam_errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS
-from impl.cli.program import EXIT_CODES, PROGRAM
+from impl.cli.program import EXIT_CODES, NODE_EXIT_CODES, PROGRAM
 from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
-from impl.server import command_line
 from impl.services.catalog import errors as iceberg_errors
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
@@ -95,7 +94,7 @@ def _of_iceberg() -> Iterator[Sequence[str]]:
 
 def _of_commands() -> Iterator[Sequence[str]]:
     programs: Mapping[str, Mapping[str, Sequence[str]]] = {
-        PROGRAM: dict.fromkeys(("start", "join", "quickstart"), command_line.EXIT_CODES),
+        PROGRAM: dict.fromkeys(("start", "join", "quickstart", "cache"), NODE_EXIT_CODES),
         "amberio": {"": EXIT_CODES},
         "checker": checker.cli.main.EXIT_CODES,
         "tracegen": tracegen.cli.main.EXIT_CODES,

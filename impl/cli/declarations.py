@@ -13,6 +13,7 @@ import re
 from collections.abc import Callable
 from typing import Annotated, Final, TypeVar
 
+import botocore.session
 import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -70,7 +71,7 @@ def _with_session(function: Callable[..., None]) -> Callable[..., None]:
     ) -> None:
         try:
             with progress("waiting for the cluster"):
-                function(session=Session(endpoint, profile, as_json), **given)
+                function(session=Session(endpoint, botocore.session.Session(profile=profile), as_json), **given)
         except ClientError as error:
             raise CommandError("{Code}: {Message}".format(**error.response["Error"])) from None
         except (BotoCoreError, OSError) as error:

@@ -54,6 +54,14 @@ def size(size_bytes: float) -> str:
     return f"{size_bytes / 1024**power:.{1 if power else 0}f} {_UNITS[power]}"
 
 
+def duration(time_s: float) -> str:
+    """A time for people, in the largest unit that divides it: `90s`, `5m`."""
+    for unit, unit_s in (("d", 86_400), ("h", 3600), ("m", 60)):
+        if time_s and not time_s % unit_s:
+            return f"{time_s // unit_s:.0f}{unit}"
+    return f"{time_s:.10g}s"
+
+
 def moment(time_ms: int) -> str:
     """Milliseconds since 1970 for people, in UTC."""
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

@@ -16,38 +16,44 @@ from impl.host.progress import progress_hidden
 PROGRAM: Final = "python -m impl.server"
 RUN: Final = "Run a node"
 COMMANDS: Final = {
-    RUN: {"drain": "drain:drain_app", "undrain": "drain:undrain_app"},
-    "Cluster": {"cluster": "cluster:app", "nodes": "nodes:app", "members": "members:app"},
+    RUN: {"cache": "server.cache_command:app", "drain": "cli.drain:drain_app", "undrain": "cli.drain:undrain_app"},
+    "Cluster": {"cluster": "cli.cluster:app", "nodes": "cli.nodes:app", "members": "cli.members:app"},
     "Data": {
-        "buckets": "buckets:app",
-        "volumes": "volumes:app",
-        "catalog": "catalog:app",
-        "sharing": "sharing:app",
-        "archive": "archive:app",
-        "log": "log:app",
+        "buckets": "cli.buckets:app",
+        "origin": "cli.origins:app",
+        "volumes": "cli.volumes:app",
+        "catalog": "cli.catalog:app",
+        "sharing": "cli.sharing:app",
+        "archive": "cli.archive:app",
+        "log": "cli.log:app",
     },
     "Access and security": {
-        "iam": "iam:app",
-        "limits": "limits:app",
-        "encryption": "encryption:app",
-        "audit": "audit:app",
+        "iam": "cli.iam:app",
+        "limits": "cli.limits:app",
+        "encryption": "cli.encryption:app",
+        "audit": "cli.audit:app",
     },
     "Verification and backup": {
-        "verify": "verify:app",
-        "durability": "durability:app",
-        "backup": "backup:backup_app",
-        "restore": "backup:restore_app",
+        "verify": "cli.verify:app",
+        "durability": "cli.durability:app",
+        "backup": "cli.backup:backup_app",
+        "restore": "cli.backup:restore_app",
     },
 }
-"""Under each heading of the help: the commands, each with the module and name of its `typer.Typer` in this package."""
+"""Under each heading of the help: the commands, each with the module and name of its `typer.Typer` in `impl`."""
 EXIT_CODES: Final = ("success", "negative result: unhealthy, denied, refused or unfinished", "error")
 """What 0, 1 and 2 mean for these commands."""
+NODE_EXIT_CODES: Final = ("stopped, or initialised", "failed while running: see the log", "could not start")
+"""What they mean for the commands that run a node."""
 
 Config = Annotated[
     Path,
     typer.Option("--config", "--conf", metavar="FILE", readable=False, help="The cluster's configuration (YAML)."),
 ]
 LocalNode = Annotated[str | None, typer.Option(metavar="ID", help="Which node; optional in a cluster of one.")]
+NodeCount = Annotated[int | None, typer.Option(min=1, max=9, metavar="N", help="How many; 1 by default.")]
+Host = Annotated[str | None, typer.Option(help="Where to listen; 127.0.0.1 by default.")]
+Port = Annotated[int | None, typer.Option(help="The first node's; by default the first free one from 8080.")]
 
 
 def epilog(examples: Sequence[str], exit_codes: Sequence[str] = EXIT_CODES) -> str:

@@ -24,8 +24,8 @@ _BEFORE_DOT_SEGMENT: Final = re.compile(r"/(?=\.\.?(?:[/?]|$))")
 class Session:
     """Sends signed requests to one node, and prints results. Raises CommandError if there is no key."""
 
-    def __init__(self, endpoint: str | None, profile: str | None, as_json: bool) -> None:
-        self._aws = botocore.session.Session(profile=profile)
+    def __init__(self, endpoint: str | None, aws: botocore.session.Session, as_json: bool) -> None:
+        self._aws = aws
         self._aws.get_component("credential_provider").remove("iam-role")  # waits for EC2, whose keys are not ours
         self._credentials = self._aws.get_credentials()
         if self._credentials is None:
@@ -33,6 +33,7 @@ class Session:
         self.endpoint: str = (endpoint or self._aws.get_scoped_config().get("endpoint_url", ENDPOINT)).rstrip("/")
         if not self.endpoint.startswith(("http://", "https://")):
             raise CommandError(f"the endpoint is {self.endpoint!r}; give a URL such as {ENDPOINT}")
+        self.access_key_id: str = self._credentials.access_key
         self.as_json = as_json
         self._region = self._aws.get_config_variable("region") or "us-east-1"
         authorities = self._aws.get_config_variable("ca_bundle")

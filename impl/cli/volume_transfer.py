@@ -11,6 +11,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, BinaryIO
 
+import botocore.session
 import msgspec
 
 from impl.cli.http import CommandError
@@ -121,7 +122,9 @@ class Backups:
         self._bucket, _, self._prefix = url.removeprefix("s3://").rstrip("/").partition("/")
         if not url.startswith("s3://") or not self._prefix:
             raise CommandError(f"the backup location is {url!r}; use s3://BUCKET/PREFIX")
-        self._s3 = (session if profile is None else Session(None, profile, session.as_json)).client("s3")
+        if profile is not None:
+            session = Session(None, botocore.session.Session(profile=profile), session.as_json)
+        self._s3 = session.client("s3")
 
     def store(self, snapshot: Any, since: Any | None, deltas: Iterable[Pieces]) -> int:
         """Back a snapshot up, as the admin API describes it. Returns the number of bytes stored."""

@@ -10,7 +10,20 @@ from typing import Annotated, Final, Literal
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from impl.cli.program import COMMANDS, PROGRAM, RUN, Config, LocalNode, epilog, unwrapped, warn
+from impl.cli.program import (
+    COMMANDS,
+    NODE_EXIT_CODES,
+    PROGRAM,
+    RUN,
+    Config,
+    Host,
+    LocalNode,
+    NodeCount,
+    Port,
+    epilog,
+    unwrapped,
+    warn,
+)
 from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.private_files import PRIVATE_UMASK
@@ -24,9 +37,6 @@ HELP: Final = ("-h", "--help")
 VERSION: Final = "--version"
 COMPLETION: Final = ("--install-completion", "--show-completion")
 
-EXIT_CODES: Final = ("stopped, or initialised", "failed while running: see the log", "could not start")
-"""What 0, 1 and 2 mean for the commands that run a node."""
-
 ABOUT: Final = """Run a node of an Amberio cluster, or administer a running cluster.
 
 Without a command, the options are those of start. Administrative commands
@@ -35,7 +45,9 @@ find their key as the AWS CLI does, and the cluster in AMBERIO_ENDPOINT.
 
 app = typer.Typer(
     help=ABOUT,
-    epilog=epilog(["quickstart ./data", "--config config.yaml --node n1"], EXIT_CODES),
+    epilog=epilog(
+        ["cache s3://photos --size 100G", "quickstart ./data", "--config config.yaml --node n1"], NODE_EXIT_CODES
+    ),
     no_args_is_help=True,
     context_settings={"help_option_names": HELP},
 )
@@ -69,7 +81,7 @@ def commands(called: str = "") -> TyperGroup:
     for heading, apps in COMMANDS.items():
         for name, location in apps.items():
             if name == called or not is_known:
-                command = typer.main.get_command(pkgutil.resolve_name(f"impl.cli.{location}"))
+                command = typer.main.get_command(pkgutil.resolve_name(f"impl.{location}"))
                 assert isinstance(command, TyperCommand | TyperGroup)
                 command.name, command.rich_help_panel = name, heading
                 found.add_command(command)
@@ -83,7 +95,7 @@ def with_command(arguments: Sequence[str]) -> list[str]:
 
 
 def _command(*examples: str) -> Callable[[Callable[..., None]], Callable[..., None]]:
-    ending = epilog(examples, EXIT_CODES)
+    ending = epilog(examples, NODE_EXIT_CODES)
     return lambda function: app.command(help=unwrapped(function), epilog=ending, rich_help_panel=RUN)(function)
 
 
@@ -103,9 +115,9 @@ def _options(
 @_command("quickstart", "quickstart /srv/try --nodes 3")
 def quickstart(
     directory: Annotated[Path, typer.Argument(metavar="[DIR]", help="For data, keys and logs.")] = Path("amberio-data"),
-    nodes: Annotated[int | None, typer.Option(min=1, max=9, metavar="N", help="How many; 1 by default.")] = None,
-    host: Annotated[str | None, typer.Option(help="Where to listen; 127.0.0.1 by default.")] = None,
-    port: Annotated[int | None, typer.Option(help="The first node's; by default the first free one from 8080.")] = None,
+    nodes: NodeCount = None,
+    host: Host = None,
+    port: Port = None,
     trace: Annotated[bool, typer.Option("--trace", help="Write traces for verify; they only ever grow.")] = False,
 ) -> None:
     """Try the server, without writing a configuration.
@@ -114,12 +126,10 @@ def quickstart(
     ordinary files: edit them, or run the nodes with start. To serve other machines, use --host 0.0.0.0.
     """
     # imported late: a plain start needs no HTTP client
-    from impl.server.quickstart import QuickstartOptions, greeting, prepare, run_cluster
+    from impl.server.quickstart import QuickstartOptions, greeting, prepare, run_nodes
 
     trial = prepare(directory, QuickstartOptions(nodes, host, port, trace or None))
-    if len(trial.settings.nodes) > 1:
-        raise typer.Exit(run(run_cluster(trial.configuration, trial.settings, greeting(trial))))
-    raise typer.Exit(run(serve(from_file(trial.configuration, None), greeting=greeting(trial))))
+    raise typer.Exit(run_nodes(trial, lambda: greeting(trial)))
 
 
 @_command("start --conf config.yaml --node n1", "start --conf config.yaml --node n1 --init")

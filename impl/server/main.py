@@ -11,11 +11,11 @@ import signal
 import ssl
 import sys
 import threading
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 import structlog
 
@@ -55,6 +55,10 @@ RELAY_CONCURRENCY = 32
 YOUNG_OBJECTS_MAX = 10_000
 """With Python's 700, each page of a list would start several cycle collections, although it creates no cycles."""
 
+Greeting = Callable[[], str]
+"""Returns what to print once all nodes serve. It runs in a thread and may call them; an AmberioError stops them."""
+T = TypeVar("T")
+
 
 def run(main: Coroutine[Any, Any, int]) -> int:
     """Run on uvloop if it is installed (measured: a third less time in the loop), else on asyncio's own loop."""
@@ -67,11 +71,14 @@ def run(main: Coroutine[Any, Any, int]) -> int:
 
 
 async def serve(
-    config: NodeConfig, http_server: ServerName = "httptools", may_migrate: bool = True, greeting: str = ""
+    config: NodeConfig,
+    http_server: ServerName = "httptools",
+    may_migrate: bool = True,
+    greeting: Greeting | None = None,
 ) -> int:
     """Run a server until it has stopped, in the steps of `StopSignals`. Raises AmberioError if it cannot start.
 
-    `greeting` is printed once it serves. Returns the exit code: 1 if a disk failed; or RESTART.
+    Returns the exit code: 1 if a disk failed; or RESTART.
     """
     settings, me = config.settings, config.me
     log = logs.set_up(settings.logging, me.node_id)
@@ -93,12 +100,23 @@ async def serve(
             "serving", address=str(me.bind_addr), cluster_id=node.cluster_id, incarnation=node.incarnation
         )
         if greeting:
-            print(greeting, flush=True)
+            await greet(greeting, stop)
         await first_of(stop.leave, failed)
     finally:
         await server.shut_down()
     log.info("stopped")
     return 1 if failed.is_set() else RESTART if stop.restarts else 0
+
+
+async def greet(greeting: Greeting, stop: StopSignals) -> None:
+    """Print the greeting, unless a stop is requested first. Raises what it does."""
+    thread = ThreadPoolExecutor(1, "greeting")  # not one of the loop's, for which its end would wait
+    try:
+        text = await _unless(stop.leave, asyncio.wrap_future(thread.submit(greeting)))
+    finally:
+        thread.shutdown(wait=False)
+    if text is not None:
+        print(text, flush=True)
 
 
 def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
@@ -213,8 +231,8 @@ async def _with_remedy(
     raise ConfigError(f"{reason}; {replacement(*(disk.path for disk in me.disks))}")
 
 
-async def _unless(stopped: asyncio.Event, starting: Coroutine[Any, Any, Server]) -> Server | None:
-    """Wait until the node has started, which may take until other nodes have; None if it is asked to stop first."""
+async def _unless(stopped: asyncio.Event, starting: Awaitable[T]) -> T | None:
+    """Wait for a step of the start, which may depend on other machines; None if the node is asked to stop first."""
     started, stop = asyncio.ensure_future(starting), asyncio.ensure_future(stopped.wait())
     await asyncio.wait((started, stop), return_when=asyncio.FIRST_COMPLETED)
     stop.cancel()

@@ -1,7 +1,7 @@
 """`quickstart`: a trial server from nothing. Writes a configuration and keys once, then explains how to use them.
 
-The result is an ordinary configuration, which can be edited and run with `start --conf`. Existing files are never
-overwritten, so the keys stay the same. Several nodes run as child processes, which start and stop together.
+The result is an ordinary configuration, which can be edited and run with `start --conf`. A later start changes only
+the cache's size in it, if asked to. Several nodes run as child processes, which start and stop together.
 """
 
 import asyncio
@@ -10,6 +10,7 @@ import ctypes
 import errno
 import json
 import os
+import re
 import secrets
 import shlex
 import signal
@@ -32,9 +33,12 @@ from impl.config.cluster import WILDCARDS, Replication
 from impl.config.file import load
 from impl.config.schema import Address
 from impl.config.settings import Settings
+from impl.config.tiers import CacheSettings
 from impl.environment import RealClock
 from impl.errors import ConfigError
 from impl.host.progress import progress
+from impl.server.configuration import from_file
+from impl.server.main import Greeting, greet, run, serve
 from impl.server.process import StopSignals
 
 HOST: Final = "127.0.0.1"
@@ -45,6 +49,8 @@ HEALTH: Final = "/_/api/v1/healthz"
 RESPONSE_S: Final = 2.0
 POLL_S: Final = 0.1
 LAST_BYTES: Final = 4096
+CACHE_BYTES: Final = range(2**20, 2**60 + 1)
+_CACHE_SIZE: Final = re.compile(r"^(cache:(?:.|\n )*?\bsize_bytes: *)[0-9]+\b", re.MULTILINE)
 _PR_SET_PDEATHSIG: Final = 1
 _LIBC: Final = ctypes.CDLL(None)
 CONFIGURATION: Final = """\
@@ -57,6 +63,7 @@ auth: {{cluster_secret: {secret}}}
 s3: {{credentials_file: {keys}}}
 logging: {{level: warning}}
 trace: {{enabled: {trace}, directory: {traces}}}
+cache: {{size_bytes: {cache_bytes}}}
 """
 KEYS: Final = """\
 # Made by quickstart. Keys can be added or removed here while the server runs.
@@ -72,6 +79,8 @@ class QuickstartOptions(msgspec.Struct, frozen=True):
     host: str | None = None
     port: int | None = None
     trace: bool | None = None
+    cache_bytes: int | None = None
+    """For all nodes together. Unlike the others, it may change."""
 
 
 class TrialDirectory(msgspec.Struct, frozen=True):
@@ -80,6 +89,11 @@ class TrialDirectory(msgspec.Struct, frozen=True):
     directory: Path
     configuration: Path
     settings: Settings
+
+    @property
+    def urls(self) -> list[str]:
+        """Where local clients reach the nodes."""
+        return [f"http://{_dialled(node.bind_addr)}" for node in self.settings.nodes]
 
 
 def prepare(directory: Path, options: QuickstartOptions) -> TrialDirectory:
@@ -90,24 +104,38 @@ def prepare(directory: Path, options: QuickstartOptions) -> TrialDirectory:
         try:
             directory.mkdir(parents=True, exist_ok=True)
             _write_keys(directory / "keys.yaml")
-            _write_once(file, _configuration(directory, file, options))
+            _write(file, _configuration(directory, file, options))
         except OSError as error:
             raise ConfigError(f"{directory}: cannot be used: {error.strerror}; give another directory") from None
     settings = load(file, os.environ)
     _compare(file, settings, options)
+    if options.cache_bytes is not None:
+        settings = _resize_cache(file, settings, options.cache_bytes)
     return TrialDirectory(directory, file, settings)
 
 
-def greeting(trial: TrialDirectory) -> str:
-    """The introduction for a first-time user. Its indented lines can be pasted into a shell."""
-    urls = [f"http://{_dialled(node.bind_addr)}" for node in trial.settings.nodes]
+def run_nodes(trial: TrialDirectory, greeting: Greeting) -> int:
+    """Run all nodes until they are stopped, and return the exit code. Raises AmberioError if they cannot start."""
+    if len(trial.settings.nodes) > 1:
+        return run(_run_cluster(trial.configuration, trial.settings, greeting))
+    return run(serve(from_file(trial.configuration, None), greeting=greeting))
+
+
+def whereabouts(trial: TrialDirectory) -> list[str]:
+    """The lines of a greeting that say where the nodes and their files are."""
+    urls = trial.urls
     others = f" (also {', '.join(urls[1:])})" if urls[1:] else ""
-    lines = [
+    return [
         f"Amberio serves S3 at {urls[0]}{others}",
         *([f"Its console is at {urls[0]}{CONSOLE}"] if trial.settings.console.enabled else []),
         f"Data, keys and configuration are in {trial.directory}. Ctrl-C ends it, the same command starts it again.",
     ]
-    if (credential := _root_key(trial.settings)) is None:
+
+
+def greeting(trial: TrialDirectory) -> str:
+    """The introduction for a first-time user. Its indented lines can be pasted into a shell."""
+    urls, lines = trial.urls, whereabouts(trial)
+    if (credential := root_key(trial.settings)) is None:
         return "\n".join(lines)
     key_id, secret = credential.identity.access_key_id, credential.secret
     keys = f"AWS_ACCESS_KEY_ID={key_id} AWS_SECRET_ACCESS_KEY={secret}"
@@ -149,10 +177,28 @@ def _configuration(directory: Path, file: Path, options: QuickstartOptions) -> s
         file=file,
         nodes=nodes,
         secret=secret,
+        cache_bytes=CacheSettings().size_bytes,
         keys=_quoted(directory / "keys.yaml"),
         trace=json.dumps(bool(options.trace)),
         traces=_quoted(directory / "traces"),
     )
+
+
+def _resize_cache(file: Path, settings: Settings, total_bytes: int) -> Settings:
+    """Replace one number in the file, and keep whatever else was edited."""
+    size_bytes = total_bytes // len(settings.nodes)
+    if size_bytes not in CACHE_BYTES:
+        raise ConfigError(f"--size is {total_bytes} bytes; use 1M to 1024P for each node, with a unit as in 100G")
+    if size_bytes == settings.cache.size_bytes:
+        return settings
+    text, found = _CACHE_SIZE.subn(rf"\g<1>{size_bytes}", file.read_text(encoding="utf-8"))
+    if found != 1:
+        raise ConfigError(f"--size cannot be applied to {file}; omit the option, and set cache.size_bytes there")
+    try:
+        _write(file, text, may_replace=True)
+    except OSError as error:
+        raise ConfigError(f"--size cannot be applied to {file}: {error.strerror}") from None
+    return load(file, os.environ)
 
 
 def _quoted(path: Path) -> str:
@@ -166,11 +212,11 @@ def _write_keys(file: Path) -> None:
     # quoted, as hex digits alone can be a number in YAML
     secret, token = (json.dumps(secrets.token_hex(20)) for _ in range(2))
     with contextlib.suppress(FileExistsError):  # left by a start that was killed before it wrote the configuration
-        _write_once(file, KEYS.format(key_id=key_id, secret=secret, token=token))
+        _write(file, KEYS.format(key_id=key_id, secret=secret, token=token))
 
 
-def _write_once(file: Path, text: str) -> None:
-    """Write a new file atomically, readable only by its owner."""
+def _write(file: Path, text: str, *, may_replace: bool = False) -> None:
+    """Write a file atomically, readable only by its owner."""
     temporary = file.with_name(f"{file.name}.{secrets.token_hex(4)}.tmp")
     descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     try:
@@ -178,9 +224,9 @@ def _write_once(file: Path, text: str) -> None:
             opened.write(text)
             opened.flush()
             os.fsync(descriptor)
-        os.link(temporary, file)
+        (os.replace if may_replace else os.link)(temporary, file)
     finally:
-        temporary.unlink()
+        temporary.unlink(missing_ok=True)
 
 
 def _ports(host: str, count: int, first: int | None) -> list[int]:
@@ -229,7 +275,8 @@ def _dialled(address: Address) -> Address:
     return Address(HOST, address.port) if address.host in WILDCARDS else address
 
 
-def _root_key(settings: Settings) -> Credential | None:
+def root_key(settings: Settings) -> Credential | None:
+    """The first root key in the file of keys."""
     if settings.s3.credentials_file is None:
         return None
     keys = load_keys(settings.s3.credentials_file)
@@ -247,7 +294,7 @@ class NodeProcess(msgspec.Struct, frozen=True):
     process: asyncio.subprocess.Process
 
 
-async def run_cluster(configuration: Path, settings: Settings, greeting: str) -> int:
+async def _run_cluster(configuration: Path, settings: Settings, greeting: Greeting) -> int:
     """Run all nodes of a configuration until SIGINT, SIGTERM or SIGHUP; `greeting` is printed once all of them serve.
 
     If a node exits by itself, that is reported, with the consequences for the others; if not all nodes serve yet, the
@@ -266,14 +313,16 @@ async def run_cluster(configuration: Path, settings: Settings, greeting: str) ->
     with progress("waiting until all nodes serve"):
         await asyncio.wait({serving, stopping, *ends}, return_when=asyncio.FIRST_COMPLETED)
     have_started = serving.done() and not any(end.done() for end in ends)
-    if have_started:
-        print(greeting, flush=True)
-        all_ended = asyncio.create_task(asyncio.wait(ends))
-        await asyncio.wait({stopping, all_ended}, return_when=asyncio.FIRST_COMPLETED)
-    was_stopped = stop.leave.is_set()
-    stop.leave.set()
-    serving.cancel()
-    await _end(children, stop)
+    try:
+        if have_started:
+            await greet(greeting, stop)
+            all_ended = asyncio.create_task(asyncio.wait(ends))
+            await asyncio.wait({stopping, all_ended}, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        was_stopped = stop.leave.is_set()
+        stop.leave.set()
+        serving.cancel()
+        await _end(children, stop)
     return 0 if was_stopped else 1 if have_started else 2
 
 

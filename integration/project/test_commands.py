@@ -44,6 +44,7 @@ QUICK = ("tracegen scenarios", "python -m impl.server --help")
 ELSEWHERE = {
     "make test": ".ci/run",
     "make image": "tracegen/systems/amberio/tests/test_docker_run.py",
+    "amberio cache": "integration/cache/test_cache_command.py",
     "amberio quickstart": "integration/admin/test_quickstart.py",
     "python -m impl.server start": "integration/support/cluster.py",
     "python -m impl.server join": "integration/cluster/test_joining.py",

@@ -138,16 +138,14 @@ class OriginsAdmin:
         if params.url is None:
             raise InvalidArgument("url is missing; give the origin as s3://BUCKET or s3://BUCKET/PREFIX")
         credentials = _credentials_in(params) or "environment"
-        wanted = _edited(Origin("", Location(""), is_read_only=credentials == "anonymous"), params)
+        wanted = edited(Origin("", Location(""), is_read_only=credentials == "anonymous"), params)
         origin = await self._attachments.attach(params.bucket, wanted, credentials, request.identity.owner)
         return Attachment(params.bucket, origin)
 
     @endpoint("POST", "/buckets/{bucket}/origin", "ChangeOrigin")
     async def change(self, params: OriginSettings) -> Attachment:
         """Change some settings of a bucket's origin."""
-        origin = await self._attachments.change(
-            params.bucket, lambda old: _edited(old, params), _credentials_in(params)
-        )
+        origin = await self._attachments.change(params.bucket, lambda old: edited(old, params), _credentials_in(params))
         return Attachment(params.bucket, origin)
 
     @endpoint("DELETE", "/buckets/{bucket}/origin", "DetachOrigin")
@@ -226,7 +224,8 @@ def _credentials_in(params: OriginSettings) -> NewCredentials | None:
     return params.credentials
 
 
-def _edited(origin: Origin, params: OriginSettings) -> Origin:
+def edited(origin: Origin, params: OriginSettings) -> Origin:
+    """The origin with the settings that are given, other than credentials. Raises InvalidArgument."""
     given = {name: value for name, value in asdict(params).items() if value is not None}
     for name in ("upload_bytes_per_s", "download_bytes_per_s"):
         if 0 < given.get(name, 0) < RATE_MIN:

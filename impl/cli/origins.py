@@ -1,0 +1,257 @@
+"""`amberio origin`: attach buckets to origins, and steer what the cluster caches of them."""
+
+from collections.abc import Iterator
+from typing import Annotated
+
+import botocore.session
+import msgspec
+import typer
+from rich.table import Table
+
+from impl.api.admin.origins import Attachment, CacheStatus, Dropped, Warmed
+from impl.cli import origin_options as options
+from impl.cli.declarations import command, group
+from impl.cli.http import CommandError
+from impl.cli.origin_options import place_of, settings_of
+from impl.cli.output import size, table
+from impl.cli.program import warn
+from impl.cli.session import Session
+from impl.host.progress import progress
+from impl.node.cache.calls import NodeReport
+from impl.origin.definition import StoredKey
+
+
+def _parse_bucket(text: str) -> str:
+    bucket, prefix = _split(text)
+    if prefix:
+        raise typer.BadParameter(f"{text!r} has a prefix; name only the bucket")
+    return bucket
+
+
+Bucket = Annotated[str, typer.Argument(parser=_parse_bucket, help="A bucket of this cluster.")]
+Keys = Annotated[str, typer.Argument(metavar="BUCKET[/PREFIX]", help="The keys that begin with this prefix, or all.")]
+OriginEndpoint = Annotated[str | None, typer.Option(metavar="URL", help="The origin's S3 endpoint, if not at AWS.")]
+Credentials = Annotated[
+    str | None, typer.Option(metavar="SOURCE", help=f"Where the origin's key is: {options.SOURCES}.")
+]
+
+app = group("Attach buckets to cloud buckets, and steer their cache.")
+
+
+@command(
+    app,
+    "origin attach photos s3://acme-photos --credentials profile:acme --ttl 5m",
+    "origin attach logs s3://edge/site-7 --origin-endpoint https://minio:9000 --credentials file:minio.env",
+)
+def attach(
+    session: Session,
+    bucket: Bucket,
+    url: options.Url,
+    *,
+    origin_endpoint: OriginEndpoint = None,
+    credentials: Credentials = None,
+    region: options.Region = None,
+    addressing: options.Addressing = None,
+    mode: options.Mode = None,
+    read_only: options.ReadOnly = None,
+    ttl: options.Ttl = None,
+    serve_stale: options.ServeStale = None,
+    download_limit: options.Bandwidth = None,
+    upload_limit: options.Bandwidth = None,
+) -> None:
+    """Test an origin, and serve its objects in a bucket. A missing bucket is created.
+
+    By default each node finds the origin's credentials itself, as any AWS client does. A key from your AWS variables
+    (env), a profile or a file is sealed in the cluster. A profile also gives the origin's endpoint and region. A file
+    has the lines AWS_ACCESS_KEY_ID=... and AWS_SECRET_ACCESS_KEY=..., or is from `aws configure export-credentials`.
+    """
+    key = options.credential_fields(credentials or "nodes", session.access_key_id)
+    if credentials and credentials.startswith("profile:"):
+        aws = botocore.session.Session(profile=credentials.removeprefix("profile:"))
+        if origin_endpoint is None:
+            origin_endpoint = options.configured_endpoint(aws, {})  # the variables describe the cluster
+        region = region or aws.get_scoped_config().get("region")
+    with progress(f"testing {url}"):
+        result = session.admin(
+            "PUT",
+            f"/buckets/{bucket}/origin",
+            url=url,
+            endpoint_url=origin_endpoint,
+            region=region,
+            addressing=addressing,
+            **options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit),
+            **key,
+        )
+    _show_attachment(session, result)
+
+
+@command(app, "origin change photos --ttl 1h --serve-stale", "origin change photos --credentials file:new-key.env")
+def change(
+    session: Session,
+    bucket: Bucket,
+    *,
+    url: Annotated[str | None, typer.Option(metavar="s3://BUCKET[/PREFIX]", help="Another origin.")] = None,
+    origin_endpoint: OriginEndpoint = None,
+    credentials: Credentials = None,
+    region: options.Region = None,
+    addressing: options.Addressing = None,
+    mode: options.Mode = None,
+    read_only: options.ReadOnly = None,
+    ttl: options.Ttl = None,
+    serve_stale: options.ServeStale = None,
+    download_limit: options.Bandwidth = None,
+    upload_limit: options.Bandwidth = None,
+) -> None:
+    """Change some settings of a bucket's origin. A new location or key is tested first."""
+    fields = options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit)
+    fields |= {"url": url, "endpoint_url": origin_endpoint, "region": region, "addressing": addressing}
+    if credentials:
+        fields |= options.credential_fields(credentials, session.access_key_id)
+    if all(value is None for value in fields.values()):
+        raise CommandError("nothing to change; give an option, such as --ttl 5m")
+    _show_attachment(session, session.admin("POST", f"/buckets/{bucket}/origin", **fields))
+
+
+@command(app, "origin detach photos")
+def detach(session: Session, bucket: Bucket) -> None:
+    """Detach a bucket from its origin, which keeps its objects."""
+    session.show(session.admin("DELETE", f"/buckets/{bucket}/origin"), f"{bucket} is detached")
+
+
+@command(app, "origin list")
+def list_origins(session: Session) -> None:
+    """Show the buckets that have an origin."""
+    result = session.admin("GET", "/origins")
+    found = msgspec.convert(result, list[Attachment])
+    rows = [(each.bucket, place_of(each.origin), settings_of(each.origin)) for each in found]
+    session.show(result, table(("bucket", "origin", "settings"), rows) if rows else "no bucket has an origin")
+
+
+@command(app, "origin status photos")
+def status(session: Session, bucket: Bucket) -> None:
+    """Show what is cached of a bucket, and what that has saved. Exits with 1 if a node is silent or in trouble.
+
+    Each node counts since its start. Saved is what clients have read less what was fetched, warming included.
+    """
+    result = session.admin("GET", f"/buckets/{bucket}/cache")
+    found = msgspec.convert(result, CacheStatus)
+    session.show(result, *(f"{name:<11} {value}" for name, value in _summary(found)), "", _nodes_table(found))
+    raise typer.Exit(1 if found.silent or any(map(_trouble, found.nodes.values())) else 0)
+
+
+@command(app, "origin warm photos/2026/")
+def warm(session: Session, keys: Keys) -> None:
+    """Fetch objects into the cache. Exits with 1 if there are none, or if some cannot be read.
+
+    It stops when you interrupt it. Run again, it does not fetch the pages that are cached.
+    """
+    bucket, prefix = _split(keys)
+    objects = size_bytes = skipped = 0
+    cursor = None
+    with progress(f"warming {keys}") as shown:
+        while True:
+            result = session.admin("POST", f"/buckets/{bucket}/cache/warm", prefix=prefix, cursor=cursor)
+            step = msgspec.convert(result, Warmed)
+            objects += step.objects
+            size_bytes += step.size_bytes
+            skipped += len(step.skipped)
+            warn(*(f"{key}: {reason}" for key, reason in step.skipped.items()))
+            shown.update(f"warming {keys}: {objects:,} objects, {size(size_bytes)}")
+            if (cursor := step.next_cursor) is None:
+                break
+    session.show(
+        {"objects": objects, "size_bytes": size_bytes, "skipped": skipped},
+        f"{objects:,} warmed ({size(size_bytes)}), {skipped:,} skipped",
+    )
+    if not objects and not skipped:
+        warn(f"no key of {bucket} begins with {prefix!r}")
+    raise typer.Exit(1 if skipped or not objects else 0)
+
+
+@command(app, "origin pin models/current/")
+def pin(session: Session, keys: Keys) -> None:
+    """Keep objects in the cache once they are there. It fetches nothing: warm does."""
+    _set_pin(session, *_split(keys), is_pinned=True)
+
+
+@command(app, "origin unpin models/current/")
+def unpin(session: Session, keys: Keys) -> None:
+    """Remove a pin."""
+    bucket, prefix = _split(keys)
+    found = msgspec.convert(session.admin("GET", f"/buckets/{bucket}/cache"), CacheStatus)
+    if prefix not in found.origin.pins:
+        raise CommandError(f"there is no pin {bucket}/{prefix}; pinned: {_pins(found)}")
+    _set_pin(session, bucket, prefix, is_pinned=False)
+
+
+@command(app, "origin evict photos/2019/")
+def evict(session: Session, keys: Keys) -> None:
+    """Free the space of cached objects, unless they are pinned. Exits with 1 if a node is silent."""
+    bucket, prefix = _split(keys)
+    dropped = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/cache/evict", prefix=prefix), Dropped)
+    session.show(dropped, f"{size(dropped.size_bytes)} evicted")
+    warn(*(f"{node} keeps its pages: {reason}" for node, reason in dropped.silent.items()))
+    raise typer.Exit(1 if dropped.silent else 0)
+
+
+@command(app, "origin invalidate photos/index.json")
+def invalidate(session: Session, keys: Keys) -> None:
+    """Have the next read of each key ask the origin. The pages of unchanged objects stay cached."""
+    bucket, prefix = _split(keys)
+    session.show(session.admin("POST", f"/buckets/{bucket}/cache/invalidate", prefix=prefix), f"{keys} is invalidated")
+
+
+def _split(keys: str) -> tuple[str, str]:
+    bucket, _, prefix = keys.removeprefix("s3://").partition("/")
+    if not bucket:
+        raise typer.BadParameter(f"{keys!r} names no bucket")
+    return bucket, prefix
+
+
+def _show_attachment(session: Session, result: object) -> None:
+    found = msgspec.convert(result, Attachment)
+    session.show(result, f"{found.bucket} is attached to {place_of(found.origin)} ({settings_of(found.origin)})")
+    options.warn_of_ignored_conditions(found.origin)
+
+
+def _set_pin(session: Session, bucket: str, prefix: str, *, is_pinned: bool) -> None:
+    result = session.admin("POST", f"/buckets/{bucket}/cache/pin", prefix=prefix, is_pinned=is_pinned)
+    session.show(result, f"pinned: {_pins(msgspec.convert(result, CacheStatus))}")
+
+
+def _pins(found: CacheStatus) -> str:
+    named = ", ".join(f"{found.bucket}/{prefix}" for prefix in found.origin.pins)
+    return f"{named} ({size(found.pinned_bytes)} cached)" if named else "nothing"
+
+
+def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
+    origin = found.origin
+    yield "origin", place_of(origin)
+    yield "settings", settings_of(origin)
+    key = origin.credentials
+    yield "credentials", key.access_key_id if isinstance(key, StoredKey) else key.replace("environment", "nodes")
+    yield "cached", size(found.cached_bytes)
+    yield "pinned", _pins(found)
+    ratios = f"{found.hit_ratio or 0:.1%} of requests, {found.byte_hit_ratio or 0:.1%} of bytes"
+    yield "hit ratio", "no reads yet" if found.hit_ratio is None else ratios
+    yield "saved", f"{found.saved_requests:,} requests, {size(found.saved_bytes)}"
+
+
+def _nodes_table(found: CacheStatus) -> Table:
+    rows: list[tuple[str | None, ...]] = [
+        (
+            node,
+            size(its.usage.cached_bytes),
+            f"{size(its.used_bytes)} of {size(its.limit_bytes)}",
+            *(f"{count:,}" for count in (its.traffic.reads, its.traffic.fetches, its.traffic.stale_reads)),
+            _trouble(its),
+        )
+        for node, its in found.nodes.items()
+    ]
+    rows += [(node, *[None] * 5, f"no answer: {reason}") for node, reason in found.silent.items()]
+    return table(("node", "cached", "all buckets", "reads", "fetches", "stale", "trouble"), rows)
+
+
+def _trouble(report: NodeReport) -> str | None:
+    reasons = {"origin": report.traffic.trouble, "disk": report.disk_trouble}
+    return "; ".join(f"{where}: {reason}" for where, reason in reasons.items() if reason) or None

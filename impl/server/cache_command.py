@@ -1,0 +1,174 @@
+"""`amberio cache`: the nodes of `quickstart`, with one bucket that is attached to an origin through the admin API.
+
+The nodes find the origin's credentials in this process's environment. So none are stored, and those that expire are
+renewed. A later start sends only the settings that differ, and needs the origin only to test a new location or key.
+"""
+
+import os
+import shlex
+import sysconfig
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated
+
+import botocore.session
+import msgspec
+import typer
+from botocore.exceptions import BotoCoreError
+
+from impl.access.credentials import Credential
+from impl.api.admin.origins import Attachment, OriginSettings, edited
+from impl.cli import origin_options as options
+from impl.cli.declarations import group, parse_size
+from impl.cli.output import size
+from impl.cli.program import NODE_EXIT_CODES, Host, NodeCount, Port, epilog, unwrapped
+from impl.cli.session import Session
+from impl.errors import ConfigError
+from impl.host.progress import progress
+from impl.origin.definition import Location, Origin
+from impl.server import quickstart
+from impl.server.quickstart import QuickstartOptions, TrialDirectory
+from impl.services.rules.bucket import check_bucket_name
+
+EXAMPLES = (
+    "cache s3://photos --size 100G",
+    "cache s3://noaa-ghcn-pds --no-sign-request --ttl 1d --serve-stale",
+    "cache s3://edge/site-7 --name site --endpoint-url https://minio:9000 --nodes 3",
+)
+Size = Annotated[
+    int | None, typer.Option("--size", parser=parse_size, metavar="SIZE", help="For all nodes; 10G each by default.")
+]
+Anonymous = Annotated[
+    bool | None,
+    typer.Option("--no-sign-request/--sign-request", rich_help_panel=options.SWITCHES, help="For a public bucket."),
+]
+
+
+def cache(
+    url: options.Url,
+    *,
+    size_bytes: Size = None,
+    data: Annotated[Path, typer.Option(metavar="DIR", help="For the cache, keys and logs.")] = Path("amberio-cache"),
+    name: Annotated[str | None, typer.Option(metavar="BUCKET", help="Serve it under another name.")] = None,
+    endpoint_url: Annotated[str | None, typer.Option(metavar="URL", help="The origin's, if not at AWS.")] = None,
+    profile: Annotated[str | None, typer.Option(metavar="NAME", help="The AWS profile for the origin.")] = None,
+    is_anonymous: Anonymous = None,
+    region: options.Region = None,
+    addressing: options.Addressing = None,
+    mode: options.Mode = None,
+    read_only: options.ReadOnly = None,
+    ttl: options.Ttl = None,
+    serve_stale: options.ServeStale = None,
+    download_limit: options.Bandwidth = None,
+    upload_limit: options.Bandwidth = None,
+    nodes: NodeCount = None,
+    host: Host = None,
+    port: Port = None,
+) -> None:
+    """Serve a cloud bucket through a cache on this machine.
+
+    The origin's credentials, region and endpoint are found as the AWS CLI finds them; the credentials are not stored.
+    Clients use a key of the cache, which is printed. A later start keeps what is cached, applies the options that are
+    given, and keeps the other settings. Only --nodes, --host and --port cannot change.
+    """
+    default_endpoint, default_region = _select_profile(profile)
+    fields = options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit)
+    fields |= {"url": url, "region": region, "addressing": addressing}
+    fields["endpoint_url"] = default_endpoint if endpoint_url is None else endpoint_url
+    fields["credentials"] = {None: None, True: "anonymous", False: "environment"}[is_anonymous]
+    location = _edited(Origin("", Location("")), fields).location
+    bucket = check_bucket_name(name or location.bucket)
+    trial = quickstart.prepare(data, QuickstartOptions(nodes, host, port, cache_bytes=size_bytes))
+    if (key := quickstart.root_key(trial.settings)) is None:
+        raise ConfigError(f"{trial.configuration} names no root key; add one, or give another --data")
+    if location.endpoint_url in trial.urls or os.environ.get("AWS_ACCESS_KEY_ID") == key.identity.access_key_id:
+        raise ConfigError("the AWS key or endpoint is the cache's own; start it in a shell that has the origin's")
+
+    def attach_and_greet() -> str:
+        with progress(f"attaching {url}"):
+            origin = _attach(_session(trial, key), bucket, fields, default_region)
+        options.warn_of_ignored_conditions(origin)
+        return _greeting(trial, key, bucket, origin)
+
+    raise typer.Exit(quickstart.run_nodes(trial, attach_and_greet))
+
+
+app = group()
+app.command(help=unwrapped(cache), epilog=epilog(EXAMPLES, NODE_EXIT_CODES))(cache)
+
+
+def _select_profile(profile: str | None) -> tuple[str | None, str | None]:
+    """Have the nodes use this profile. Returns the endpoint and the region that the AWS CLI would use."""
+    if profile is not None:
+        for overriding in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_PROFILE"):
+            os.environ.pop(overriding, None)
+        os.environ["AWS_PROFILE"] = profile
+    aws = botocore.session.Session()
+    try:
+        region = os.environ.get("AWS_REGION") or aws.get_config_variable("region")
+        return options.configured_endpoint(aws, os.environ), region or None
+    except BotoCoreError as error:
+        raise ConfigError(f"{error}; see aws configure list-profiles") from None
+
+
+def _edited(origin: Origin, fields: Mapping[str, object]) -> Origin:
+    try:
+        return edited(origin, msgspec.convert({"bucket": "", **fields}, OriginSettings))
+    except msgspec.ValidationError as error:
+        raise ConfigError(f"an option is invalid: {error}") from None
+
+
+def _session(trial: TrialDirectory, key: Credential) -> Session:
+    aws = botocore.session.Session()
+    aws.set_credentials(key.identity.access_key_id, key.secret)
+    aws.set_config_variable("region", trial.settings.s3.region)
+    return Session(trial.urls[0], aws, as_json=False)
+
+
+def _attach(session: Session, bucket: str, fields: dict[str, object], default_region: str | None) -> Origin:
+    """Attach the bucket, or change what differs. Raises AmberioError."""
+    attachments = msgspec.convert(session.admin("GET", "/origins"), list[Attachment])
+    before = next((each.origin for each in attachments if each.bucket == bucket), None)
+    if before is None:
+        method, fields = "PUT", fields | {"region": fields["region"] or default_region}
+    else:
+        method, fields = "POST", _changes(bucket, before, fields)
+        if fields["credentials"] is None and _edited(before, fields) == before:
+            return before
+    return msgspec.convert(session.admin(method, f"/buckets/{bucket}/origin", **fields), Attachment).origin
+
+
+def _changes(bucket: str, before: Origin, fields: dict[str, object]) -> dict[str, object]:
+    """The fields, without those that would cause a needless test of the origin."""
+    old, new = before.location, _edited(before, fields).location
+    if (old.url, old.endpoint_url) == (new.url, new.endpoint_url):
+        credentials = None if fields["credentials"] == before.credentials else fields["credentials"]
+        return fields | {"credentials": credentials, "region": None}  # the recorded region has passed the test
+    if not before.is_shared:  # a stray AWS_ENDPOINT_URL must not move all objects
+        raise ConfigError(
+            f"{bucket} is attached to {options.place_of(before)}; give another --name or --data, "
+            "or move its objects with amberio origin change"
+        )
+    kept = "anonymous" if before.credentials == "anonymous" else "environment"
+    return fields | {"credentials": fields["credentials"] or kept}
+
+
+def _greeting(trial: TrialDirectory, key: Credential, bucket: str, origin: Origin) -> str:
+    """Its indented lines can be pasted into a shell."""
+    limit = size(trial.settings.cache.size_bytes * len(trial.settings.nodes))
+    return "\n".join(
+        [
+            f"The bucket {bucket} caches up to {limit} of {options.place_of(origin)} ({options.settings_of(origin)})",
+            *quickstart.whereabouts(trial),
+            "",
+            "Use it from another shell:",
+            "",
+            "  unset AWS_PROFILE AWS_SESSION_TOKEN AWS_ENDPOINT_URL_S3 AWS_REGION",
+            f"  export AWS_ACCESS_KEY_ID={key.identity.access_key_id} AWS_SECRET_ACCESS_KEY={shlex.quote(key.secret)}",
+            f"  export AWS_ENDPOINT_URL={trial.urls[0]} AWS_DEFAULT_REGION={trial.settings.s3.region}",
+            f'  export PATH="$PATH":{shlex.quote(sysconfig.get_path("scripts"))}',
+            f"  aws s3 ls s3://{bucket}",
+            f"  amberio origin status {bucket}",
+            "",
+        ]
+    )

@@ -1,0 +1,112 @@
+"""`amberio cache`: one command in front of a bucket in moto."""
+
+import os
+import re
+import secrets
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import boto3.session
+import pytest
+from botocore.config import Config
+
+from integration.support.attached import ORIGIN_SECRET, BucketClient, refusal
+from integration.support.clients import installed
+from integration.support.cluster import PROGRAM, server
+from integration.support.moto_server import Moto
+from tracegen.backends.spawning import free_ports
+
+pytestmark = pytest.mark.gate
+
+
+@pytest.fixture
+def cloud(moto: Moto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> BucketClient:
+    """A bucket with one object, and the variables of a user who can reach it."""
+    for name, value in {
+        "AWS_ACCESS_KEY_ID": "CLOUD",
+        "AWS_SECRET_ACCESS_KEY": ORIGIN_SECRET,
+        "AWS_ENDPOINT_URL": moto.url,
+        "AWS_CONFIG_FILE": str(tmp_path / "config"),
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }.items():
+        monkeypatch.setenv(name, value)
+    bucket = BucketClient(moto.client, f"photos-{secrets.token_hex(4)}")
+    bucket.create_bucket()
+    bucket.put("2026/cat.jpg", b"cat", ACL="public-read")
+    return bucket
+
+
+def command(directory: Path, line: str) -> list[str]:
+    is_first_start_of_one = not (directory / "data").exists() and "--nodes" not in line
+    port = ["--port", str(free_ports(1)[0])] if is_first_start_of_one else []
+    return ["cache", *line.split(), "--data", str(directory / "data"), *port]
+
+
+@contextmanager
+def cache(directory: Path, cloud: BucketClient, options: str = "") -> Iterator[tuple[BucketClient, str]]:
+    """Yields a client with the printed key, and all that was printed."""
+    with server(directory / "output", *command(directory, f"s3://{cloud.bucket} {options}")) as started:
+        started.wait_until_printed("amberio origin status")
+        shell = dict(re.findall(r"AWS_(\w+)=(\S+)", started.printed))
+        session = boto3.session.Session(shell["ACCESS_KEY_ID"], shell["SECRET_ACCESS_KEY"])
+        once = Config(region_name=shell["DEFAULT_REGION"], retries={"total_max_attempts": 1})
+        s3 = session.client("s3", endpoint_url=shell["ENDPOINT_URL"], config=once)
+        yield BucketClient(s3, cloud.bucket), started.printed
+        assert started.interrupt() == 0 and "Traceback" not in started.printed
+
+
+def mistake(directory: Path, line: str) -> str:
+    """The one line with which the command fails, after any progress and the node's log."""
+    ended = subprocess.run([*PROGRAM, *command(directory, line)], capture_output=True, text=True, timeout=120)
+    lines = [line for line in ended.stderr.splitlines() if not re.search(r"\(\d+ s\)$|Z \[warning", line)]
+    assert (ended.returncode, ended.stdout, len(lines)) == (2, "", 1), ended.stderr
+    return lines[0]
+
+
+def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
+    cloud: BucketClient, moto: Moto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with cache(tmp_path, cloud, "--size 100M --download-limit 8M") as (client, printed):
+        assert "up to 100.0 MiB" in printed and client.get("2026/cat.jpg") == b"cat"
+        client.put("dog.jpg", b"dog")
+        assert cloud.get("dog.jpg") == b"dog"
+    assert not any(ORIGIN_SECRET.encode() in file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
+    moto.trouble = lambda _: "cut"
+    with cache(tmp_path, cloud, "--size 1G --serve-stale --read-only --ttl 1s") as (client, printed):
+        assert "up to 1.0 GiB" in printed and "TTL 1s, stale reads in outages, 8.0 MiB/s down" in printed
+        assert (client.get("2026/cat.jpg"), client.get("dog.jpg")) == (b"cat", b"dog")
+        assert refusal(client.put, "new")[0] == 403
+    monkeypatch.setenv("AWS_ENDPOINT_URL", client.s3.meta.endpoint_url)
+    assert "the cache's own" in mistake(tmp_path, f"s3://{cloud.bucket}")
+
+
+def test_a_mistake_is_one_line_and_does_not_hinder_the_next_start(
+    cloud: BucketClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert "use s3://BUCKET" in mistake(tmp_path, "photos")
+    assert "(typo) could not be found" in mistake(tmp_path, "s3://photos --profile typo")
+    assert "as in 100G" in mistake(tmp_path, "s3://photos --size 100")
+    assert "NoSuchBucket" in mistake(tmp_path, "s3://missing")
+    assert "cannot be reached" in mistake(tmp_path, "s3://photos --endpoint-url http://127.0.0.1:1")
+    monkeypatch.delenv("AWS_ACCESS_KEY_ID")
+    assert "no AWS credentials" in mistake(tmp_path, f"s3://{cloud.bucket}")
+    with cache(tmp_path, cloud, "--no-sign-request") as (client, printed):
+        assert "read-only" in printed and client.get("2026/cat.jpg") == b"cat"
+
+
+@pytest.mark.deep
+def test_three_nodes_use_a_profile_and_what_is_printed_works_when_pasted(
+    cloud: BucketClient, moto: Moto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "config").write_text(
+        f"[profile edge]\naws_access_key_id=EDGE\naws_secret_access_key=secret\nendpoint_url={moto.url}\n"
+    )
+    monkeypatch.delenv("AWS_ENDPOINT_URL")
+    moto.trouble = lambda request: None if "=EDGE/" in request["HTTP_AUTHORIZATION"] else "refuse"
+    with cache(tmp_path, cloud, "--nodes 3 --size 3G --profile edge") as (_, printed):
+        shell = os.environ | {"PATH": f"{installed() / 'tools/bin'}:{os.defpath}", "AWS_SESSION_TOKEN": "the origin's"}
+        script = "\n".join(re.findall("^  (.*)$", printed, re.MULTILINE))
+        shown = subprocess.check_output(["bash", "-ec", script], env=shell, text=True)
+        assert "PRE 2026/" in shown and shown.count("of 1.0 GiB") == 3
