@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import aiohttp
 import botocore.session
+from aiohttp.connector import Connection
 from botocore.exceptions import BotoCoreError, ClientError
 from botocore.utils import get_environ_proxies
 from yarl import URL
@@ -82,6 +83,7 @@ class HttpTransport:
                 skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
                 auto_decompress=False,
                 read_bufsize=BUFFER_BYTES,
+                response_class=_ClosingAfterRefusal,
                 middlewares=(_without_retry,),
             )
         return self._session
@@ -101,6 +103,17 @@ class _Response:
 
     def close(self) -> None:
         self._response.release()
+
+
+class _ClosingAfterRefusal(aiohttp.ClientResponse):
+    """MinIO closes the connection after refusing a write, without saying so. The next write on it would be lost."""
+
+    async def start(self, connection: Connection) -> aiohttp.ClientResponse:
+        protocol = connection.protocol
+        await super().start(connection)
+        if protocol is not None and self.status >= 400 and self.method in ("PUT", "POST"):
+            self.content.on_eof(protocol.close)
+        return self
 
 
 async def _without_retry(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:

@@ -1,0 +1,77 @@
+"""Stores that verify signatures and checksums, as origins: MinIO, SeaweedFS, and another Amberio."""
+
+import io
+import random
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from botocore.credentials import Credentials
+
+from impl.config.schema import MIB
+from integration.support.attached import ORIGIN_SECRET, Attached, BucketClient, refusal
+from integration.support.cluster import Nodes, boto_client, running
+from integration.support.other_stores import minio, seaweedfs
+from integration.support.presets import Preset
+
+pytestmark = pytest.mark.clients
+BODY = random.Random(6).randbytes(17 * MIB)
+
+
+@pytest.fixture(scope="module", params=["minio", "seaweedfs", "amberio"])
+def port(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
+    home = tmp_path_factory.mktemp(request.param)
+    if request.param == "minio":
+        with minio(home, "key", ORIGIN_SECRET) as port:
+            yield port
+    elif request.param == "seaweedfs":
+        with seaweedfs(home, "key", ORIGIN_SECRET) as (port, _):
+            yield port
+    else:
+        with running(Nodes(home, 1, preset=Preset(({"access_key_id": "key", "secret": ORIGIN_SECRET},)))) as node:
+            yield node.ports["n1"]
+
+
+@pytest.fixture(scope="module", params=["shared"])
+def bucket(request: pytest.FixtureRequest, nodes: Nodes, port: int) -> Attached:
+    name = f"{request.param.replace('_', '-')}-{port}"
+    origin = BucketClient(boto_client("s3", f"http://127.0.0.1:{port}", Credentials("key", ORIGIN_SECRET)), name)
+    origin.create_bucket()
+    bucket = Attached(nodes, name, origin)
+    assert bucket.ask("PUT origin", **bucket.settings("p") | {"secret_access_key": "wrong"}).status == 400
+    bucket.admin("PUT origin", **bucket.settings("p"), mode=request.param)
+    return bucket
+
+
+@pytest.mark.parametrize("size_bytes", [0, 100, MIB + 1, len(BODY)])
+def test_objects_pass_in_both_directions(bucket: Attached, size_bytes: int) -> None:
+    def with_trailer(params: dict[str, Any], **_: object) -> None:
+        """As boto3 does over TLS."""
+        params["context"]["checksum"]["request_algorithm"]["in"] = "trailer"
+
+    body, folder, client = BODY[:size_bytes], f"{size_bytes} +ü/", bucket.clients[1]
+    writer = bucket.nodes.client("n1", "AKIAROOT")
+    for operation in ("PutObject", "UploadPart"):
+        writer.meta.events.register(f"before-call.s3.{operation}", with_trailer)
+    writer.upload_fileobj(io.BytesIO(body), bucket.name, f"{folder}ours", {"Metadata": {"a": "b"}})
+    bucket.origin.put(f"p/{folder}theirs", body)
+    client.copy_object(Key=f"{folder}copy", CopySource={"Bucket": bucket.name, "Key": f"{folder}theirs"})
+    keys = [folder + name for name in ("copy", "ours", "theirs")]
+    assert client.listed(Prefix=folder, PaginationConfig={"PageSize": 2}) == keys
+    assert all(client.get(key) == bucket.origin.get(f"p/{key}") == body for key in keys)
+    assert bucket.origin.head_object(Key=f"p/{folder}ours")["Metadata"]["a"] == "b"
+    client.delete_objects(Delete={"Objects": [{"Key": key} for key in keys]})
+    assert [client.get(key) for key in keys] == [bucket.origin.get(f"p/{key}") for key in keys] == [None] * 3
+
+
+def test_no_failed_condition_changes_an_object(bucket: Attached) -> None:
+    client, etag = bucket.clients[0], bucket.origin.put("p/guarded", b"theirs")
+    client.put("source", b"ours")
+    assert refusal(client.put, "guarded", IfNoneMatch="*")[0] == refusal(client.put, "guarded", IfMatch='"0"')[0] == 412
+    assert refusal(client.delete_object, Key="guarded", IfMatch='"0"')[0] in (412, 501)
+    assert refusal(client.copy_object, Key="guarded", CopySource=f"{bucket.name}/source", IfNoneMatch="*")[0] in (
+        412,
+        501,
+    )
+    assert client.delete_objects(Delete={"Objects": [{"Key": "guarded", "ETag": '"0"'}]})["Errors"]
+    client.put("guarded", b"next", IfMatch=etag)
