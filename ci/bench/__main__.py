@@ -21,6 +21,8 @@ BENCHMARKS = {
     "shrinking": "shrinking:main",
     "healing": "healing:main",
     "archive": "archive:main",
+    "cache": "cache.peers:main",
+    "eviction": "cache.eviction:main",
     "healing_cost": "healing:cost",
     "replacing": "replacing:main",
     "growth": "growth:main",

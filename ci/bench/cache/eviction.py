@@ -1,0 +1,59 @@
+"""`python -m ci.bench eviction`: our miss ratio beside that of S3-FIFO and LRU in libcachesim, which must be installed.
+
+The traces follow Zipf's law, and a quarter of their requests are scans. Both get the same bytes, of which our file also
+pays its metadata.
+"""
+
+import random
+from collections import Counter
+from collections.abc import Iterator
+from importlib.util import find_spec
+from itertools import count, islice
+from typing import Final
+
+import apsw
+
+from impl.config.limits import ADVANCED_DEFAULTS
+from impl.storage.cache_file import CacheFile, Name
+
+PAGES, CACHED_PAGES, ROUNDS = 20_000, 1000, 20
+PAGE: Final = bytes(ADVANCED_DEFAULTS.cache_page_bytes)
+
+
+def main() -> None:
+    """Print a row for each skew."""
+    if find_spec("libcachesim") is None:
+        print("not measured: pip install libcachesim")
+        return
+    print("| skew | ours | S3-FIFO | LRU | ours / S3-FIFO |\n|---|---|---|---|---|")
+    for skew in (0.8, 1.0, 1.2):
+        trace = list(_trace(skew))
+        ours, reference, lru = _ours(trace), _simulated("S3FIFO", trace), _simulated("LRU", trace)
+        print(f"| {skew} | {ours:.3f} | {reference:.3f} | {lru:.3f} | {ours / reference:.3f} |")
+
+
+def _trace(skew: float) -> Iterator[int]:
+    rng, scanned = random.Random(1), count(PAGES)
+    weights = [1 / (rank + 1) ** skew for rank in range(PAGES)]
+    for _ in range(ROUNDS):
+        yield from rng.choices(range(PAGES), weights, k=3 * CACHED_PAGES)
+        yield from islice(scanned, CACHED_PAGES)
+
+
+def _ours(trace: list[int]) -> float:
+    file, hits, misses = CacheFile(apsw.Connection(":memory:")), Counter[Name](), 0
+    for page in trace:
+        if file.get([name := Name("origin", b"key", "etag", page)]):
+            hits[name] += 1
+        else:
+            file.change({name: PAGE}, hits, CACHED_PAGES * len(PAGE), is_durable=False)
+            hits.clear()
+            misses += 1
+    return misses / len(trace)
+
+
+def _simulated(algorithm: str, trace: list[int]) -> float:
+    import libcachesim
+
+    cache = getattr(libcachesim, algorithm)(CACHED_PAGES * len(PAGE))
+    return sum(not cache.get(libcachesim.Request(obj_id=page + 1, obj_size=len(PAGE))) for page in trace) / len(trace)
