@@ -326,11 +326,15 @@ FINALIZED: Final = Counter("amberio_finalized", "Shipped objects confirmed once 
 INVALIDATED: Final = Counter(
     "amberio_invalidated", "Shipped objects that the archive no longer had; they are shipped again."
 )
-PARTS_BYTES: Final = Gauge("amberio_parts_bytes", "Bytes of parts on this node when eviction last measured them.")
+PARTS_BYTES: Final = Gauge("amberio_parts_bytes", "Bytes of parts on this node; 0 until eviction needs to know.")
 EVICTED_PARTS: Final = Counter("amberio_evicted_parts", "Parts evicted from this node, as the archive has them.")
-EVICTED_BYTES: Final = Counter("amberio_evicted_bytes", "Bytes of parts evicted.")
-FETCHED_PARTS: Final = Counter("amberio_fetched_parts", "Parts read from the archive.")
-FETCHED_BYTES: Final = Counter("amberio_fetched_bytes", "Bytes of parts read from the archive.")
+EVICTED_BYTES: Final = Counter("amberio_evicted_bytes", "Bytes of parts and inline bodies evicted.")
+EVICTED_REGISTERS: Final = Counter("amberio_evicted_registers", "Registers of clean objects that this node evicted.")
+DIRTY_BYTES: Final = Gauge(
+    "amberio_dirty_bytes", "Bytes of cached objects here that are not finalized at their origin."
+)
+FETCHED_PARTS: Final = Counter("amberio_fetched_parts", "Parts, or runs of pages, read from the archive.")
+FETCHED_BYTES: Final = Counter("amberio_fetched_bytes", "Bytes of parts and pages read from the archive.")
 FETCHES_SHARED: Final = Counter("amberio_fetches_shared", "Reads served by a fetch that another read had begun.")
 ARCHIVE_REQUESTS: Final = Counter(
     "amberio_archive_requests", "Requests to the archive; the outcome is `ok` or an error.", ("operation", "outcome")

@@ -60,6 +60,8 @@ STORED_BYTES: Final = STATE_START + "stored-bytes"
 """The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
 ARCHIVED_ETAG: Final = STATE_START + "archived-etag"
 """The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
+ARCHIVED_SHA256: Final = STATE_START + "archived-sha256"
+"""The attribute with the digest of an imported body, if the archive has one."""
 COPIED_FROM: Final = STATE_START + "copied-from"
 """The attribute of a large copy with the generation and the path of its source, so that their origin can copy it."""
 BODY_SLOT: Final = STATE_START + "body-slot"
@@ -143,6 +145,11 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     content_type_crc32: int = 0
     at_ms: int = 0
 
+    @property
+    def is_put(self) -> bool:
+        """Is the write known to have been a put?"""
+        return self.content_type_crc32 != 0
+
 
 class WriteIds(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Fingerprints of the ids that clients gave to a path's last writes, oldest first (impl/protocol/write_ids.py).
@@ -186,7 +193,8 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     none. An object moves to another origin only with a new generation, so `Register.archived` refers to one origin.
 
     `origin_etag` is the origin's etag of the one object of another writer that shipments may replace (spec: Admit of
-    Tiering.tla). Every later head of the path inherits it.
+    Tiering.tla). If the path was first written without a lookup, at `unseen_before_ms`, an older object may still be
+    admitted. Every later head of the path inherits both.
     """
 
     generation: int
@@ -206,6 +214,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     write_ids: WriteIds | None = None
     origin: str = ""
     origin_etag: str = ""
+    unseen_before_ms: int = 0
 
     @property
     def current(self) -> Version | None:
@@ -255,6 +264,11 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     def is_vacant(self) -> bool:
         """Does it only record from which generation a forgotten or never written path continues?"""
         return self.deleted and not self.marker and not self.recent
+
+    @property
+    def is_dropped(self) -> bool:
+        """Is it the tombstone of an evicted register? The path then has what its origin has."""
+        return self.deleted and self.is_imported
 
     @property
     def last_write_id(self) -> str | None:

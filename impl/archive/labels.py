@@ -29,7 +29,17 @@ from impl.archive.interface import (
     check_metadata,
 )
 from impl.errors import ArchiveRefused, InvalidArgument
-from impl.model import ARCHIVED_ETAG, ENVELOPE, STATE_START, STORED_BYTES, Attributes, Head, attribute, with_attribute
+from impl.model import (
+    ARCHIVED_ETAG,
+    ARCHIVED_SHA256,
+    ENVELOPE,
+    STATE_START,
+    STORED_BYTES,
+    Attributes,
+    Head,
+    attribute,
+    with_attribute,
+)
 from impl.protocol.tiering import Seen, write_of
 
 ENCRYPTED: Final = "amberio-encrypted"
@@ -74,7 +84,7 @@ async def imported(archive: Archive, key: str, about: ArchivedObject) -> Importe
 async def _described(archive: Archive, key: str, about: ArchivedObject) -> Imported:
     """One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext."""
     if ENCRYPTED not in about.metadata:
-        return Imported(about.etag, about.size_bytes)
+        return Imported(about.etag, about.size_bytes, with_attribute((), ARCHIVED_SHA256, about.sha256 or ""))
     label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
     if label is None or not 0 < about.size_bytes - int(label["stored"]) <= ENVELOPE_BYTES_MAX:
         return Imported(about.etag, about.size_bytes, ((ENVELOPE, ""),))
@@ -102,22 +112,29 @@ RIGHTS: Final = {
     "amberio-tags-lost": (TAGS_LOST, re.compile("true")),
 }
 """Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
-OURS: Final = frozenset((CLUSTER, GENERATION, SHIP, ETAG, WRITE, ENCRYPTED, *KEPT, *RIGHTS))
+CHECKSUM: Final = "amberio-checksum"
+"""The algorithm and value of the checksum of the whole body. It counts only while the object has its head's etag."""
+_CHECKSUM: Final = re.compile(
+    r"(?=[a-z0-9]+ [A-Za-z0-9+/]+=+$)(crc32c? [^=]{6}=|crc64nvme [^=]{11}|sha1 [^=]{27}|sha256 [^=]{43})="
+)
+_CHECKSUM_START: Final = "x-amz-checksum-"
+_OF_WHOLE_BODY: Final = ("x-amz-checksum-type", "FULL_OBJECT")
+SHIP_CHARS_MAX: Final = 128
+OURS: Final = frozenset((CHECKSUM, CLUSTER, GENERATION, SHIP, ETAG, WRITE, ENCRYPTED, *KEPT, *RIGHTS))
 USER: Final = "x-amz-meta-"
 """The prefix of attributes that are user metadata, as in S3's headers."""
 _ENCODED_WORDS: Final = re.compile(r"=\?[!-~]+\?=(?: +=\?[!-~]+\?=)*")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 
 
-def label(head: Head, cluster_id: str, ship: str) -> ObjectLabel:
+def label(head: Head, cluster_id: str, ship: str, with_checksum: bool = False) -> ObjectLabel:
     """The label of the archived object that holds this head's body.
 
     Non-ASCII user metadata is encoded as S3 does it (RFC 2047). What exceeds an archive's limits is dropped: user
     metadata first, starting with the last names.
     """
     metadata = {CLUSTER: cluster_id, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
-    write = write_of(head.recent[-1]) if head.recent else ""
-    metadata |= {WRITE: f"{write}-{head.stored_bytes + len(trailer(head))}", **encryption_metadata(head)}
+    metadata |= {WRITE: _write(head), **encryption_metadata(head)}
     headers: dict[str, str] = {}
     attributes = dict(head.attributes)
     for kept_as, (name, form) in RIGHTS.items():
@@ -135,7 +152,29 @@ def label(head: Head, cluster_id: str, ship: str) -> ObjectLabel:
     for name, value in head.attributes:
         if name.startswith(USER) and name.removeprefix(USER) not in OURS:
             _add(metadata, name.removeprefix(USER), _encoded(value))
+    for name, value in head.attributes if with_checksum and not trailer(head) else ():
+        if _CHECKSUM.fullmatch(checksum := f"{name.removeprefix(_CHECKSUM_START)} {value}"):
+            _add(metadata, CHECKSUM, checksum)
     return ObjectLabel(_content_type(head.content_type), metadata, headers, attributes.get(TAGS, ""))
+
+
+def is_complete(head: Head, cluster_id: str, with_checksum: bool) -> bool:
+    """Does a head's label carry its content type and all its attributes, so that an import brings them back?"""
+    sent = label(head, cluster_id, "0" * SHIP_CHARS_MAX, with_checksum)
+    about = ArchivedObject("", 0, head.etag or "", 0, sent.content_type, dict(sent.metadata), None, dict(sent.headers))
+    wanted = {pair for pair in head.attributes if pair[0] != ARCHIVED_SHA256}
+    return sent.content_type == head.content_type and set(attributes(about)) == wanted
+
+
+def body_id_in(about: ArchivedObject) -> str:
+    """As `body_id`, for an object."""
+    write = about.metadata.get(WRITE, "")
+    return f"{write} {about.metadata.get(ETAG)}" if write.endswith(f"-{about.size_bytes}") else ""
+
+
+def body_id(head: Head) -> str:
+    """Identifies the object that a shipment of this head makes, whose etag at the archive is not recorded."""
+    return f"{_write(head)} {quote(head.etag or '')}"
 
 
 def seen(about: ArchivedObject, cluster_id: str) -> Seen:
@@ -145,9 +184,9 @@ def seen(about: ArchivedObject, cluster_id: str) -> Seen:
     write, _, size = metadata.get(WRITE, "").partition("-")
     is_ours = metadata.get(CLUSTER) == cluster_id and size == str(about.size_bytes)
     if not is_ours or not (generation.isascii() and generation.isdigit()):
-        return Seen(True, 0, about.etag)
+        return Seen(True, 0, about.etag, modified_at_ms=about.modified_at_ms)
     ship, head_etag = metadata.get(SHIP, ""), metadata.get(ETAG, "")
-    return Seen(True, int(generation), about.etag, ship, unquote(head_etag), write)
+    return Seen(True, int(generation), about.etag, ship, unquote(head_etag), write, about.modified_at_ms)
 
 
 def attributes(about: ArchivedObject) -> Attributes:
@@ -157,9 +196,16 @@ def attributes(about: ArchivedObject) -> Attributes:
         value = unquote(about.metadata.get(kept_as, ""))
         if value and not _CONTROL.search(value):
             headers[name] = value
+    if _CHECKSUM.fullmatch(checksum := about.metadata.get(CHECKSUM, "")) and about.metadata.get(ETAG) == about.etag:
+        algorithm, value = checksum.split()
+        headers |= ((_CHECKSUM_START + algorithm, value), _OF_WHOLE_BODY)
     user = ((USER + name, _decoded(value)) for name, value in sorted(about.metadata.items()) if name not in OURS)
     rights = ((name, form, about.metadata.get(kept_as, "")) for kept_as, (name, form) in RIGHTS.items())
     return (*sorted(headers.items()), *user, *((name, value) for name, form, value in rights if form.fullmatch(value)))
+
+
+def _write(head: Head) -> str:
+    return f"{write_of(head.recent[-1]) if head.recent else ''}-{head.stored_bytes + len(trailer(head))}"
 
 
 def _add(metadata: dict[str, str], name: str, value: str) -> None:

@@ -66,13 +66,13 @@ def conflicts(session: Session) -> None:
     raise typer.Exit(1 if found else 0)
 
 
-@command(app, "archive keep-ours photos/cat.jpg")
+@command(app, "archive keep-ours photos/cat.jpg", name="keep-ours")
 def keep_ours(session: Session, path: ConflictPath) -> None:
     """Resolve a conflict: replace the origin's object by the cluster's, or delete it if that is deleted."""
     session.show(msgspec.json.decode(session.send("POST", archive.KEEP_OURS + path)), f"{path}: kept ours")
 
 
-@command(app, "archive take-theirs photos/cat.jpg")
+@command(app, "archive take-theirs photos/cat.jpg", name="take-theirs")
 def take_theirs(session: Session, path: ConflictPath) -> None:
     """Resolve a conflict: replace the cluster's object by the origin's, or delete it if that is deleted."""
     session.show(msgspec.json.decode(session.send("POST", archive.TAKE_THEIRS + path)), f"{path}: took theirs")
@@ -98,7 +98,7 @@ def _for_each(session: Session, named: str, route: str, verb: str) -> None:
             shown.update(f"{done:,} {verb}")
     session.show({verb: done, "failed": failed}, f"{done:,} {verb}, {failed:,} failed")
     if may_be_evicted:
-        warn("eviction is on, so they may leave the disks again; to keep them, set archive.evict_above_bytes to 0")
+        warn("eviction is on, so they may leave the disks again; to keep them, set archive.evict to false")
     if not done and not failed:
         warn(f"no object begins with {named!r}")
     raise typer.Exit(1 if failed or not done else 0)

@@ -164,7 +164,7 @@ class Settings(Section, frozen=True):
             bodies = replace(bodies, rs=ReedSolomon(storage.data_blocks, storage.parity_blocks))
         bodies.check_cluster(source.at("bodies"), len(self.nodes))
         for prefix in sorted({"", *bodies.codes, *(rule.prefix for rule in archive.rules)}):
-            if archive.evict_above_bytes and archive.mode_of(prefix) != "none" and (code := bodies.code_of(prefix)):
-                remedy = "but shards are never evicted; replicate these paths, or do without archive.evict_above_bytes"
+            if archive.evict and archive.mode_of(prefix) != "none" and (code := bodies.code_of(prefix)):
+                remedy = "but shards are never evicted; replicate these paths, or do without archive.evict"
                 source.error("bodies", f"{code} for {prefix or 'all paths'}", remedy)
         return bodies

@@ -26,6 +26,8 @@ from impl.config.schema import (
 from impl.config.source import Source
 from impl.model import BUCKETS_START, PATH_BYTES_MAX, SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START
 
+DEFAULT_START: Final = "archive-"
+"""The prefix of the ids of default origins: those that the section `archive` defines, or once defined."""
 KEY_BYTES_MAX: Final = 1024
 """The longest key of any archive, as in S3."""
 EVERY_BUCKET: Final = "*"
@@ -99,8 +101,8 @@ class ArchiveSettings(Section, frozen=True):
     """How much may wait on a node to be shipped. Beyond it, write-back writes get 503 SlowDown."""
     lag_s_max: Seconds = 3600.0
     """How long a write may wait to be shipped. Beyond it, write-back writes get 503 SlowDown."""
-    evict_above_bytes: Annotated[int, Range(0, 2**60), Agreed(lambda size: size and "above 0")] = 0
-    """Above this, a node evicts the least recently used bodies that the archive has. 0, on all nodes or none: never."""
+    evict: Annotated[bool, Agreed()] = False
+    """Whether nodes keep only `cache.size_bytes` of what the archive has, as they do for a bucket's own origin."""
     request_lifetime_s: Annotated[Seconds, Agreed(float)] = 900.0
     """After this time a request to the archive can no longer take effect. S3 rejects signatures after 15 minutes."""
     ship_concurrency: Annotated[int, Range(1, 256)] = 8
@@ -124,6 +126,10 @@ class ArchiveSettings(Section, frozen=True):
             directory=self.directory if self.kind == "directory" else None,
         )
 
+    def is_cache(self, origin: str) -> bool:
+        """May the objects of the origin with this id be evicted?"""
+        return bool(origin) and (self.evict or not origin.startswith(DEFAULT_START))
+
     def mode_of(self, path: str) -> Mode:
         """The mode of a path. Paths that are not objects, such as buckets, are never archived."""
         if self.kind == "none" or path.startswith(SYSTEM_START):
@@ -135,7 +141,7 @@ class ArchiveSettings(Section, frozen=True):
 class CacheSettings(Section, frozen=True):
     """What a node keeps of the objects at origins (docs/operate/cache.md)."""
 
-    size_bytes: Annotated[int, Range(64 * KIB, 2**60)] = 10 * GIB
+    size_bytes: Annotated[int, Range(1, 2**60)] = 10 * GIB
     """The limit for all buckets together, on each node, with metadata."""
     directory: Annotated[Path | None, Derived("the node's first disk")] = None
     """An existing directory for the cache's file, `cache-NODE.db`."""

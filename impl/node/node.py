@@ -290,7 +290,11 @@ class Node:
         passes see the record, and storing the part again withdraws it from those in progress (impl/storage/uses.py).
         Raises NotReady if no copy is left; NoQuorum, DiskFull, Overloaded.
         """
-        if self._tiering is None or not self._tiering.evicts or self.is_logged(path):
+        if (
+            self._tiering is None
+            or not (self._tiering.evicts or self._tiering.resolver.attached)
+            or self.is_logged(path)
+        ):
             return
         head = await self.head(path)
         source = None if head is None else self._tiering.source(path, head)
@@ -401,13 +405,10 @@ class Node:
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
         """The bytes [start, end) of a body that is not inline; never a byte that does not match its digest."""
-        slot, group = self._locate(path)
-        if self._tiering is not None and head.is_imported:
-            return self._tiering.imported(path, slot, head, start, end)
-        source = None if self._tiering is None else self._tiering.source(path, head)
-        body = self._uploads.read(slot, group, head, start, end, source)
-        if self._tiering is not None and source is not None:
-            body = self._tiering.conflicts.watching(path, head, body)
+        if self._tiering is not None and (head.origin or head.is_imported):
+            body = self._tiering.body(path, head, start, end)
+        else:
+            body = self._uploads.read(*self._locate(path), head, start, end, None)
         return unless_replaced(path, head, body, self._reader.head)
 
     async def list(

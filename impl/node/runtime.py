@@ -13,9 +13,13 @@ from impl.node.cache.assigner import Assigner
 from impl.node.cache.clean import Cache
 from impl.node.cache.conflicts import Conflicts
 from impl.node.cache.discovery import Discovery, OnBucket
+from impl.node.cache.eviction.confirmation import Confirmation
+from impl.node.cache.eviction.limit import CacheLimit
+from impl.node.cache.eviction.rows import RowEvictor
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.lookup import Lookup
 from impl.node.cache.origins import Unseal
+from impl.node.cache.paged import PagedBodies
 from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
@@ -108,9 +112,11 @@ class NodeRuntime(JobGroup):
         self._uploads = uploads = Uploads(
             context, stripes.stripes, object_bytes_max=limits.object_bytes_max, memory=memory
         )
-        self.cache = Cache(context, lambda: self.node, unseal, uploads.read_budget)
+        self.cache = Cache(
+            context, lambda: self.node, unseal, uploads.read_budget, lambda *asked: fetcher.fetch_range(*asked)
+        )
         resolver = Resolver(context, archive, lambda path: self.node.leased(path))
-        fetcher = Fetcher(resolver, context.store.queries, context.parts, context.settings.advanced)
+        fetcher: Fetcher = Fetcher(resolver)
 
         # The replica
         self._leases = ReadLeases(clock, context.settings.advanced)
@@ -130,7 +136,7 @@ class NodeRuntime(JobGroup):
         lister = Lister(context, reader)
         context.epochs.follow(lambda _: lister.follow())
         requests = RequestHandlers(coordinator, reader, lister, uploads, self._leases)
-        self.tiering = tiering = _build_tiering(context, resolver, fetcher, requests, on_bucket)
+        self.tiering = tiering = _build_tiering(context, resolver, fetcher, requests, on_bucket, self.cache)
         self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
 
         # Maintenance and membership
@@ -245,7 +251,12 @@ class NodeRuntime(JobGroup):
 
 
 def _build_tiering(
-    context: NodeContext, resolver: Resolver, fetcher: Fetcher, requests: RequestHandlers, on_bucket: OnBucket
+    context: NodeContext,
+    resolver: Resolver,
+    fetcher: Fetcher,
+    requests: RequestHandlers,
+    on_bucket: OnBucket,
+    cache: Cache,
 ) -> Tiering:
     reader = requests.reader
     assigner = Assigner(context, resolver, reader, requests.coordinator, requests.uploads, fetcher)
@@ -262,4 +273,10 @@ def _build_tiering(
     )
     discovery = Discovery(context, resolver.default, reader, requests.coordinator, on_bucket)
     lookup = Lookup(context, resolver, reader, requests.coordinator)
-    return Tiering(context, resolver, assigner, fetcher, shipper, discovery, lookup, requests.lister, conflicts)
+    confirmation = Confirmation(resolver, shipper, context.settings.advanced.job_concurrency)
+    rows = RowEvictor(context, resolver, confirmation, reader, requests.coordinator)
+    limit = CacheLimit(context, resolver, confirmation, rows, requests.lister)
+    paged = PagedBodies(context, resolver, fetcher, requests.uploads, cache.pages)
+    return Tiering(
+        context, resolver, assigner, fetcher, shipper, discovery, lookup, requests.lister, conflicts, limit, paged
+    )

@@ -4,6 +4,7 @@ Preconditions, idempotency, generations and object lock are enforced here, once 
 the time.
 """
 
+import hashlib
 from typing import TypedDict
 from zlib import crc32
 
@@ -55,7 +56,9 @@ class Change(msgspec.Struct, frozen=True):
     `origin` becomes that of a head which has none (`_with_origin`). A read or an amend that `reassigns` the generation
     that it finds replaces the head's origin.
 
-    `origin_etag` replaces that of the head; a read sets it, too, if its condition holds.
+    `origin_etag` replaces that of the head; a read sets it, too, if its condition holds. A write that could not look
+    its path up has the time in `unseen_before_ms`. A read that `evicts` leaves an inline body to the origin, and such a
+    delete the whole object; the caller has checked that for the generation in its condition.
     """
 
     operation: Operation
@@ -77,6 +80,8 @@ class Change(msgspec.Struct, frozen=True):
     origin: str = ""
     reassigns: int = 0
     origin_etag: str = ""
+    unseen_before_ms: int = 0
+    evicts: bool = False
 
     @property
     def admits(self) -> str:
@@ -125,8 +130,8 @@ def apply(change: Change, found: Head | None) -> Result:
     """Apply `change` to the head it found (None: never written)."""
     change = resolved(change, found)
     if change.operation == "read":
-        if change.origin_etag and found is not None and holds(change, found):
-            found = msgspec.structs.replace(found, origin_etag=change.origin_etag)
+        if (change.origin_etag or change.evicts) and found and not found.is_vacant and holds(change, found):
+            found = _evicted(found) if change.evicts else _with_admitted(change, found, found)
         return Result(_reassigned(change, _recoded(found, change.parts)), "unchanged", None)
     earlier = recorded(found, change.write_id)
     if earlier is not None:
@@ -139,8 +144,9 @@ def apply(change: Change, found: Head | None) -> Result:
     if lock is not NO_LOCK and not _passes(change, lock):
         return Result(found, "unchanged", None, lock, is_forbidden=True)
     head = _with_origin(change, found, _written(change, found))
-    if origin_etag := change.admits or (found and found.origin_etag):
-        head = msgspec.structs.replace(head, origin_etag=origin_etag)
+    head = _with_admitted(change, found, head)
+    if change.evicts:
+        head = msgspec.structs.replace(head, is_imported=True, origin="")
     assert head.generation == (found.generation if found else 0) + 1, "each change makes the next generation"
     assert 0 < len(head.recent) <= RECENT_WRITES_MAX, "a head remembers its last writes, and no more"
     return Result(head, "applied", head.recent[-1], lock)
@@ -204,6 +210,16 @@ def is_attempt_of(change: Change, applied: Applied) -> bool:
     return applied.deleted == (change.operation == "mark")
 
 
+def buries_import(change: Change, found: Head | None) -> bool:
+    """Would it make an older version of a body that only the origin has, where the next shipment replaces it?"""
+    return change.versioned and found is not None and found.is_imported and not found.deleted
+
+
+def inline_part(body: bytes) -> PartRef:
+    """The part that an inline body becomes when it is evicted."""
+    return PartRef(hashlib.sha256(body).hexdigest(), len(body))
+
+
 def _named(found: Head | None, version_id: int) -> Version | None:
     """The version with this id (spec: Named)."""
     if found is None:
@@ -248,6 +264,22 @@ def _recoded(found: Head | None, parts: tuple[PartRef, ...]) -> Head | None:
 
     older = tuple(msgspec.structs.replace(version, parts=recoded(version.parts)) for version in found.older)
     return msgspec.structs.replace(found, parts=recoded(found.parts), older=older)
+
+
+def _evicted(found: Head) -> Head:
+    """A body of our own becomes a part, so that it is verified when it is fetched, and brought back when needed."""
+    if not found.body:
+        return found
+    parts = () if found.is_imported else (inline_part(found.body),)
+    return msgspec.structs.replace(found, body=None, parts=parts)
+
+
+def _with_admitted(change: Change, found: Head | None, head: Head) -> Head:
+    """The head with what it may replace at the origin."""
+    etag = change.admits or (found.origin_etag if found else "")
+    is_first = found is None or found.is_vacant or found.is_dropped
+    before_ms = change.unseen_before_ms if found is None or is_first or change.admits else found.unseen_before_ms
+    return msgspec.structs.replace(head, origin_etag=etag, unseen_before_ms=before_ms) if etag or before_ms else head
 
 
 def _reassigned(change: Change, found: Head | None) -> Head | None:

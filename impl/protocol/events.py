@@ -441,7 +441,7 @@ class Invalidate(Kept, frozen=True, tag="Invalidate", kw_only=True):
 
 
 class Evict(Kept, frozen=True, tag="Evict", kw_only=True):
-    """The parts of the current version are deleted from this replica's disk.
+    """This replica deletes the parts of the current version, or proposes to evict its inline body or its register.
 
     `is_uploading`: does an unfinished upload refer to one of them?
     """

@@ -44,6 +44,7 @@ class Seen(msgspec.Struct, frozen=True):
     ship: str = ""
     head_etag: str = ""
     write: str = ""
+    modified_at_ms: int = 0
 
 
 NOTHING: Final = Seen(False)
@@ -80,6 +81,11 @@ def is_conflict(head: Head, seen: Seen) -> bool:
     return seen.is_present and not seen.generation and seen.etag != head.origin_etag
 
 
+def was_there_before(head: Head, seen: Seen) -> bool:
+    """Would the lookup that the path's first write had to skip have found this object? By the origin's clock."""
+    return seen.modified_at_ms < head.unseen_before_ms
+
+
 def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
     """What the archive most likely holds before this head is shipped; None if it must be probed (spec: Presume).
 
@@ -93,8 +99,7 @@ def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
     shipped = next((each for each in head.recent if each.generation == archived), None)
     if shipped is not None and shipped.deleted:
         return NOTHING
-    is_put = shipped is not None and shipped.content_type_crc32 != 0
-    return Seen(True, archived, shipped.etag) if shipped and is_put and has_our_etags else None
+    return Seen(True, archived, shipped.etag) if shipped and shipped.is_put and has_our_etags else None
 
 
 def holds(head: Head, seen: Seen) -> bool:
@@ -201,6 +206,18 @@ def may_evict(register: Register) -> bool:
     if register.head is None or register.head.version != NULL_VERSION:
         return False
     return 0 < register.generation <= register.archived and register.is_finalized
+
+
+def eviction_of(path: str, register: Register, is_uploading: bool) -> events.Evict:
+    """The event of evicting a register's current version."""
+    return events.Evict(
+        path=path,
+        generation=register.generation,
+        is_uploading=is_uploading,
+        was_generation=register.generation,
+        was_archived=register.archived,
+        was_finalized=register.is_finalized,
+    )
 
 
 def evict_after_ms(attributes: Attributes) -> int | None:

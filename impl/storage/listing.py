@@ -83,6 +83,7 @@ def without_body(head: Head) -> Head:
         write_ids=head.write_ids,
         origin=head.origin,
         origin_etag=head.origin_etag,
+        unseen_before_ms=head.unseen_before_ms,
     )
 
 

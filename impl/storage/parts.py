@@ -59,6 +59,9 @@ class PartStore(Collector):
         self._threads = ThreadPoolExecutor(THREADS, "parts")
         self._stored = 0
         self._stored_bytes = 0
+        self._slot_bytes: Counter[int] = Counter()
+        self.used_bytes = 0
+        """The size of all parts, once `sizes` has listed each slot. Each listing corrects it."""
         self._read = 0
         self._corrupt = 0
         self._collected = 0
@@ -152,6 +155,7 @@ class PartStore(Collector):
             raise DigestMismatch(f"the bytes do not have the SHA-256 {digest}; the part was not stored")
         file = self._layout.parts(slot) / digest
         size_bytes = sum(map(len, chunks))
+        self.uses.stored((slot, digest))
         self.uses.used((slot, digest))  # before looking for it, so that it is not collected meanwhile
         try:
             # the name alone proves nothing: a part that is corrupt is written again
@@ -164,7 +168,13 @@ class PartStore(Collector):
             raise _as_error(error, digest) from error
         self._stored += 1
         self._stored_bytes += size_bytes
+        self._count(slot, size_bytes)
         return False
+
+    def _count(self, slot: int, more_bytes: int) -> None:
+        with self._lock:
+            self._slot_bytes[slot] += more_bytes
+            self.used_bytes += more_bytes
 
     def _fits(self, digest: str, chunks: Sequence[bytes]) -> bool:
         return sha256(chunks) == digest
@@ -249,6 +259,7 @@ class PartStore(Collector):
 
     def _sizes(self, slots: Sequence[int]) -> dict[Part, int]:
         sizes: dict[Part, int] = {}
+        corrections = {slot: -self._slot_bytes[slot] for slot in slots}
         for slot, name in self._names(slots):
             try:
                 size_bytes = self._disk.size_bytes(self._layout.parts(slot) / name)
@@ -257,6 +268,9 @@ class PartStore(Collector):
                 continue
             if size_bytes is not None:
                 sizes[slot, name] = size_bytes
+                corrections[slot] += size_bytes
+        for slot, more_bytes in corrections.items():
+            self._count(slot, more_bytes)
         return sizes
 
     def _discard(self, slot: int, digest: str, unless_used: Callable[[Part, Callable[[], None]], bool]) -> bool:
@@ -269,6 +283,7 @@ class PartStore(Collector):
             return False
         except OSError as error:
             raise _as_error(error, digest) from error
+        self._count(slot, -size_bytes)
         self._collected += 1
         self._collected_bytes += size_bytes
         return True

@@ -193,6 +193,19 @@ class Queries:
         found = [(row.path, row.slot, row.register) for row in page.intact if _names_parts(row.register.head)]
         return PartsPage(found, page.corrupt, page.next_after)
 
+    async def footprint_page(self, after: str, limit: int) -> RowPage:
+        """The next rows, at most `limit` of each disk. Only imported heads have their bodies (footprint.py)."""
+
+        def read(view: View) -> RowPage:
+            page = _row_page(view.page(after, limit, with_bodies=False), limit)
+            whole = view.read_all(
+                [row.path for row in page.intact if row.register.head and row.register.head.is_imported]
+            )
+            rows = [msgspec.structs.replace(row, register=whole.get(row.path, row.register)) for row in page.intact]
+            return RowPage(rows, page.corrupt, page.next_after)
+
+        return await self._walk(read)
+
     async def tombstones(self, after: str, limit: int) -> RowPage:
         """The next tombstones, at most `limit` of each disk."""
         return await self._walk(lambda view: _row_page(view.tombstones(after, limit), limit))

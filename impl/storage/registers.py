@@ -66,6 +66,7 @@ class Registers(Collector):
         self._advanced = options.advanced
         self.digests = SlotDigests(disks)
         self.backlog = Backlog()
+        self._followers: list[Callable[[str, Register, Register], None]] = []
         self._disks = disks
         self._watermarks = watermarks
         self._slot_of = options.slot_of
@@ -101,6 +102,10 @@ class Registers(Collector):
                 refuse=self._refuse,
                 advanced=self._advanced,
             )
+
+    def follow(self, follower: Callable[[str, Register, Register], None]) -> None:
+        """Call this with the path of each durable step, and its register before and after. It must not raise."""
+        self._followers.append(follower)
 
     async def drain(self, disk: DataDisk) -> None:
         """Stop the background work on a disk, and wait until its queues are empty."""
@@ -358,6 +363,8 @@ class Registers(Collector):
                 self._lost.pop(job.path, None)
                 self.digests.change(job.path, job.slot, job.found.accepted, step.register.accepted)
                 self.backlog.change(job.found, step.register)
+            for follower in self._followers if step.taken else ():
+                follower(job.path, job.found, step.register)
             if step.taken:
                 self._cache.put(job.path, step.register)
             self._finish(disk, job, step.register)

@@ -27,6 +27,7 @@ class Uses:
         self._holds: Counter[Part] = Counter()
         self._unused_since_s: dict[Part, float] = {}
         self._to_evict: set[Part] = set()
+        self._replaced_at_s: dict[Part, float] = {}
         self._recent: OrderedDict[Part, None] = OrderedDict()
 
     @property
@@ -43,6 +44,22 @@ class Uses:
             self._recent.move_to_end(part)
             if len(self._recent) > self._advanced.recent_parts_max:
                 self._recent.popitem(last=False)
+
+    def replaced(self, parts: Iterable[Part], now_s: float) -> None:
+        """Record that a cached object has stopped naming these parts. Storing one again undoes that."""
+        with self._lock:
+            self._replaced_at_s |= dict.fromkeys(parts, now_s)
+            while len(self._replaced_at_s) > self._advanced.recent_parts_max:
+                del self._replaced_at_s[next(iter(self._replaced_at_s))]
+
+    def stored(self, part: Part) -> None:
+        """Record that a write needs the part. Call `used` afterwards."""
+        with self._lock:
+            self._replaced_at_s.pop(part, None)
+
+    def was_replaced(self, part: Part, before_s: float) -> bool:
+        """Was the part `replaced` before this time, and not stored since?"""
+        return self._replaced_at_s.get(part, before_s) < before_s
 
     def oldest_first(self, parts: Iterable[Part]) -> list[Part]:
         """Sort these parts by their last use, oldest first; those not used since the start come before all others."""

@@ -27,7 +27,8 @@ class Everything(Logged):
         rules = [{"prefix": "plain/archived", "mode": "write_through"}]
         archive = {"archive_type": "directory", "directory": {"path": str(self.root / "archive")}, "mode": "none"}
         return super().sections() | {
-            "archive": archive | {"rules": rules, "evict_above_bytes": 1},
+            "archive": archive | {"rules": rules, "evict": True},
+            "cache": {"size_bytes": 1},
             "storage": {"engine": "files"},
             "bodies": {"rules": [{"prefix": "plain/coded", "rs": {"k": 2, "m": 1}}]},
             "encryption": {"keys": [{"name": "payroll", "secret": self.secret}]},

@@ -130,7 +130,7 @@ def test_the_right_to_restore_is_checked_for_the_exact_key(shared: Site) -> None
 
 @pytest.mark.deep
 def test_restore_and_heal_bring_evicted_bodies_back_whatever_code_is_configured(tmp_path: Path) -> None:
-    nodes = site(tmp_path, 3, archive={"evict_above_bytes": 1})
+    nodes = site(tmp_path, 3, archive={"evict": True}, more={"cache": {"size_bytes": 1}})
     with running(nodes):
         nodes.request("PUT /cold")
         for key in ("restored", "healed"):

@@ -30,7 +30,12 @@ class Importing(Nodes):
         directory = self.root.parent / "archive"
         directory.mkdir(exist_ok=True)
         archive = {"archive_type": "directory", "directory": {"path": str(directory)}, **self.archive}
-        return {"archive": archive, "init_scan": {"enabled": True}, "s3": {"anonymous": True}}
+        return {
+            "archive": archive,
+            "cache": {"size_bytes": 1},
+            "init_scan": {"enabled": True},
+            "s3": {"anonymous": True},
+        }
 
     def until_imported(self) -> None:
         wait_until(lambda: self.ask("n1", "GET", "/_/api/v1/archive").json["discovery"] == "done")
@@ -44,34 +49,12 @@ def test_the_same_bytes_in_the_same_generation_are_shipped_as_their_ciphertext_i
         assert first.ask("n1", "PUT", "/bucket").status == 200
         for _ in range(2):
             assert first.ask("n1", "PUT", "/bucket/key", BODY, ENCRYPTED).status == 200
-    with running(
-        second := Importing(tmp_path / "second", 1, archive={"evict_above_bytes": 1, "request_lifetime_s": 4})
-    ):
+    with running(second := Importing(tmp_path / "second", 1, archive={"evict": True, "request_lifetime_s": 4})):
         second.until_imported()
         assert second.ask("n1", "PUT", "/bucket/key", BODY, ENCRYPTED).status == 200
         wait_until(lambda: not second.has_parts())
         reply = second.ask("n1", "GET", "/bucket/key")
         assert (reply.status, reply.body) == (200, BODY)
-
-
-def test_what_was_read_of_imported_objects_is_collected_also_where_their_slots_are_not(tmp_path: Path) -> None:
-    with running(first := Importing(tmp_path / "first", 1)):
-        assert first.put("n1", "bucket/key", BODY).status == 201
-    healing = {"parts_every_s": 0.2, "parts_grace_s": 1}
-    with running(second := Importing(tmp_path / "second", 2, healing=healing, replication={"factor": 1})):
-        second.until_imported()
-        assert [second.get(node, "bucket/key").body for node in second.names] == [BODY, BODY]
-        wait_until(lambda: not second.has_parts())
-
-
-def test_what_was_read_of_imported_objects_is_evicted_and_read_again(tmp_path: Path) -> None:
-    with running(first := Importing(tmp_path / "first", 1)):
-        assert first.put("n1", "bucket/key", BODY).status == 201
-    with running(second := Importing(tmp_path / "second", 1, archive={"evict_above_bytes": 1})):
-        second.until_imported()
-        for _ in range(2):
-            assert second.get("n1", "bucket/key").body == BODY
-            wait_until(lambda: not second.has_parts())
 
 
 def test_a_node_that_only_reads_reports_that_the_archive_is_away(tmp_path: Path) -> None:
@@ -99,7 +82,7 @@ def test_a_node_that_lost_its_disk_makes_no_new_archive_where_the_old_one_is_not
 
 
 def test_a_node_that_may_have_evicted_does_not_start_without_its_archive_unless_forced(tmp_path: Path) -> None:
-    with running(nodes := Importing(tmp_path / "nodes", 1, archive={"evict_above_bytes": 1})):
+    with running(nodes := Importing(tmp_path / "nodes", 1, archive={"evict": True})):
         assert nodes.put("n1", "bucket/key", b"small").status == 201
         nodes.stop("n1")
         nodes.has_archive = False
@@ -115,7 +98,7 @@ def test_what_only_an_earlier_archive_has_is_not_evicted(tmp_path: Path) -> None
     with running(nodes := Importing(tmp_path / "nodes", 1)):
         assert nodes.put("n1", "bucket/key", BODY).status == 201
         nodes.stop("n1")
-        nodes.archive = {"key_prefix": "other/", "evict_above_bytes": 1, "request_lifetime_s": 2}
+        nodes.archive = {"key_prefix": "other/", "evict": True, "request_lifetime_s": 2}
         nodes.start("n1")
         wait_until(lambda: not nodes.has_parts() or "not evicted" in nodes.log("n1"))
         assert nodes.get("n1", "bucket/key").body == BODY
@@ -126,7 +109,7 @@ def test_what_only_an_earlier_archive_has_is_not_evicted(tmp_path: Path) -> None
 
 def test_a_restore_brings_the_parts_of_a_multipart_upload_back_to_the_other_replicas(tmp_path: Path) -> None:
     parts = [bytes(5 * 1024**2), b"the last part"]
-    with running(nodes := Importing(tmp_path / "nodes", 2, archive={"evict_above_bytes": 1})):
+    with running(nodes := Importing(tmp_path / "nodes", 2, archive={"evict": True})):
         assert nodes.ask("n1", "PUT", "/bucket").status == 200
         (upload,) = re.findall(
             "<UploadId>(.*)</UploadId>", nodes.ask("n1", "POST", "/bucket/key?uploads").body.decode()

@@ -247,7 +247,8 @@ def test_operators_see_what_is_where_and_archive_and_restore_on_demand(moto: Mot
 
 def test_only_what_the_archive_has_leaves_the_disk_and_is_read_all_the_same(moto: Moto, tmp_path: Path) -> None:
     """Row R1: eviction above a threshold, of confirmed parts only."""
-    nodes = tiered(moto, tmp_path, 3, mode="write_back", evict_above_bytes=1_000_000)
+    nodes = tiered(moto, tmp_path, 3, mode="write_back", evict=True)
+    nodes.more = {"cache": {"size_bytes": 1_000_000}}
     bodies = {f"evict/{number}": LARGE + b"%d" % number for number in range(12)}
 
     def on_disk(node: str) -> int:

@@ -119,9 +119,7 @@ def test_a_sequence_number_that_means_nothing_is_refused(node: Logged, bucket: s
 def test_a_transition_is_refused_as_it_could_never_be_made(tmp_path: Path) -> None:
     place = {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}
     rule = {"Status": "Enabled", "Filter": {}, "Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]}
-    with running(
-        node := Logged(tmp_path, 1, more={"archive": place | {"mode": "write_through", "evict_above_bytes": 2**40}})
-    ):
+    with running(node := Logged(tmp_path, 1, more={"archive": place | {"mode": "write_through", "evict": True}})):
         s3 = node.client()
         s3.create_bucket(Bucket="plain")
         s3.put_bucket_lifecycle_configuration(Bucket="plain", LifecycleConfiguration={"Rules": [rule]})

@@ -21,7 +21,7 @@ EVERYTHING = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectTagging:*", 
 FIELD = re.compile(r'"[^"]*"|\[[^]]*\]|\S+')
 
 
-ARCHIVE = presets.DIRECTORY_ARCHIVE | {"mode": "none", "evict_above_bytes": 2**40, "request_lifetime_s": 2}
+ARCHIVE = presets.DIRECTORY_ARCHIVE | {"mode": "none", "evict": True, "request_lifetime_s": 2}
 
 
 @pytest.fixture(scope="module")

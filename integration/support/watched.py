@@ -37,11 +37,11 @@ class WatchedNodes(GrpcNodes):
             "mode": "write_back",
             "rules": [{"prefix": "local/", "mode": "none"}],
             "request_lifetime_s": 2,
-            "evict_above_bytes": 1,
+            "evict": True,
         }
         often = ("every_s", "parts_every_s", "tombstones_every_s", "tombstone_grace_s")
         healing = dict.fromkeys(often, 0.5) | {"parts_grace_s": 3, "scrub_bytes_per_s": 4 * PART_BYTES}
-        return {"archive": archive, "healing": healing}
+        return {"archive": archive, "cache": {"size_bytes": 1}, "healing": healing}
 
     def work(self) -> None:
         """A few requests by S3 and gRPC, of which one fails."""

@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Disk {{ $labels.disk }} of {{ $labels.instance }} will be full within a day."
-          description: Delete objects, enlarge its file system, or lower archive.evict_above_bytes.
+          description: Delete objects, enlarge its file system, or lower cache.size_bytes.
 
       - alert: AmberioDiskSlow
         expr: rate(amberio_commit_seconds_sum[5m]) / rate(amberio_commit_seconds_count[5m]) > 0.1

@@ -66,7 +66,7 @@ def test_what_is_to_be_evicted_cannot_be_coded() -> None:
         "archive_type": "directory",
         "directory": {"path": "/a"},
         "mode": "none",
-        "evict_above_bytes": 1,
+        "evict": True,
         "rules": [{"prefix": "cache/", "mode": "write_back"}],
     }
     assert settings({"rules": [{"prefix": "kept/", "rs": {}}]}, archive=archive)

@@ -53,6 +53,10 @@ class Assigner:
                 await self._coordinator.run(path, Change("read", origin=origin, reassigns=head.generation))
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
+    async def admit(self, path: str, etag: str) -> None:
+        """Let shipments of a path replace the origin's object with this etag. Raises what a write does."""
+        await self._coordinator.run(path, Change("read", origin_etag=etag))
+
     async def _wanted(self, path: str, head: Head, on_demand: bool) -> str:
         """A deletion stays with the origin that has the object: at another, the key may be somebody else's."""
         route = await self._resolver.route(path)

@@ -31,10 +31,15 @@ class Key(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Body(Key, frozen=True):
-    """The bytes that the origin has there under an ETag of its own."""
+    """The bytes that the origin has there under an ETag of its own.
+
+    At an exclusive origin, `path` is the object's. If it `is_labelled`, `etag` is a `labels.body_id` instead.
+    """
 
     etag: str
     size_bytes: int
+    path: str = ""
+    is_labelled: bool = False
 
 
 class Wanted(msgspec.Struct, frozen=True, array_like=True):

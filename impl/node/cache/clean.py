@@ -1,7 +1,6 @@
 """One node's cache of clean data, which an origin has too: builds its parts, and answers the calls of other nodes."""
 
 from collections.abc import Iterator
-from functools import partial
 
 from prometheus_client import Metric
 
@@ -9,7 +8,7 @@ from impl import metrics
 from impl.background import Job
 from impl.budget import Budget
 from impl.node.cache import calls
-from impl.node.cache.blocks import Blocks, fetch_range
+from impl.node.cache.blocks import Blocks, FetchRange, Pieces, fetch_range
 from impl.node.cache.calls import CacheCall, CacheCalls, Key, NodeReport
 from impl.node.cache.entries import Entries
 from impl.node.cache.misses import Misses
@@ -24,13 +23,21 @@ from impl.origin.definition import Origin
 class Cache(Job):
     """It does nothing, and opens nothing, until a bucket with an origin is used."""
 
-    def __init__(self, context: NodeContext, registers: Registers, unseal: Unseal, read_budget: Budget) -> None:
+    def __init__(
+        self,
+        context: NodeContext,
+        registers: Registers,
+        unseal: Unseal,
+        read_budget: Budget,
+        fetch_exclusive: FetchRange,
+    ) -> None:
+        self._fetch_exclusive = fetch_exclusive
         self.store = store = context.cache_store
         self.origins = origins = Origins(context, registers, unseal, store)
         self._calls = CacheCalls(context, self._respond)
         self.serve = self._calls.serve
         self.pages = Pages(context, self._calls, read_budget)
-        self._blocks = blocks = Blocks(store, self._calls, partial(fetch_range, origins), context.settings.advanced)
+        self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced)
         self._owners = Owners(registers, self._calls, context.clock, context.random)
         misses = Misses(context.topology.node_id, blocks, self.pages)
         self._entries = Entries(
@@ -67,6 +74,9 @@ class Cache(Job):
         yield from self.origins.collect()
         yield metrics.CACHE_USED_BYTES.of(self.store.used_bytes)
         yield metrics.CACHE_EVICTED_BYTES.of(self.store.evicted_bytes)
+
+    def _fetch(self, body: calls.Body, start: int, stop: int) -> Pieces:
+        return self._fetch_exclusive(body, start, stop) if body.path else fetch_range(self.origins, body, start, stop)
 
     async def _respond(self, call: CacheCall) -> object:
         match call:

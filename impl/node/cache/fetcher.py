@@ -1,51 +1,42 @@
 """Read-through: fetches from the archive what no replica has, once for all concurrent readers.
 
-The body of an imported object is not split into parts. It is read in windows of `part_bytes`, and each window is cached
-on this disk as a part, under its digest, which a table records. The cache may be lost at any time.
+These are whole parts, which their replicas store again. Clients read evicted bodies through the page cache instead
+(`paged.py`).
 """
 
 import asyncio
-import contextlib
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from typing import Any, ParamSpec
 
-import structlog
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.archive import labels
-from impl.config.limits import AdvancedSettings
 from impl.errors import (
-    AmberioError,
+    ArchiveChanged,
     ArchiveCorrupted,
     ArchiveRefused,
     ArchiveUnavailable,
-    ChecksumMismatch,
-    NeverWritten,
     NotInArchive,
     RangeNotSatisfiable,
+    ReplacedMeanwhile,
 )
 from impl.model import ARCHIVED_ETAG, Head, PartRef
+from impl.node.cache.calls import Body
 from impl.node.cache.resolver import Resolver
 from impl.node.parts.uploads import Source
-from impl.storage.parts import PartStore, sha256
-from impl.storage.queries import Queries
+from impl.storage.parts import sha256
 
 P = ParamSpec("P")
-
-log = structlog.get_logger(__name__)
 
 
 class Fetcher(Collector):
     """Fetches from the archive for one node."""
 
-    def __init__(self, resolver: Resolver, queries: Queries, parts: PartStore, advanced: AdvancedSettings) -> None:
-        self._advanced = advanced
+    def __init__(self, resolver: Resolver) -> None:
         self._resolver = resolver
-        self._queries = queries
-        self._kept = parts
         self._fetching: dict[tuple[str, str], asyncio.Task[bytes]] = {}
         self._parts = 0
         self._size_bytes = 0
@@ -68,16 +59,26 @@ class Fetcher(Collector):
         yield metrics.FETCHED_BYTES.of(self._size_bytes)
         yield metrics.FETCHES_SHARED.of(self._shared)
 
-    async def imported(
-        self, path: str, slot: int, head: Head, start: int, end: int
-    ) -> AsyncGenerator[memoryview, None]:
-        """The bytes [start, end) of an imported body. Raises ArchiveChanged if the archive now holds another one."""
-        for number in range(start // self._advanced.part_bytes, -(-end // self._advanced.part_bytes)):
-            first = number * self._advanced.part_bytes
-            window = await self._once(
-                (path, f"{_archived_etag(head)} {number}"), self._window, path, slot, head, number
-            )
-            yield memoryview(window)[max(start - first, 0) : end - first]
+    async def fetch_range(self, body: Body, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+        """The page cache's `FetchRange` for exclusive origins. Also raises what Archive does."""
+        tiers = filter(None, (*(await self._resolver.route(body.path)).tiers, self._resolver.default))
+        replaced = ReplacedMeanwhile(f"{body.path!r} was replaced at the origin while it was read; try again")
+        if (tier := next((each for each in tiers if each.id == body.origin_id), None)) is None:
+            raise replaced
+        try:
+            if_match = None if body.is_labelled else body.etag
+            fetched = await tier.archive.get(tier.key_of(body.path), start, stop, if_match=if_match)
+            if body.etag != (labels.body_id_in(fetched.about) if body.is_labelled else fetched.about.etag):
+                raise replaced
+            self._parts += 1
+            async for chunk in fetched.chunks:
+                self._size_bytes += len(chunk)
+                yield chunk
+        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable):
+            raise replaced from None
+        except (ArchiveUnavailable, ArchiveRefused) as error:
+            tier.monitor.failed(error)
+            raise
 
     async def verify(self, path: str, head: Head) -> None:
         """Read the archive's copy of a head's current version, past all caches, and keep nothing of it.
@@ -87,7 +88,7 @@ class Fetcher(Collector):
         """
         tier = await self._resolver.holding(path, head)
         key = tier.key_of(path)
-        fetched = await tier.archive.get(key, if_match=_archived_etag(head) if head.is_imported else None)
+        fetched = await tier.archive.get(key, if_match=archived_etag(head) if head.is_imported else None)
         if head.is_imported:
             async for _ in fetched.chunks:
                 pass
@@ -105,30 +106,6 @@ class Fetcher(Collector):
             if await asyncio.to_thread(sha256, [bytes(pending[: ref.size_bytes])]) != ref.digest:
                 raise ArchiveCorrupted(f"{key} does not have the bytes of this version")
             del pending[: ref.size_bytes]
-
-    async def _window(self, path: str, slot: int, head: Head, number: int) -> bytes:
-        """One window of an imported body, from this disk if it is cached."""
-        etag = _archived_etag(head)
-        first = number * self._advanced.part_bytes
-        last = min(first + self._advanced.part_bytes, head.stored_bytes)
-        digest = await self._queries.imported_part(path, etag, first)
-        if digest is not None:
-            with contextlib.suppress(NeverWritten, ChecksumMismatch):
-                cached = await self._kept.get(slot, digest)
-                if len(cached) == last - first:  # else it was cached with another `part_bytes`
-                    return cached
-        tier = await self._resolver.holding(path, head)
-        fetched = await tier.archive.get(tier.key_of(path), first, last, if_match=etag)
-        chunks = [chunk async for chunk in fetched.chunks]
-        self._parts += 1
-        self._size_bytes += last - first
-        digest = await asyncio.to_thread(sha256, chunks)
-        try:
-            await self._kept.put(slot, digest, chunks, verified=True)
-            await self._queries.keep_imported_part(path, etag, first, digest)
-        except AmberioError as error:
-            log.warning("could not cache a part of an imported object", path=path, error=str(error))
-        return b"".join(chunks)
 
     async def close(self) -> None:
         """Cancel all fetches; waiting readers get an error."""
@@ -176,5 +153,6 @@ class Fetcher(Collector):
         return b"".join(chunks)
 
 
-def _archived_etag(head: Head) -> str:
+def archived_etag(head: Head) -> str:
+    """The origin's etag of an imported body."""
     return dict(head.attributes).get(ARCHIVED_ETAG, head.etag or "")

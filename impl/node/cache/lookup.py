@@ -11,6 +11,8 @@ from collections import OrderedDict
 from contextlib import suppress
 from typing import Final
 
+from msgspec.structs import replace
+
 from impl.archive import labels
 from impl.archive.interface import ArchivedObject
 from impl.client import ARRIVAL
@@ -32,7 +34,7 @@ OPTIONAL_S: Final = 3.0
 
 def decides(route: Route, head: Head | None) -> bool:
     """Does this head hide what the origin has? A deletion from before the origin was attached does not."""
-    if head is None:
+    if head is None or head.is_dropped:
         return False
     is_attaching = route.transfer == "attach" and route.target is not None and head.origin != route.target.id
     return bool(head.version_ids) or not is_attaching
@@ -46,6 +48,7 @@ class Lookup:
         self._reader = reader
         self._coordinator = coordinator
         self._clock = context.clock
+        self._clocks = context.liveness.clocks
         self._random = context.random
         self._missing_max = context.settings.advanced.grace_timers_max
         log_tier = context.settings.log
@@ -74,7 +77,10 @@ class Lookup:
         if (tier := (await self._resolver.route(path)).lookup) is None:
             return await self._coordinator.run(path, change)
         if change.operation == "put" and change.condition.kind == "none" and not change.versioned:
-            await self._try_to_find(tier, path)
+            if found := await self._try_to_find(tier, path):
+                with suppress(LookupExpired):  # its register was evicted meanwhile
+                    return await self._coordinator.run(path, change, absent_until_s=found[1])
+            change = replace(change, unseen_before_ms=self._clocks.quorum_time().latest_ms)
             return await self._coordinator.run(path, change)
         for _ in range(ATTEMPTS_MAX):
             _, missing_until_s = await self._find(path)
@@ -106,11 +112,12 @@ class Lookup:
             "archive.request_lifetime_s"
         )
 
-    async def _try_to_find(self, tier: ArchiveTier, path: str) -> None:
+    async def _try_to_find(self, tier: ArchiveTier, path: str) -> tuple[Head | None, float] | None:
         """An overwrite should know which object it replaces, but must go on in an outage."""
         if tier.monitor.trouble is None:
             with suppress(ArchiveError):
-                await self._find(path, timeout_s=OPTIONAL_S)
+                return await self._find(path, timeout_s=OPTIONAL_S)
+        return None
 
     async def _find(
         self, path: str, *, with_body: bool = False, timeout_s: float | None = None

@@ -17,10 +17,10 @@ import structlog
 from msgspec.structs import replace
 
 from impl.archive.interface import Archive
-from impl.config.tiers import ArchiveSettings, S3ArchiveSettings
+from impl.config.tiers import DEFAULT_START, ArchiveSettings, S3ArchiveSettings
 from impl.errors import AmberioError, ArchiveError, NotInArchive
 from impl.model import BUCKETS_START, SYSTEM_START, Head
-from impl.node.cache.tier import DEFAULT_START, ArchiveMonitor, ArchiveTier
+from impl.node.cache.tier import ArchiveMonitor, ArchiveTier
 from impl.node.context import NodeContext
 from impl.origin.definition import Origin, Transfer, origin_of
 

@@ -46,6 +46,7 @@ from impl.protocol.tiering import (
     on_finalize,
     on_invalidate,
     presumed,
+    was_there_before,
     way_of,
 )
 from impl.storage.steps import Committed
@@ -198,6 +199,9 @@ class Shipper:
             if probed.is_held:
                 return await self._confirm(path, probed.head.generation, "probe", probed.event)
             if is_conflict(probed.head, probed.seen):
+                if was_there_before(probed.head, probed.seen):
+                    await self._assigner.admit(path, probed.seen.etag or "")
+                    continue
                 raise OriginConflict(f"someone else has written the origin's object, whose ETag is {probed.seen.etag}")
             if not may_send:
                 return None
@@ -329,7 +333,7 @@ class Shipper:
 
     async def _put(self, tier: ArchiveTier, path: str, head: Head, seen: Seen, ship: str) -> bool:
         """Returns whether it has resumed the upload of an earlier shipment, whose label the object then has."""
-        label = labels.label(head, self._cluster_id, ship)
+        label = labels.label(head, self._cluster_id, ship, with_checksum=bool(tier.bucket))
         trailer = labels.trailer(head)
         with self.interrupted.resuming(tier, path, (head.generation, seen.etag)) as progress:
             is_resumed = bool(progress.upload)

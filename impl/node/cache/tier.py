@@ -13,7 +13,7 @@ from zlib import crc32
 import structlog
 
 from impl.archive.interface import Archive
-from impl.config.tiers import KEY_BYTES_MAX, ArchiveSettings, Mode
+from impl.config.tiers import DEFAULT_START, KEY_BYTES_MAX, ArchiveSettings, Mode
 from impl.errors import ArchiveError
 from impl.model import stays_in_bucket
 from impl.node.context import NodeContext
@@ -21,8 +21,6 @@ from impl.origin.definition import Origin
 from impl.storage.records import NodeRecords
 
 PROBE_EVERY_S: Final = 5.0
-DEFAULT_START: Final = "archive-"
-"""The prefix of the ids of default origins: those that the section `archive` defines, or once defined."""
 
 log = structlog.get_logger(__name__)
 

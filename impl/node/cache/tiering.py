@@ -1,7 +1,7 @@
 """How exclusive origins affect client requests: which writes wait for one, and which bodies may come from one."""
 
 import asyncio
-from collections.abc import AsyncIterator, Coroutine, Iterator, Sequence
+from collections.abc import Coroutine, Iterator, Sequence
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -28,11 +28,12 @@ from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.cache.assigner import Assigner
 from impl.node.cache.conflicts import Conflicts
 from impl.node.cache.discovery import Discovery
-from impl.node.cache.evictor import Evictor
+from impl.node.cache.eviction.limit import CacheLimit
 from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.lanes import Lanes
 from impl.node.cache.lookup import Lookup
 from impl.node.cache.overlay import Overlay
+from impl.node.cache.paged import PagedBodies, Pieces
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import PROBE_EVERY_S
@@ -62,6 +63,8 @@ class Tiering(Job):
         lookup: Lookup,
         lister: Lister,
         conflicts: Conflicts,
+        limit: CacheLimit,
+        paged: PagedBodies,
     ) -> None:
         settings, clock = context.settings.archive, context.clock
         self._settings = settings
@@ -75,7 +78,8 @@ class Tiering(Job):
         self.lookup = lookup
         self.overlay = Overlay(context, resolver, lookup, lister)
         self._lanes = Lanes(context, resolver, shipper, refusals)
-        self._evictor = Evictor(context, lister, above_bytes=settings.evict_above_bytes, is_held=self._may_evict)
+        self.limit = limit
+        self._paged = paged
         self._backlog = context.store.registers.backlog
         self._queries = context.store.queries
         self._parts = context.parts
@@ -84,7 +88,7 @@ class Tiering(Job):
         self.tasks = (
             BackgroundTask("reaching the archive", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
-            *(self._evictor.tasks if self.evicts else ()),
+            *limit.tasks,
         )
 
     def all_tasks(self) -> Sequence[BackgroundTask]:
@@ -119,6 +123,8 @@ class Tiering(Job):
         if tier.escapes(path):
             raise InvalidArgument(f"{tier.no_key(path)}; nothing was written")
         await self.check_backlog(path)
+        if self._settings.is_cache(tier.id):
+            await self.limit.admit_write()
 
     async def check_backlog(self, path: str) -> None:
         """Raises Overloaded if the path is written back, and its origin's backlog is too large."""
@@ -134,9 +140,11 @@ class Tiering(Job):
         """A source for those parts of a path's current version that no replica has."""
         return self._fetcher.source(path, head)
 
-    def imported(self, path: str, slot: int, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]:
-        """The bytes [start, end) of an imported body. Raises as `Conflicts.watching`."""
-        return self.conflicts.watching(path, head, self._fetcher.imported(path, slot, head, start, end))
+    def body(self, path: str, head: Head, start: int, end: int) -> Pieces:
+        """The bytes [start, end) of a body that may be at its origin. Raises as `Conflicts.watching`."""
+        if self._settings.is_cache(head.origin):
+            self.limit.begin()
+        return self.conflicts.watching(path, head, self._paged.read(path, head, start, end))
 
     async def run(self, path: str, change: Change) -> Chosen:
         """Make a change, and queue it for the path's origin. Raises what `Lookup.run` does."""
@@ -220,9 +228,6 @@ class Tiering(Job):
         shipped = await self.refusals.retry(path)
         return shipped.generation, tier.key_of(path)
 
-    async def _may_evict(self, path: str, head: Head) -> bool:
-        return await self.resolver.may_release(path, head) and await self.is_held(path, head)
-
     async def is_held(self, path: str, head: Head) -> bool:
         """Whether the archive's copy of a path is labelled as this head's. Raises ArchiveError."""
         return bool(head.origin) and await self._shipper.is_held(path, head)
@@ -258,11 +263,11 @@ class Tiering(Job):
     @property
     def evicts(self) -> bool:
         """Has the operator allowed bodies to be in the archive alone?"""
-        return self._settings.evict_above_bytes > 0
+        return self._settings.evict
 
     def evict_transitioned(self) -> None:
         """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is finalized."""
-        self._evictor.evicts_transitioned = True
+        self.limit.parts.evicts_transitioned = True
 
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[ArchiveRecord], str | None]:
         """What this node has recorded for the next paths, and the last path scanned if there are more."""
@@ -317,7 +322,7 @@ class Tiering(Job):
         yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
         yield metrics.FINALIZED.of(self._lanes.total(lambda lane: lane.finalized))
         yield metrics.INVALIDATED.of(self._lanes.total(lambda lane: lane.invalidated))
-        for each in filter(None, (self._fetcher, self._evictor, self._request_metrics())):
+        for each in filter(None, (self._fetcher, self.limit, self._request_metrics())):
             yield from each.collect()
 
 

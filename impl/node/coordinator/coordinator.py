@@ -19,9 +19,10 @@ from impl.errors import (
     NoQuorum,
     NotReady,
     OutcomeUnknown,
+    Overloaded,
     RegisterLost,
 )
-from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet, present
+from impl.model import NO_BALLOT, Ballot, Head, ReplicaSet
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases, QuorumWait
 from impl.node.replica import records
@@ -29,7 +30,7 @@ from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.protocol import events
 from impl.protocol.acceptor import known, on_claim
-from impl.protocol.change import READ, Change, Result, apply, described
+from impl.protocol.change import READ, Change, Result, apply, buries_import, described
 from impl.protocol.events import Outcome
 from impl.protocol.messages import Accept, Failure, Prepare, Refusal, Reply, Request, State
 from impl.protocol.proposer import (
@@ -294,7 +295,10 @@ class Coordinator:
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
         # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
-        if present(proposal.found) is None and self._clock.monotonic_s() >= operation.absent_until_s:
+        if outcome == "applied" and buries_import(operation.change, proposal.found):
+            raise Overloaded(f"{operation.path!r} was evicted while a new version was written; try again")
+        is_absent = proposal.found is None or proposal.found.is_vacant or proposal.found.is_dropped
+        if is_absent and self._clock.monotonic_s() >= operation.absent_until_s:
             raise LookupExpired(f"{operation.path!r} must be looked up at its origin again")
         check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_lifetime_s)
         event = self._trace_proposal(operation, proposal) if self._tracer.enabled else ""

@@ -98,7 +98,7 @@ class GarbageCollector(Job):
         self._store = context.store
         self._parts = context.parts
         self._lister = lister
-        self._evicts = context.settings.archive.evict_above_bytes > 0
+        self._evicts = context.settings.archive.is_cache
         self._uploads = uploads
         self._clock = context.clock
         self._usual_grace_s = grace_s
@@ -189,7 +189,7 @@ class GarbageCollector(Job):
             for path, slot, register in page.registers:
                 if slot not in slots or path.startswith(UPLOAD_PARTS_START) or register.head is None:
                     continue
-                may_be_evicted = self._evicts and may_evict(register)
+                may_be_evicted = self._evicts(register.origin) and may_evict(register)
                 for version in named_by(register.head):
                     is_evicted = may_be_evicted and version == register.head.current
                     for ref in replicated(version.parts):

@@ -25,6 +25,8 @@ from impl.protocol.messages import Read, Reply, State
 
 PAUSE_S: Final = 0.02
 """The pause after each page, and after each `job_concurrency` tombstones, which bounds the rate."""
+ACCEPTED_S: Final = 0.5
+"""After this, the slowest replica usually has a tombstone, too."""
 
 log = structlog.get_logger(__name__)
 
@@ -74,7 +76,14 @@ class TombstoneCollector(Job):
                 every(context.clock, context.settings.healing.tombstones_every_s),
                 waits_first=False,
             ),
+            BackgroundTask("evicted registers", self._collect_dropped, self._until_dropped, waits_first=True),
         )
+        self._dropped: dict[str, Ballot] = {}
+        self._has_dropped = asyncio.Event()
+
+    def start(self) -> None:
+        self._store.registers.follow(self._changed)
+        super().start()
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of collecting tombstones."""
@@ -107,11 +116,31 @@ class TombstoneCollector(Job):
             log.info("forgot tombstones", collected=collected)
         return collected
 
+    def _changed(self, path: str, before: Register, after: Register) -> None:
+        if after.head is not None and after.head.is_dropped and len(self._dropped) < self._advanced.grace_timers_max:
+            self._dropped[path] = after.accepted
+            self._has_dropped.set()
+
+    async def _until_dropped(self) -> None:
+        await self._has_dropped.wait()
+
+    async def _collect_dropped(self) -> None:
+        """The tombstones of evicted registers have no grace period. Those that fail here are left to `run_pass`."""
+        due, self._dropped = list(self._dropped.items()), {}
+        self._has_dropped.clear()
+        await self._clock.sleep(ACCEPTED_S)
+        for first in range(0, len(due), self._advanced.job_concurrency):
+            some = due[first : first + self._advanced.job_concurrency]
+            collected = await asyncio.gather(*(self._collect(*each) for each in some))
+            self.total.collected += sum(collected)
+
     def _is_due(self, path: str, register: Register, before: dict[str, tuple[Ballot, float]]) -> bool:
         """May this be forgotten, and has the grace period passed since it was first seen?"""
         is_ours = self._node_id in self._locate(path)[1].nodes
         if not is_ours or not is_forgettable(register):
             return False
+        if register.head is not None and register.head.is_dropped:
+            return True
         now_s = self._clock.monotonic_s()
         known, since_s = before.get(path, (None, now_s))
         if known != register.accepted:

@@ -26,6 +26,7 @@ accepted without this check, and the garbage collector asks for them.
 Every step that takes a head passes through `held`, so read leases are recalled there, too (grants.py).
 """
 
+import asyncio
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import Final
@@ -38,8 +39,10 @@ from impl.node.context import NodeContext
 from impl.node.erasure.names import StripePinning
 from impl.node.parts.uploads import Source, Uploads
 from impl.node.replica.grants import Grants
+from impl.protocol.change import inline_part
 from impl.protocol.messages import LEASED
 from impl.protocol.striping import stripes_of
+from impl.protocol.tiering import may_evict
 
 RECHECK_S: Final = 0.05
 RECHECKS: Final = 8
@@ -155,7 +158,12 @@ class PartPinning:
             return UNPROMISED
 
     def _source(self, path: str, head: Head, own: Head | None) -> Source | None:
-        """The archive, which may have the body of `head` by now, or still that of `own`."""
+        """The archive, which may have the body of `head` by now, or still that of `own`.
+
+        An inline body that other replicas have evicted may still be in `own`.
+        """
+        if own is not None and (body := own.body) and head.parts == (inline_part(body),) and not head.older:
+            return lambda _: asyncio.sleep(0, body)
         sources = [source for each in (head, own) if each is not None and (source := self._in_archive(path, each))]
         if len(sources) < 2:
             return next(iter(sources), None)
@@ -201,6 +209,8 @@ def _relied_on(own: Register, head: Head) -> set[str]:
     if own.head is None:
         return set()
     older = {ref.digest for version in own.head.older for ref in replicated(version.parts)}
+    if own.head.body and may_evict(own) and own.head.recent == head.recent:  # it evicts the inline body
+        return older | {inline_part(own.head.body).digest}
     may_be_evicted = own.archived > 0 and own.head.version == NULL_VERSION
     if may_be_evicted and not _keeps_body(own.head, head):
         return older

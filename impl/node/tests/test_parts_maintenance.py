@@ -2,7 +2,7 @@
 
 import asyncio
 import hashlib
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,12 +16,13 @@ import msgspec
 import pytest
 
 from impl import metrics
+from impl.archive.interface import ArchiveEntry
 from impl.archive.tests.rig import Clock
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import AmberioError, NeverWritten
 from impl.model import NO_BALLOT, PART_BYTES, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
-from impl.node.cache import evictor
-from impl.node.cache.evictor import Evictor
+from impl.node.cache.eviction.confirmation import NOT_HELD, Confirmed
+from impl.node.cache.eviction.parts import BACKOFF_S_MAX, PartEvictor
 from impl.node.coordinator.lister import Lister
 from impl.node.maintenance.garbage_collector import GarbageCollector
 from impl.node.maintenance.scrubber import Scrubber
@@ -108,7 +109,7 @@ class Node:
             self.uploads,
             bytes_per_s=PART_BYTES,
         )
-        self.evictor = Evictor(
+        self.evictor = PartEvictor(
             context_of(
                 self.advanced,
                 topology=topology,
@@ -118,19 +119,22 @@ class Node:
                 clock=self.clock,
             ),
             lister,
-            above_bytes=1,
-            is_held=self.is_held,
+            bounds=lambda: (self.parts.used_bytes, 1),
+            confirm=self.confirm,
+            is_pinned=lambda _: False,
         )
 
-    async def is_held(self, path: str, head: Head) -> bool:
-        return path not in self.not_archived
+    async def confirm(self, heads: Mapping[str, Head]) -> Confirmed:
+        return {path: NOT_HELD if path in self.not_archived else ArchiveEntry(path, 0, "", 0) for path in heads}
 
     def file_of(self, path: str) -> Path:
         return self.layout.parts(slot_of(path, SLOTS)) / digest_of(path)
 
     async def write(self, path: str) -> None:
         """Accept a head that refers to the part of this path."""
-        named = msgspec.structs.replace(head(1, None), parts=(PartRef(digest_of(path), len(body_of(path))),))
+        named = msgspec.structs.replace(
+            head(1, None), origin="origin", parts=(PartRef(digest_of(path), len(body_of(path))),)
+        )
         accept = partial(on_accept, request=Accept(path, Ballot(1, "n1"), named, NO_BALLOT))
         await self.store.registers.apply(path, slot_of(path, SLOTS), accept, recover=lambda _: accept(UNPROMISED))
 
@@ -319,7 +323,7 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
 
 def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(tmp_path: Path) -> None:
     async def scenario() -> None:
-        async with running(tmp_path, advanced=AdvancedSettings(eviction_failures_max=1, job_concurrency=1)) as node:
+        async with running(tmp_path, advanced=AdvancedSettings(eviction_failures_max=1, job_page_rows=2)) as node:
             for path in PATHS:
                 await node.store.registers.apply(path, slot_of(path, SLOTS), _archived)
                 node.parts.uses.used((slot_of(path, SLOTS), digest_of(path)))
@@ -335,7 +339,7 @@ def test_an_evictor_that_can_free_nothing_rests_for_longer_than_it_has_looked(tm
     async def scenario() -> None:
         async with running(tmp_path) as node:
             took_s = []
-            for pause_s in (0.0, 0.0, evictor.BACKOFF_S_MAX):
+            for pause_s in (0.0, 0.0, BACKOFF_S_MAX):
                 await node.clock.sleep(pause_s)
                 began_s = node.clock.monotonic_s()
                 await node.evictor.run_pass_if_due()

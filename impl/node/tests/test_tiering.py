@@ -49,7 +49,9 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     ]
     archive, write_back, fetcher = parts
     origins = resolver.Resolver(_context(), ArchiveTier("o", archive, ArchiveSettings(), Mock()), AsyncMock())
-    built = Tiering(_context(), origins, Mock(), fetcher, Mock(), Mock(), Mock(), Mock(), Mock())
+    built = Tiering(
+        _context(), origins, Mock(), fetcher, Mock(), Mock(), Mock(), Mock(), Mock(), Mock(tasks=()), Mock()
+    )
     built._lanes = write_back
     return built
 
@@ -107,7 +109,9 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
         refusing: Any = Refusing(error, is_of_object)
         tier = ArchiveTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
         origins, shipper = resolver.Resolver(_context(), tier, AsyncMock()), Mock(through=refusing.through)
-        tiering = Tiering(_context(), origins, absent, absent, shipper, absent, absent, absent, Mock())
+        tiering = Tiering(
+            _context(), origins, absent, absent, shipper, absent, absent, absent, Mock(), Mock(tasks=()), absent
+        )
         tiering.refusals = refusing
         result = Result(HEAD, "applied", None)
         await tiering.through("b/k", CHANGE, Chosen(result, "applied", None, 2, NO_BALLOT, ""), 0.0)

@@ -188,7 +188,7 @@ def test_the_longest_matching_rule_decides_and_nodes_are_configured_with_all_rul
         "key_prefix": "cluster/",
         "s3": {},
         "rules": [{"prefix": "x/k", "mode": "none"}, {"prefix": "x/k00", "mode": "write_through"}],
-        "evict_above_bytes": 9,
+        "evict": True,
         "request_lifetime_s": 5.0,
         "quarantine_retry_s": 2.0,
         "takeover_s": 1.5,

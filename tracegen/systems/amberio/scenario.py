@@ -53,7 +53,7 @@ class ArchiveShape:
     """`mode` applies to all paths that match no rule.
 
     - `lag_bytes_max`: how many bytes may wait on a node to be shipped. 0: the server's default.
-    - `evict_above_bytes`: the size of a node's parts above which it evicts some. 0: the server's default.
+    - `evict_above_bytes`: the nodes' `cache.size_bytes`, with `archive.evict`. 0: they evict nothing.
     - `request_lifetime_s`: how long after it was sent a request can still take effect. Nodes are configured with it,
       and the archive refuses older requests, as S3 does by their signature.
     - `holds`: how many keys have an object in the archive from before the cluster, which then imports them.
@@ -86,14 +86,15 @@ class ArchiveShape:
         if self.lag_bytes_max:
             config["lag_bytes_max"] = self.lag_bytes_max
         if self.evict_above_bytes:
-            config["evict_above_bytes"] = self.evict_above_bytes
+            config["evict"] = True
         times = {"request_lifetime_s": self.request_lifetime_s, "quarantine_retry_s": REFUSED_AGAIN_S}
         return config | times | dict(self.settings)
 
     def sections(self, place: Mapping[str, object]) -> dict[str, object]:
         """All sections of a node's configuration that are about the archive."""
         scan = {"enabled": self.holds > 0, "page_size": IMPORT_PAGE}
-        return {"archive": self.node_config(place), "init_scan": scan}
+        cache = {"cache": {"size_bytes": self.evict_above_bytes}} if self.evict_above_bytes else {}
+        return {"archive": self.node_config(place), "init_scan": scan, **cache}
 
 
 NO_ARCHIVE: Final = ArchiveShape()

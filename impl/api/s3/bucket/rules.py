@@ -34,7 +34,7 @@ async def put_lifecycle(call: S3Call) -> Response:
         if call.node.is_logged(f"{call.bucket}/"):
             raise s3_errors.InvalidStorageClass("A logged bucket has no transitions: all of it goes to the archive.")
         if call.node.cold_tier is None:
-            raise s3_errors.InvalidStorageClass("Transitions need an archive with archive.evict_above_bytes set.")
+            raise s3_errors.InvalidStorageClass("Transitions need an archive with archive.evict set.")
         if call.found.is_versioned:
             raise s3_errors.NotImplementedByS3(f"Versions are not transitioned: {input_policy.OLDER_TRANSITIONS.why}.")
     await put_documents(call, 200, lifecycle=wanted)

@@ -347,7 +347,7 @@ class SimCluster:
             archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
             self._run_paths.archive_changes.write_bytes(b"".join(lines))
-        table, evicts = self._table, self._settings.archive.evict_above_bytes > 0
+        table, evicts = self._table, self._settings.archive.evict
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += corrupt_rows(self._databases)
         if self.operators.shape.tombstone_grace_s:

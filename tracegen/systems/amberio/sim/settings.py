@@ -23,7 +23,7 @@ from impl.config.schema import Address, read
 from impl.config.settings import JobSettings, Settings
 from impl.config.source import Errors, Source
 from impl.config.storage import BodySettings, EngineName, StorageSettings
-from impl.config.tiers import ArchiveSettings, ScanSettings
+from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
 from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
 from tracegen.core.errors import HarnessError
@@ -81,6 +81,7 @@ def settings_of(
         jobs=JobSettings(key_rotation=False, upload_metrics=False),
         s3=S3Settings(anonymous=True, simple_keys=True, part_bytes_min=1),
         native=NativeSettings(anonymous=True),
+        cache=CacheSettings(archive.evict_above_bytes or CacheSettings().size_bytes),
         archive=_archive_settings(archive),
         init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),
         advanced=advanced,

@@ -5,9 +5,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import completion, expect, until, versioning
-from tracegen.systems.amberio.targets.incidents.archive import BACK, EXISTING, IMPORTING, OLD, ONE, THREE
+from tracegen.systems.amberio.sim.inside import Inside
+from tracegen.systems.amberio.targets.incidents.archive import BACK, IMPORTING, ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import header
@@ -22,17 +24,83 @@ async def eviction_is_not_confirmed(site: IncidentSite) -> None:
     await site.put("b", "c")
     await asyncio.sleep(2 * A_WHILE_S)
     site.archive.faults.outage = None
-    await until("another body is evicted", lambda: not site.holders("b"))
+    await until("another body is evicted", lambda: not site.holders("b") or not site.holders("c"))
     await site.read("a")
     await site.put("a")
 
 
-async def imports_are_evicted(site: IncidentSite) -> None:
-    """What a node has cached of an imported body is evicted like any other, also if it is not a replica."""
-    site.bodies |= OLD
-    for node in site.cluster.nodes:
-        await site.must(200, "GET", "old/large", at=node)
-    await until("all caches are empty", lambda: not site.holders("old/large"))
+async def small_bodies_are_evicted(site: IncidentSite) -> None:
+    """Inline bodies leave all rows. They are back before a new version replaces them."""
+    await site.create("bucket")
+    await site.put(*(paths := [f"bucket/{number}" for number in range(12)]), size_bytes=1000)
+    await until("all are evicted", lambda: not _inline(site))
+    expect("the parts that eviction has stored", site.metric("parts_stored_total"), 0)
+    await site.read(*paths)
+    older = site.bodies[paths[0]]
+    await site.must(200, "PUT", "/bucket?versioning", versioning("Enabled").encode())
+    await site.put(paths[0])
+    await site.until_shipped()
+    expect("the older version", (await site.must(200, "GET", f"/{paths[0]}?versionId=null")).body, older)
+
+
+async def small_body_is_not_confirmed(site: IncidentSite) -> None:
+    """An inline body stays if the archive has lost it, or has other bytes."""
+    await site.put("deleted", "intact", "replaced", size_bytes=100)
+    await site.until_shipped()
+    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}deleted", None)
+    ours, body = site.archived()["replaced"]
+    site.archive.hold([ExistingObject(ours.key, bytes(100), "text/plain")])
+    site.archive.refused_keys.add(f"{KEY_PREFIX}dirty")
+    await site.put("dirty", size_bytes=2000)
+    await asyncio.sleep(A_WHILE_S)
+    expect("the bodies that are left", _inline(site), {"deleted", "dirty", "replaced"})
+    site.archive.refused_keys.clear()
+    site.archive.hold([ExistingObject(ours.key, body, "text/plain")], ours.metadata)
+    await site.put("deleted")
+
+
+async def registers_are_evicted(site: IncidentSite) -> None:
+    """Under pressure the rows of clean objects go, and clients cannot tell. Those with unshipped metadata stay."""
+    await site.create("bucket")
+    note, paths = "n" * 1200, [f"bucket/{number:03}-{'x' * 900}" for number in range(70)]
+    await site.must(200, "PUT", "/bucket/!", b"", x_amz_meta_note="n" * 2000)
+    site.bodies["bucket/!"] = b""
+    for path in paths:
+        site.bodies[path] = body = site.rng.randbytes(100)
+        site.archive.hold([ExistingObject(KEY_PREFIX + path, body, "text/plain")], {"note": note})
+        await site.must(200, "GET", f"/{path}")
+
+    def forgotten() -> list[str]:
+        return sorted(site.bodies.keys() - {path for node in site.cluster.nodes for path in site.rows(node)})
+
+    await until("rows are gone from all nodes", lambda: len(forgotten()) >= 4)
+    expect("whether the row with too much metadata is among them", "bucket/!" in forgotten(), False)
+    created, deleted, overwritten, read = forgotten()[:4]
+    await site.must(412, "PUT", f"/{created}", b"new", if_none_match="*")
+    await site.delete(deleted)
+    expect("the metadata", header(await site.must(200, "HEAD", f"/{read}"), b"x-amz-meta-note"), note)
+    site.archive.faults.outage = "refuses"
+    await site.put(overwritten)
+    site.archive.faults.outage = None
+
+
+async def slot_has_no_quorum(site: IncidentSite) -> None:
+    """Inline bodies are evicted from the slots that have a quorum, while another has none."""
+    locate = site.running("n1").node.locate
+    down = locate("0")[1].nodes[:2]
+    paths = [path for path in map(str, range(40)) if not set(down) <= set(locate(path)[1].nodes)][:6]
+    site.archive.faults.outage = "refuses"
+    await site.put("0", *paths, size_bytes=1000)
+    await site.stop(*down)
+    site.archive.faults.outage = None
+    await until("the others are evicted", lambda: paths and _inline(site) == {"0"})
+    await site.start(*down)
+
+
+async def replaced_parts_are_evicted(site: IncidentSite) -> None:
+    """The parts of overwritten objects do not wait for the garbage collector while the cache is full."""
+    await site.put("a", "a", "a")
+    await until("no part is left", lambda: not site.cluster.sim_node("n1").parts())
 
 
 async def import_is_read_in_ranges(site: IncidentSite) -> None:
@@ -97,12 +165,20 @@ async def import_is_corrupt(site: IncidentSite) -> None:
     await site.put("a")
 
 
+def _inline(site: IncidentSite) -> set[str]:
+    """The objects whose bodies are in a row of any node that is ready."""
+    rows = (row for node in site.ready() for row in Inside(site.running(node)).rows if row.path in site.bodies)
+    return {row.path for row in rows if row.register and row.register.head and not row.register.head.parts}
+
+
 EVICTING: Final = replace(BACK, evict_above_bytes=1)
 INCIDENTS: Final = {
-    "eviction-is-not-confirmed": Incident(eviction_is_not_confirmed, ONE, replace(BACK, evict_above_bytes=2 * LARGE)),
-    "imports-are-evicted": Incident(
-        imports_are_evicted, replace(THREE, nodes=4, parts_grace_s=0), replace(IMPORTING, evict_above_bytes=1), EXISTING
-    ),
+    "eviction-is-not-confirmed": Incident(eviction_is_not_confirmed, ONE, replace(BACK, evict_above_bytes=3 * LARGE)),
+    "small-bodies-are-evicted": Incident(small_bodies_are_evicted, THREE, EVICTING),
+    "small-body-is-not-confirmed": Incident(small_body_is_not_confirmed, ONE, replace(BACK, evict_above_bytes=4000)),
+    "registers-are-evicted": Incident(registers_are_evicted, THREE, replace(EVICTING, holds=1)),
+    "slot-has-no-quorum": Incident(slot_has_no_quorum, replace(THREE, nodes=5, slots=8), EVICTING),
+    "replaced-parts-are-evicted": Incident(replaced_parts_are_evicted, ONE, EVICTING),
     "older-version-is-lost": Incident(older_version_is_lost, THREE, EVICTING),
     "part-occurs-twice": Incident(part_occurs_twice, ONE, EVICTING),
     "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),

@@ -15,7 +15,14 @@ OBJECTS: Final = 12
 GROWTH_MAX: Final = OBJECTS // 2
 """Of one attribute on all nodes together. Work in progress accounts for some."""
 CACHES: Final = frozenset(
-    ("BlockChecksums._of_parts", "RegisterCache._entries", "Leases._leases", "Uses._recent", "Uses._to_evict")
+    (
+        "BlockChecksums._of_parts",
+        "RegisterCache._entries",
+        "Leases._leases",
+        "Uses._recent",
+        "Uses._replaced_at_s",
+        "Uses._to_evict",
+    )
 )
 """Each has a limit of its own, which these runs need not reach."""
 UNUSED: Final = "Uses._unused_since_s"

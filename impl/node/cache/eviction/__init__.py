@@ -1,0 +1,1 @@
+"""Keeps what exclusive buckets have on a node within `cache.size_bytes`; `limit.py` says how."""

@@ -1,0 +1,184 @@
+"""Evicts what clean objects take in the registers: first their inline bodies, then the registers themselves.
+
+Both are changes of the register, so they free space on all replicas. A body becomes a reference to a part that no disk
+has, in the same generation; from then on it is like any evicted part (spec: Evict of Tiering.tla). A register becomes a
+tombstone that does not hide the origin's object, and is collected at once (spec: Forget of Lookup.tla).
+
+Each kind has a hand that goes round the paths, as in CLOCK, and stops as soon as enough is freed. It needs no reference
+bits: what is read again returns to the page cache, which knows what is popular.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final, Literal
+
+from impl.archive import labels
+from impl.archive.interface import ArchiveEntry
+from impl.errors import AmberioError
+from impl.model import NULL_VERSION, Head, Register
+from impl.node.cache.eviction.confirmation import Confirmation
+from impl.node.cache.resolver import Resolver
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.protocol.change import Change, Condition
+from impl.protocol.tiering import eviction_of, may_evict
+from impl.storage.footprint import PART_REF_BYTES, inline_bytes, is_clean
+
+Kind = Literal["bodies", "registers"]
+Select = Callable[[str], bool]
+
+PAGE_PAUSE_S: Final = 0.005
+
+
+class RowEvictor:
+    """Evicts from the registers that this node replicates. `evicted` counts bodies and registers."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        confirmation: Confirmation,
+        reader: Reader,
+        coordinator: Coordinator,
+    ) -> None:
+        self._context = context
+        self._advanced = context.settings.advanced
+        self._resolver = resolver
+        self._confirmation = confirmation
+        self._reader = reader
+        self._coordinator = coordinator
+        self._hands: dict[Kind, str] = {"bodies": "", "registers": ""}
+        self._first_seen_s: dict[str, float] = {}
+        self.evicted: dict[Kind, int] = {"bodies": 0, "registers": 0}
+        self.evicted_bytes = 0
+
+    async def evict(self, kind: Kind, is_enough: Callable[[], bool], select: Select) -> None:
+        """Evict among the selected paths until it is enough, for at most one turn. Raises InternalError."""
+        began_at, has_wrapped = self._hands[kind], False
+        while not is_enough() and not (has_wrapped and self._hands[kind] >= began_at):
+            after = await self._evict_page(kind, self._hands[kind], is_enough, select)
+            self._hands[kind] = after or ""
+            if after is None and has_wrapped:
+                return
+            has_wrapped |= after is None
+
+    async def evict_below(self, prefix: str, select: Select) -> None:
+        """Evict all selected bodies, which have this prefix. Raises InternalError."""
+        after: str | None = prefix[:-1]
+        while after is not None and (after < prefix or after.startswith(prefix)):
+            after = await self._evict_page("bodies", after, lambda: False, select)
+
+    def changed(self, path: str, register: Register) -> None:
+        """Note when a first generation is recorded as shipped: it alone is finalized without a wait."""
+        if register.generation != 1 or not may_evict(register):
+            self._first_seen_s.pop(path, None)
+        elif len(self._first_seen_s) < self._advanced.grace_timers_max:
+            self._first_seen_s.setdefault(path, self._context.clock.monotonic_s())
+
+    async def _evict_page(self, kind: Kind, after: str, is_enough: Callable[[], bool], select: Select) -> str | None:
+        """Returns the path after which to continue; None at the end."""
+        page = await self._context.store.queries.footprint_page(after, self._advanced.scan_page_rows)
+        may_go = self._has_body if kind == "bodies" else self._may_drop
+        due = {
+            row.path: row.register.generation
+            for row in page.intact
+            if self._is_candidate(row.path, row.register) and select(row.path) and may_go(row.path, row.register)
+        }
+        heads: dict[str, Head] = {}
+
+        async def read(path: str) -> None:  # ours may be a head of the same generation that was not chosen
+            if (head := await self._reader.head(path)) is not None and head.generation == due[path]:
+                heads[path] = head
+
+        await self._for_each(list(due), read, is_enough)
+        confirmed = await self._confirmation.confirm(heads)
+
+        async def evict(path: str) -> None:
+            if isinstance(entry := confirmed[path], ArchiveEntry):
+                await (
+                    self._evict_body(path, heads[path]) if kind == "bodies" else self._drop(path, heads[path], entry)
+                )
+
+        stopped_at = await self._for_each(sorted(heads), evict, is_enough)
+        await self._context.clock.sleep(PAGE_PAUSE_S)
+        return stopped_at or page.next_after
+
+    async def _for_each(
+        self, paths: list[str], work: Callable[[str], Awaitable[None]], is_enough: Callable[[], bool]
+    ) -> str | None:
+        """Returns the last path done, if that was enough."""
+
+        async def attempt(path: str) -> None:
+            with suppress(AmberioError):  # one path must not hold up the others, and the hand comes round again
+                await work(path)
+
+        for first in range(0, len(paths), self._advanced.job_concurrency):
+            batch = paths[first : first + self._advanced.job_concurrency]
+            await asyncio.gather(*map(attempt, batch))
+            if is_enough():
+                return batch[-1]
+        return None
+
+    def _is_candidate(self, path: str, register: Register) -> bool:
+        """A slot without a quorum is passed over, as each of its paths would take a whole time-out."""
+        context, head = self._context, register.head
+        if head is None or head.deleted or head.version != NULL_VERSION or register.quarantined is not None:
+            return False
+        group = context.topology.locate(path)[1]
+        has_quorum = group.is_quorum({node for node in group.nodes if context.liveness.first_live((node,))})
+        return context.settings.archive.is_cache(head.origin) and is_clean(register) and has_quorum
+
+    def _has_body(self, path: str, register: Register) -> bool:
+        """With a code, the part would be fetched again, to become a stripe."""
+        is_coded = self._context.settings.bodies.code_of(path) is not None
+        return register.head is not None and inline_bytes(register.head) > PART_REF_BYTES and not is_coded
+
+    def _may_drop(self, path: str, register: Register) -> bool:
+        """The register must outlast its last shipment by a request lifetime (spec: Forget of Lookup.tla)."""
+        head = register.head
+        if head is None or not self._comes_back(path, head):
+            return False
+        if head.is_imported or head.generation > 1:
+            return True
+        self.changed(path, register)  # it may be older than this process
+        now_s = self._context.clock.monotonic_s()
+        return now_s - self._first_seen_s.get(path, now_s) >= self._context.settings.archive.request_lifetime_s
+
+    def _comes_back(self, path: str, head: Head) -> bool:
+        """Would a lookup make the same head, if the origin's object has the same ETag?"""
+        tier = self._resolver.latest(path)
+        is_own = tier is not None and bool(tier.bucket)
+        if head.version_ids != (NULL_VERSION,) or not (is_own or self._context.settings.init_scan.enabled):
+            return False
+        if head.is_imported:  # later changes of it are not shipped
+            return head.recent[-1].is_put
+        return labels.is_complete(head, self._context.topology.identity.cluster_id, with_checksum=is_own)
+
+    async def _evict_body(self, path: str, head: Head) -> None:
+        if head.body is None or head.version != NULL_VERSION:
+            return
+        if head.is_imported or await self._context.store.registers.inspect(path, partial(self._lets_go, path, head)):
+            same = Condition("generation_is", generation=head.generation)
+            await self._coordinator.run(path, Change("read", condition=same, evicts=True))
+            self.evicted["bodies"] += 1
+            self.evicted_bytes += len(head.body)
+
+    async def _drop(self, path: str, head: Head, entry: ArchiveEntry) -> None:
+        context, route = self._context, await self._resolver.route(path)
+        is_looked_up = route.lookup is not None and route.lookup.id == head.origin and not route.transfer
+        if not is_looked_up or entry.etag != head.etag or not self._comes_back(path, head):
+            self._first_seen_s.pop(path, None)  # for those that can use a timer
+            return
+        if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):
+            same = Condition("generation_is", generation=head.generation)
+            change = Change("delete", context.random.token(), same, updated_at_ms=context.clock.now_ms(), evicts=True)
+            self.evicted["registers"] += (await self._coordinator.run(path, change)).outcome == "applied"
+
+    def _lets_go(self, path: str, head: Head, register: Register) -> bool:
+        if register.generation != head.generation or not may_evict(register):
+            return False
+        self._context.tracer.emit(eviction_of(path, register, is_uploading=False))
+        return True
