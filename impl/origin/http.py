@@ -4,6 +4,7 @@ import asyncio
 import os
 import ssl
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final
 
@@ -126,12 +127,17 @@ async def _without_retry(request: aiohttp.ClientRequest, send: aiohttp.ClientHan
 
 async def _watched(body: AsyncIterator[bytes], silence: asyncio.Timeout) -> AsyncIterator[bytes]:
     """The body; only the time for which the origin does not take a piece counts as silence."""
-    silence.reschedule(None)
+
+    def watch(is_origins_turn: bool) -> None:
+        with suppress(RuntimeError):  # the origin has answered early
+            silence.reschedule(asyncio.get_running_loop().time() + SILENCE_S if is_origins_turn else None)
+
+    watch(False)
     async for piece in body:
-        silence.reschedule(asyncio.get_running_loop().time() + SILENCE_S)
+        watch(True)
         yield piece
-        silence.reschedule(None)
-    silence.reschedule(asyncio.get_running_loop().time() + SILENCE_S)
+        watch(False)
+    watch(True)
 
 
 @lru_cache

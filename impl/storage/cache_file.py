@@ -16,7 +16,7 @@ import msgspec
 import xxhash
 
 FILE_PAGE_BYTES: Final = 8192
-LOG_BYTES: Final = 4 * 1024 * 1024
+LOG_BYTES: Final = 8 * 1024 * 1024
 """The size at which SQLite's log is copied back. One transaction may exceed it."""
 SMALL_SHARE: Final = 0.1
 PROMOTION_HITS: Final = 2
@@ -129,7 +129,7 @@ class CacheFile:
             for name, value in values.items():
                 self._put(name, value)
             evicted = self._evict(limit_bytes)
-            if self._value("pragma page_count") * FILE_PAGE_BYTES > limit_bytes + 2 * LOG_BYTES:
+            if self._value("pragma page_count") * FILE_PAGE_BYTES > limit_bytes + LOG_BYTES:
                 self._execute("pragma incremental_vacuum").fetchall()
             if is_durable:  # an empty transaction would not sync an earlier eviction of the same item
                 self._execute("pragma user_version = 1")

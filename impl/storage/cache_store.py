@@ -22,6 +22,7 @@ from impl.storage.cache_file import CacheFile, Name, Usage, files_of
 
 UNRECORDED_HITS_MAX: Final = 4096
 """Hits are written with the next change, or once this many items have some."""
+PUTS_BEHIND_MAX: Final = 8
 ITEM_MEMORY_BYTES: Final = 400
 SHRINK_BYTES: Final = 16 * 1024 * 1024
 """How much one change frees beyond its own size, if the limit has fallen or the disk is nearly full."""
@@ -52,7 +53,7 @@ class CacheStore:
         self._is_used = self._is_closed = False
         self._pins: dict[str, tuple[bytes, ...]] = {}
         self._recent: OrderedDict[Name, bytes] = OrderedDict()
-        self._recent_bytes = 0
+        self._recent_bytes = self._puts = 0
         self._reading: dict[Name, object] = {}
         self._hits: Counter[Name] = Counter()
 
@@ -81,8 +82,15 @@ class CacheStore:
             return file.change(values, hits, max(wanted_bytes, file.used_bytes() - SHRINK_BYTES), is_durable)
 
         changed = self._run(change, list[Name]())
-        changed.add_done_callback(lambda done: self._forget([] if done.cancelled() else done.result()))
+        changed.add_done_callback(self._changed)
+        self._puts += 1
         return changed
+
+    async def put_behind(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> None:
+        """The same for a client's request, which waits for the disk only if `is_durable`, or if that is behind."""
+        stored = self.put(values, is_durable=is_durable)
+        if is_durable or self._puts > PUTS_BEHIND_MAX:
+            await stored
 
     async def drop(self, origin: str, prefix: str, *, with_pages: bool) -> int:
         """Delete the entries below a prefix or, `with_pages`, all that is not pinned there. Returns the bytes."""
@@ -137,6 +145,10 @@ class CacheStore:
             while self._recent_bytes > self._advanced.cache_memory_bytes:
                 self._recent_bytes -= _memory_bytes(*self._recent.popitem(last=False))
         return found
+
+    def _changed(self, evicted: asyncio.Future[list[Name]]) -> None:
+        self._puts -= 1
+        self._forget([] if evicted.cancelled() else evicted.result())
 
     def _forget(self, names: Sequence[Name]) -> None:
         for name in names:

@@ -94,7 +94,7 @@ class Blocks:
             start, stop = (at - call.start for at in self._bounds(call.body, name))
             if start >= 0 and stop <= len(call.content):
                 pages[name] = call.content[start:stop]
-        await self._store.put(pages)
+        await self._store.put_behind(pages)
 
     def adopt(self, body: Body, span: range, pieces: Pieces) -> None:
         """Take over a response with whole pages of one block, as if it were a fetch of ours."""
