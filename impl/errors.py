@@ -476,6 +476,13 @@ class OriginUnavailable(AmberioError):
     remedy = "Try again; the status of the origin says what is wrong ([cache](../operate/cache.md#outages))."
 
 
+class OriginReadOnly(AmberioError):
+    """The bucket's exclusive origin is read-only; nothing was written."""
+
+    code, status = "OriginReadOnly", 403
+    remedy = "Write to another bucket, or have the origin made writable ([exclusive mode](../operate/archive.md))."
+
+
 class AttachmentConflict(AmberioError):
     """The bucket's origin, or the lack of one, does not allow this; nothing was changed."""
 

@@ -8,6 +8,7 @@ SHA-256, which S3 checks, and `remote.py` checks what is read once it has the wh
 import asyncio
 import base64
 import contextlib
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from datetime import datetime
@@ -98,24 +99,13 @@ def _client(settings: S3ArchiveSettings, connections: int) -> Any:
     )
 
 
-class S3Bucket:
-    """See `ArchiveBucket`. `threads` limits concurrent requests, including abandoned ones that are still running."""
+class S3Operations(ABC):
+    """See `ArchiveBucket`: its requests in botocore's terms. Subclasses send them."""
 
-    def __init__(self, client: Any, name: str, threads: Executor, attempt_s: float, clock: Clock) -> None:
-        self._client = client
+    def __init__(self, name: str, clock: Clock) -> None:
         self._name = name
-        self._threads = threads
-        self._attempt_s = attempt_s
         self._clock = clock
-        self._sending: dict[str, set[Future[Any]]] = {}
-        self._under_way: set[Future[Any]] = set()
         self._known_until_s = clock.monotonic_s()
-
-    def _begin(self, request: Callable[P, T], *of: P.args, **more: P.kwargs) -> Future[T]:
-        begun = self._threads.submit(request, *of, **more)
-        self._under_way.add(begun)
-        begun.add_done_callback(self._under_way.discard)
-        return begun
 
     async def put_object(
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
@@ -125,7 +115,7 @@ class S3Bucket:
 
     async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         try:
-            return await asyncio.wrap_future(self._begin(self._get, key, start, stop, if_match))
+            return await self._read(key, start, stop, if_match)
         except RangeNotSatisfiable:
             if start:
                 raise
@@ -136,7 +126,7 @@ class S3Bucket:
 
     async def head_object(self, key: str) -> ArchivedObject:
         try:
-            return _archived(key, await self._call("head_object", {"Key": key}))
+            return archived_object(key, await self._call("head_object", {"Key": key}))
         except NotInArchive:
             # the response to a HEAD does not distinguish a missing object from a missing bucket
             await self._check_bucket()
@@ -179,9 +169,7 @@ class S3Bucket:
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         given = {"Key": key, "UploadId": upload, "PartNumber": number, "Body": body, "ChecksumSHA256": _base64(sha256)}
-        sending = self._begin(self._ask, "upload_part", given)
-        self._sending.setdefault(upload, set()).add(sending)
-        return UploadedPart(number, _etag(await asyncio.wrap_future(sending)), sha256)
+        return UploadedPart(number, _etag(await self._call("upload_part", given)), sha256)
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
@@ -193,22 +181,11 @@ class S3Bucket:
         ]
         given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}, **_conditions(condition)}
         response = await self._call("complete_multipart_upload", given)
-        self._sending.pop(upload, None)
         return _etag(response)
 
     async def abort_upload(self, key: str, upload: str) -> None:
-        # a part that arrives after the abort is stored, and billed
-        if sending := self._sending.pop(upload, None):
-            await _ended(sending)
         with contextlib.suppress(NotInArchive):
             await self._call("abort_multipart_upload", {"Key": key, "UploadId": upload})
-
-    async def close(self) -> None:
-        """Wait for requests in flight, but at most CLOSE_S: later responses are lost."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CLOSE_S):
-                await _ended(tuple(self._under_way))
-        self._threads.shutdown(wait=False, cancel_futures=True)
 
     async def _call_with_tags(self, operation: str, given: Mapping[str, Any], tags: str) -> Response:
         """Tags need a permission of their own, and some stores have none. The object matters more."""
@@ -231,11 +208,60 @@ class S3Bucket:
         self, operation: str, given: Mapping[str, Any], missing: type[AmberioError] = NotInArchive
     ) -> Response:
         try:
-            response = await asyncio.wrap_future(self._begin(self._ask, operation, given))
+            response = await self._send(operation, given)
         except NotInArchive as error:
             raise missing(str(error)) from error
         self._known_until_s = self._clock.monotonic_s() + BUCKET_KNOWN_S
         return response
+
+    @abstractmethod
+    async def _send(self, operation: str, given: Mapping[str, Any]) -> Response:
+        """Send a request once. Raises what `as_archive_error` returns."""
+
+    @abstractmethod
+    async def _read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+        """The same for a ranged GetObject."""
+
+
+class S3Bucket(S3Operations):
+    """By boto3. `threads` limits concurrent requests, including abandoned ones that are still running."""
+
+    def __init__(self, client: Any, name: str, threads: Executor, attempt_s: float, clock: Clock) -> None:
+        super().__init__(name, clock)
+        self._client = client
+        self._threads = threads
+        self._attempt_s = attempt_s
+        self._sending: dict[str, set[Future[Any]]] = {}
+        self._under_way: set[Future[Any]] = set()
+
+    def _begin(self, request: Callable[P, T], *of: P.args, **more: P.kwargs) -> Future[T]:
+        begun = self._threads.submit(request, *of, **more)
+        self._under_way.add(begun)
+        begun.add_done_callback(self._under_way.discard)
+        return begun
+
+    async def close(self) -> None:
+        """Wait for requests in flight, but at most CLOSE_S: later responses are lost."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(CLOSE_S):
+                await _ended(tuple(self._under_way))
+        self._threads.shutdown(wait=False, cancel_futures=True)
+
+    async def _send(self, operation: str, given: Mapping[str, Any]) -> Response:
+        upload = given.get("UploadId", "")
+        # a part that arrives after the abort is stored, and billed
+        if operation == "abort_multipart_upload" and (sending := self._sending.pop(upload, None)):
+            await _ended(sending)
+        begun = self._begin(self._ask, operation, given)
+        if operation == "upload_part":
+            self._sending.setdefault(upload, set()).add(begun)
+        response = await asyncio.wrap_future(begun)
+        if operation == "complete_multipart_upload":
+            self._sending.pop(upload, None)
+        return response
+
+    async def _read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+        return await asyncio.wrap_future(self._begin(self._get, key, start, stop, if_match))
 
     # -- on a thread
 
@@ -249,7 +275,7 @@ class S3Bucket:
         end_s = self._clock.monotonic_s() + self._attempt_s
         given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(ArchiveCondition(if_match))}
         response = self._ask("get_object", given)
-        about = _archived(key, response)
+        about = archived_object(key, response)
         piece = bytearray()
         try:
             with contextlib.closing(response["Body"]) as body:
@@ -281,7 +307,7 @@ def _conditions(condition: ArchiveCondition) -> dict[str, str]:
     return {**given, "IfNoneMatch": "*"} if condition.if_absent else given
 
 
-def _archived(key: str, response: Response) -> ArchivedObject:
+def archived_object(key: str, response: Response) -> ArchivedObject:
     # for a range, Content-Range ends with the size of the whole object
     size = str(response.get("ContentRange", response["ContentLength"])).rpartition("/")[2]
     return ArchivedObject(

@@ -25,6 +25,7 @@ from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import ArchiveTier, open_tier
 from impl.node.cache.tiering import Tiering
+from impl.node.cache.transfer import Transferrer
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
@@ -115,7 +116,7 @@ class NodeRuntime(JobGroup):
         self.cache = Cache(
             context, lambda: self.node, unseal, uploads.read_budget, lambda *asked: fetcher.fetch_range(*asked)
         )
-        resolver = Resolver(context, archive, lambda path: self.node.leased(path))
+        resolver = Resolver(context, archive, lambda path: self.node.leased(path), self.cache.origins.client)
         fetcher: Fetcher = Fetcher(resolver)
 
         # The replica
@@ -138,6 +139,8 @@ class NodeRuntime(JobGroup):
         requests = RequestHandlers(coordinator, reader, lister, uploads, self._leases)
         self.tiering = tiering = _build_tiering(context, resolver, fetcher, requests, on_bucket, self.cache)
         self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
+        self.transferrer = Transferrer(context, requests, tiering, self.node)
+        self.cache.lag_of = tiering.lag_of
 
         # Maintenance and membership
         gc = GarbageCollector(context, uploads, lister, grace_s=healing.parts_grace_s, end_uploads=end_uploads)

@@ -4,7 +4,7 @@ See docs/operate/cache.md for what the modes promise.
 """
 
 from functools import lru_cache
-from typing import Final, Literal
+from typing import Final, Literal, get_args
 
 import msgspec
 
@@ -20,10 +20,12 @@ SEALED_KEY: Final = "sealed"
 OriginMode = Literal["shared", "write_through", "write_back"]
 """In `shared`, the origin decides the order of writes. The other two are exclusive: this cluster's registers decide."""
 
-Transfer = Literal["", "attach", "move", "fetch", "leave"]
-"""What is being done with the objects of an exclusive bucket. `attach`: those that it had are shipped. `move`: all
-go from the previous location to the new one. The last two detach the origin: they fetch what is only there, or remove
-from the cluster what is there."""
+Detachment = Literal["fetch", "leave", "abandon"]
+"""How an exclusive origin is detached. `fetch`: the cluster gets what is only there. `leave`: all is shipped, and then
+removed from the cluster. `abandon`: no request is sent, and the cluster keeps the objects whose bodies it has."""
+Transfer = Literal["", "attach", "move", Detachment]
+"""What is being done with the objects of an exclusive bucket. `attach`: those that it had are shipped. `move`: all go
+from the previous location to the new one."""
 
 
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -39,6 +41,11 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
     def url(self) -> str:
         """The location as S3 tools write it."""
         return f"s3://{self.bucket}/{self.prefix}"
+
+    def overlaps(self, other: "Location") -> bool:
+        """Whether both may have the same object, as far as their names show."""
+        is_nested = self.prefix.startswith(other.prefix) or other.prefix.startswith(self.prefix)
+        return is_nested and (self.endpoint_url, self.bucket) == (other.endpoint_url, other.bucket)
 
 
 class StoredKey(msgspec.Struct, frozen=True):
@@ -87,11 +94,18 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The bandwidth of each node to and from the origin; 0 is unlimited."""
     pins: tuple[str, ...] = ()
     """The prefixes of keys that are evicted only if nothing else is left."""
+    accepts_ignored_conditions: bool = False
+    """Whether an operator has allowed an exclusive mode although the origin ignores conditions of shipments."""
     attached_ms: int = 0
     """When this location was attached."""
     transfer: Transfer = ""
     previous: "Origin | None" = None
     """During a `move`, where the objects come from."""
+
+    @property
+    def is_detaching(self) -> bool:
+        """Whether it is detached once its transfer is done."""
+        return self.transfer in get_args(Detachment)
 
     @property
     def is_shared(self) -> bool:

@@ -24,6 +24,7 @@ from impl.config.source import Errors
 from impl.config.tls import peer_context, server_context
 from impl.environment import RealDisk
 from impl.errors import ConfigError
+from impl.node.cache.tier import default_id
 from impl.protocol.membership import Member, Membership
 from impl.protocol.placement import Site
 from impl.storage.layout import NEEDS_ARCHIVE
@@ -169,6 +170,19 @@ class ArchiveMarker(Job):
                 "copy of some bodies: put the section `archive` back (with `mode: none`, no new objects go there); or, "
                 f"if you need none of those bodies, remove {' and '.join(found)}"
             )
+        self._content = f"Some bodies of this node may be in {default_id(settings.archive)} only.\n".encode()
+        if found := [str(file) for file in self._files if self._names_another(file)]:
+            raise ConfigError(
+                "the archive's bucket, directory or key_prefix has changed, but the former one may have the only copy "
+                "of some bodies: put it back; or copy it to the new one with its metadata, or restore its bodies "
+                f"(docs/operate/archive.md), and then remove {' and '.join(found)}"
+            )
+
+    def _names_another(self, file: Path) -> bool:
+        try:
+            return file.read_bytes() != self._content
+        except OSError:
+            return False
 
     def start(self) -> None:
         """Mark the disks of a node that may evict or import. A full or failed one is tried again at the next start."""
@@ -177,4 +191,4 @@ class ArchiveMarker(Job):
             for file in self._files:
                 with suppress(OSError):
                     if not file.exists():
-                        RealDisk().write_durably(file, [b"Some bodies of this node may be in the archive only.\n"])
+                        RealDisk().write_durably(file, [self._content])

@@ -60,6 +60,8 @@ from impl.server.configuration import NodeConfig
 from impl.server.process import Reloads, ServerProcess, StopSignals, first_of
 from impl.server.services import Services, master_keys
 from impl.services.admin.audit_log import AuditLog
+from impl.services.buckets.origins import Attachments
+from impl.services.buckets.transfers import Transfers
 from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.jobs.upload_metrics import UploadMetrics
@@ -165,6 +167,8 @@ class Server(Collector):
             spool_directory=environment.spool_directory,
         )
         environment.reloads.register("master keys", master_keys, services.rotation.take_over, ("encryption.keys",))
+        self.attachments = Attachments(services.buckets, runtime.cache, services.keys, runtime.transferrer)
+        self.transfers = Transfers(node, self.attachments, runtime.transferrer, clock, settings.limits.request_s)
         self.volumes = VolumeService(node, settings.volumes, clock, random, self._volume_trace())
         log_checks: Checks = {"log": (runtime.log_tier.trouble, "degraded")} if runtime.log_tier else {}
         self.health = HealthApi({**checks_of(node), **log_checks}, clock)
@@ -179,6 +183,7 @@ class Server(Collector):
         upload_metrics = UploadMetrics(node, runtime.replica, services.s3.upload_meter, clock)
         self.jobs = JobGroup(
             runtime,
+            self.transfers,
             services.lifecycle,
             services.access_logs,
             Dispatcher(services.buckets, environment.delivery_client, partial(S3Remote, environment.delivery_client)),
@@ -222,7 +227,8 @@ class Server(Collector):
         durability = DurabilityAdmin(node, runtime.moves, runtime.log_tier, services.keys, services.encryption)
 
         def problems() -> Sequence[str]:
-            return [*filter(None, (self._audit_log.trouble, *services.rotation.problems(), *durability.problems()))]
+            found = (*services.rotation.problems(), *durability.problems(), *self.transfers.problems())
+            return [*filter(None, (self._audit_log.trouble, *found))]
 
         process = ServerProcess(
             self._config.shared.configuration,
@@ -244,7 +250,7 @@ class Server(Collector):
             TracesAdmin(settings.trace, runtime.flush, relay, clock),
             VolumesAdmin(self.volumes, relay),
             BucketsAdmin(services.buckets),
-            OriginsAdmin(services.buckets, services.attachments, runtime.cache),
+            OriginsAdmin(services.buckets, self.attachments, runtime.cache, self.transfers),
             ConfigurationAdmin(node, services.keys, random),
             durability,
             EncryptionAdmin(node, services.rotation, relay, clock, settings.log.retention_s if runtime.log_tier else 0),

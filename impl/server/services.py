@@ -30,7 +30,6 @@ from impl.keys.vault import Vault
 from impl.node.cache.clean import Cache
 from impl.node.interface import ObjectNode
 from impl.request_scope import DocumentBudget
-from impl.services.buckets.origins import Attachments
 from impl.services.buckets.service import Buckets
 from impl.services.catalog import maintenance
 from impl.services.catalog.errors import NotInstalled
@@ -79,7 +78,6 @@ class Services:
         self.buckets = buckets = Buckets(
             node, clock, random, s3.region, directory=directory, encryption=encryption, writers=writers, quotas=quotas
         )
-        self.attachments = Attachments(buckets, cache, self.keys)
         self.lifecycle = Lifecycle(buckets)
         self.access_logs = AccessLogs(buckets)
 

@@ -94,19 +94,6 @@ def test_a_node_that_may_have_evicted_does_not_start_without_its_archive_unless_
         assert nodes.get("n1", "bucket/key").body == b"small"
 
 
-def test_what_only_an_earlier_archive_has_is_not_evicted(tmp_path: Path) -> None:
-    with running(nodes := Importing(tmp_path / "nodes", 1)):
-        assert nodes.put("n1", "bucket/key", BODY).status == 201
-        nodes.stop("n1")
-        nodes.archive = {"key_prefix": "other/", "evict": True, "request_lifetime_s": 2}
-        nodes.start("n1")
-        wait_until(lambda: not nodes.has_parts() or "not evicted" in nodes.log("n1"))
-        assert nodes.get("n1", "bucket/key").body == BODY
-        assert nodes.ask("n1", "POST", "/_/api/v1/archive/blobs/bucket/key").status == 200
-        wait_until(lambda: not nodes.has_parts())
-        assert nodes.get("n1", "bucket/key").body == BODY
-
-
 def test_a_restore_brings_the_parts_of_a_multipart_upload_back_to_the_other_replicas(tmp_path: Path) -> None:
     parts = [bytes(5 * 1024**2), b"the last part"]
     with running(nodes := Importing(tmp_path / "nodes", 2, archive={"evict": True})):

@@ -79,7 +79,7 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     registers: Any = Registers()
     context = context_of(settings=replace(SETTINGS, init_scan=ScanSettings(enabled=True)))
     tier = ArchiveTier("o", of.archive, ArchiveSettings(kind="directory", key_prefix=PREFIX), Mock())
-    resolver = Resolver(context, tier, registers.head)
+    resolver = Resolver(context, tier, registers.head, Mock())
     overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers), registers)
     paths, after = list[str](), None
     while page := await overlay.page("", 7, after, False, False, False):

@@ -76,6 +76,7 @@ def test_a_shared_bucket_has_no_objects_or_rules_of_its_own(nodes: Nodes, moto: 
     assert refusal(client.put_bucket_versioning, VersioningConfiguration={"Status": "Enabled"})[0] == 409
     assert refusal(client.delete_bucket)[0] == 409
     assert nodes.put("n1", f"{bucket.name}/local").code == "AttachmentConflict"
+    assert nodes.get("n1", f"{bucket.name}/local").code == "AttachmentConflict"
 
 
 def test_nothing_cached_outlasts_its_origin(nodes: Nodes, moto: Moto) -> None:

@@ -76,6 +76,7 @@ class Attached:
             "access_key_id": "key",
             "secret_access_key": ORIGIN_SECRET,
             "ttl_s": 3600,
+            "accepts_ignored_conditions": True,  # moto ignores If-Match when it completes an upload
         }
 
 

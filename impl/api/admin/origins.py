@@ -12,10 +12,11 @@ from impl.api.http.exchange import Request
 from impl.errors import InvalidArgument
 from impl.node.cache.calls import Key, NodeReport
 from impl.node.cache.clean import Cache
-from impl.origin.definition import AccessKey, Location, Origin, OriginMode, origin_of
+from impl.origin.definition import AccessKey, Detachment, Location, Origin, OriginMode, origin_of
 from impl.services.buckets import warming
 from impl.services.buckets.origins import Attachments, NewCredentials
 from impl.services.buckets.service import Buckets
+from impl.services.buckets.transfers import TransferProgress, Transfers
 from impl.services.registers import walk
 from impl.services.rules.bucket import START
 
@@ -50,11 +51,24 @@ class OriginSettings(OfBucket, frozen=True):
     secret_access_key: Annotated[str, Meta(min_length=1, max_length=1024)] | None = None
     session_token: _Token | None = None
     mode: OriginMode | None = None
+    accepts_ignored_conditions: bool | None = None
     is_read_only: bool | None = None
     ttl_s: Annotated[float, Meta(ge=0, le=10**10)] | None = None
     serves_stale: bool | None = None
     upload_bytes_per_s: _Rate | None = None
     download_bytes_per_s: _Rate | None = None
+
+
+class Detaching(OfBucket, frozen=True):
+    """What becomes of the `objects` of an exclusive bucket: see docs/operate/archive.md."""
+
+    objects: Detachment = "fetch"
+
+
+class Flushing(OfBucket, frozen=True):
+    """`cursor` is from the last step."""
+
+    cursor: Annotated[str, Meta(max_length=2048)] | None = None
 
 
 class OfPrefix(OfBucket, frozen=True):
@@ -97,6 +111,16 @@ class CacheStatus(Attachment, frozen=True):
     byte_hit_ratio: float | None
     nodes: dict[str, NodeReport]
     silent: dict[str, str]
+    transfer: TransferProgress | None
+
+
+class Flushed(msgspec.Struct, frozen=True):
+    """One step: the objects that the origin has, their bytes, and the paths that it lacks, with the reason."""
+
+    objects: int
+    size_bytes: int
+    failed: dict[str, str]
+    next_cursor: str | None
 
 
 class Warmed(msgspec.Struct, frozen=True):
@@ -118,7 +142,8 @@ class Dropped(msgspec.Struct, frozen=True):
 class OriginsAdmin:
     """The operations on origins and the cache."""
 
-    def __init__(self, buckets: Buckets, attachments: Attachments, cache: Cache) -> None:
+    def __init__(self, buckets: Buckets, attachments: Attachments, cache: Cache, transfers: Transfers) -> None:
+        self._transfers = transfers
         self._node = buckets.node
         self._attachments = attachments
         self._cache = cache
@@ -149,10 +174,17 @@ class OriginsAdmin:
         return Attachment(params.bucket, origin)
 
     @endpoint("DELETE", "/buckets/{bucket}/origin", "DetachOrigin")
-    async def detach(self, params: OfBucket) -> OfBucket:
-        """Detach a bucket from its origin, which keeps its objects."""
-        await self._attachments.detach(params.bucket)
-        return params
+    async def detach(self, params: Detaching) -> OfBucket:
+        """Detach a bucket from its origin, which keeps its objects. If exclusive, this begins a transfer."""
+        await self._attachments.detach(params.bucket, params.objects)
+        return OfBucket(params.bucket)
+
+    @endpoint("POST", "/buckets/{bucket}/origin/flush", "FlushOrigin")
+    async def flush(self, params: Flushing) -> Flushed:
+        """Ship the next changes that the origin lacks. Repeat it with `next_cursor` until that is null."""
+        await self._attachments.get(params.bucket)
+        step = await self._transfers.transferrer.step(params.bucket, params.cursor, is_flush=True)
+        return Flushed(step.objects, step.size_bytes, step.failed, step.next_after)
 
     @endpoint("GET", "/buckets/{bucket}/cache", "GetCacheStatus")
     async def status(self, params: OfBucket) -> CacheStatus:
@@ -174,6 +206,7 @@ class OriginsAdmin:
             byte_hit_ratio=saved_bytes / read_bytes if read_bytes else None,
             nodes=dict(sorted(nodes.items())),
             silent=silent,
+            transfer=await self._transfers.progress(params.bucket),
         )
 
     @endpoint("POST", "/buckets/{bucket}/cache/warm", "WarmCache")

@@ -16,6 +16,7 @@ from impl.api.native import inputs
 from impl.api.native.inputs import BLOBS, on_list, on_object, on_requested_path
 from impl.errors import (
     AmberioError,
+    AttachmentConflict,
     Conflict,
     Deleted,
     InvalidArgument,
@@ -258,6 +259,7 @@ class NativeApi:
 
     async def get(self, request: Request) -> Response:
         """Read an object or a range of it. Also serves HEAD."""
+        _require_not_shared(request)
         path = arguments.object_path(request.path[len(BLOBS) :])
         query = arguments.query_arguments(request.query)
         head = await self._node.head(path)
@@ -316,6 +318,7 @@ class NativeApi:
 
     async def list(self, request: Request) -> Response:
         """A page of the objects whose path begins with a prefix."""
+        _require_not_shared(request)
         query = arguments.query_arguments(request.query)
         await reserve("listing", LISTING_BYTES)
         prefix = arguments.blobs_prefix(query)
@@ -373,6 +376,11 @@ class NativeApi:
         return json_response(
             200, SlotResponse(path, slot, tuple(self._node.by_preference(replicas.nodes)), replicas.write_quorum)
         )
+
+
+def _require_not_shared(request: Request) -> None:
+    if request.bucket is not None and request.bucket.is_shared:
+        raise AttachmentConflict(f"the bucket {request.bucket.name} is shared with an origin; read it through S3")
 
 
 def _write_id(request: Request) -> str | None:

@@ -60,6 +60,14 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
     is_stale: bool = False
 
 
+class OriginLag(msgspec.Struct, frozen=True):
+    """The changes on one node that an exclusive origin does not have yet, their bytes, and the age of the oldest."""
+
+    pending: int
+    pending_bytes: int
+    oldest_s: float
+
+
 class NodeReport(msgspec.Struct, frozen=True):
     """One node's cache: what concerns one bucket, and then what all buckets share."""
 
@@ -68,6 +76,7 @@ class NodeReport(msgspec.Struct, frozen=True):
     used_bytes: int
     limit_bytes: int
     disk_trouble: str | None
+    lag: OriginLag | None = None
 
 
 class _Call(msgspec.Struct, frozen=True, tag=True, array_like=True):

@@ -1,6 +1,6 @@
 """One node's cache of clean data, which an origin has too: builds its parts, and answers the calls of other nodes."""
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 
 from prometheus_client import Metric
 
@@ -35,6 +35,8 @@ class Cache(Job):
         self.store = store = context.cache_store
         self.origins = origins = Origins(context, registers, unseal, store)
         self._calls = CacheCalls(context, self._respond)
+        self.lag_of: Callable[[str], Awaitable[calls.OriginLag | None]] | None = None
+        """Set by the part of the node that ships, which is built later."""
         self.serve = self._calls.serve
         self.pages = Pages(context, self._calls, read_budget)
         self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced)
@@ -108,6 +110,7 @@ class Cache(Job):
     async def _report(self, call: calls.Report) -> NodeReport:
         await self.origins.of(call.bucket)
         store, usage = self.store, await self.store.usage(call.origin_id)
+        lag = await self.lag_of(call.bucket) if self.lag_of else None
         return NodeReport(
-            self.origins.links[call.bucket].traffic, usage, store.used_bytes, store.limit_bytes, store.trouble
+            self.origins.links[call.bucket].traffic, usage, store.used_bytes, store.limit_bytes, store.trouble, lag
         )

@@ -17,11 +17,12 @@ import structlog
 from msgspec.structs import replace
 
 from impl.archive.interface import Archive
-from impl.config.tiers import DEFAULT_START, ArchiveSettings, S3ArchiveSettings
+from impl.config.tiers import DEFAULT_START, ArchiveSettings
 from impl.errors import AmberioError, ArchiveError, NotInArchive
 from impl.model import BUCKETS_START, SYSTEM_START, Head
 from impl.node.cache.tier import ArchiveMonitor, ArchiveTier
 from impl.node.context import NodeContext
+from impl.origin.client import OriginClient
 from impl.origin.definition import Origin, Transfer, origin_of
 
 BUCKET_CHARS: Final = range(3, 64)
@@ -68,6 +69,7 @@ NO_ROUTE: Final = Route()
 class _Client:
     archive: Archive
     monitor: ArchiveMonitor
+    origin: Origin
     used_s: float
 
 
@@ -75,7 +77,11 @@ class Resolver:
     """The exclusive origins that one node has open. `read_bucket` returns the head of a bucket's register."""
 
     def __init__(
-        self, context: NodeContext, default: ArchiveTier | None, read_bucket: Callable[[str], Awaitable[Head | None]]
+        self,
+        context: NodeContext,
+        default: ArchiveTier | None,
+        read_bucket: Callable[[str], Awaitable[Head | None]],
+        connect: Callable[[str, Origin], Awaitable[OriginClient]],
     ) -> None:
         self._context = context
         self._read_bucket = read_bucket
@@ -85,7 +91,7 @@ class Resolver:
         """The buckets that had an exclusive origin of their own when they were last resolved."""
         self.on_attached: Callable[[str], None] = lambda bucket: None
         self._clients: dict[object, _Client] = {}
-        self._opening = asyncio.Lock()
+        self._connect = connect
 
     async def route(self, path: str) -> Route:
         """Where a path belongs now. Raises NoQuorum."""
@@ -100,7 +106,7 @@ class Resolver:
             return self._default_route if origin is None else NO_ROUTE
         known = self.attached.get(bucket)
         if known is None or known[0] != origin:
-            known = self.attached[bucket] = origin, await self._route_of(bucket, origin)
+            known = self.attached[bucket] = origin, self._route_of(bucket, origin)
             self.on_attached(bucket)
         return known[1]
 
@@ -130,7 +136,7 @@ class Resolver:
         """A path's origin as it was last resolved. For scheduling and reports, never for safety."""
         bucket, slash, _ = path.partition("/")
         known = self.attached.get(bucket) if slash else None
-        return self.default if known is None else next(tier for tier in known[1].tiers if tier.bucket)
+        return self.default if known is None else next((tier for tier in known[1].tiers if tier.bucket), self.default)
 
     def failed(self, path: str, error: ArchiveError) -> None:
         """Record that a path's origin does not respond, or refuses all requests."""
@@ -166,26 +172,30 @@ class Resolver:
         except TimeoutError:
             log.warning("the archive does not respond; abandoning requests in progress", waited_s=CLOSE_S)
 
-    async def _route_of(self, bucket: str, origin: Origin) -> Route:
-        own = await self._open(bucket, origin)
-        if origin.transfer in ("fetch", "leave"):
+    def _route_of(self, bucket: str, origin: Origin) -> Route:
+        if origin.transfer == "abandon":
+            return Route(self.default, transfer=origin.transfer)
+        own = self._open(bucket, origin)
+        if origin.is_detaching:
             return Route(self.default, own if origin.transfer == "fetch" else None, own, origin.transfer)
-        former = None if origin.previous is None else await self._open(bucket, origin.previous)
+        former = None if origin.previous is None else self._open(bucket, origin.previous)
         return Route(own, former or own, former, origin.transfer)
 
-    async def _open(self, bucket: str, origin: Origin) -> ArchiveTier:
-        context, key = self._context, (origin.id, origin.location, origin.credentials)
+    def _open(self, bucket: str, origin: Origin) -> ArchiveTier:
+        from impl.archive.origin import open_origin  # lazy import: botocore is slow, and a node may have no origin
+
+        context, key = self._context, (origin.id, origin.upload_bytes_per_s, origin.download_bytes_per_s)
         settings = _settings_of(origin, context.settings.archive)
-        async with self._opening:
-            if (client := self._clients.get(key)) is None:
-                archive = await context.environment.open_archive(settings, True)
-                monitor = ArchiveMonitor(archive, settings, context.store.records, was_there=True)
-                client = self._clients[key] = _Client(archive, monitor, context.clock.monotonic_s())
+        if key not in self._clients:
+            archive = open_origin(origin, lambda: self._connect(bucket, client.origin), context.clock, context.random)
+            monitor = ArchiveMonitor(archive, settings, context.store.records, was_there=True)
+            self._clients[key] = _Client(archive, monitor, origin, context.clock.monotonic_s())
+        client: _Client = self._clients[key]
+        client.origin = origin
         return ArchiveTier(origin.id, client.archive, settings, client.monitor, bucket, origin)
 
 
 def _settings_of(origin: Origin, limits: ArchiveSettings) -> ArchiveSettings:
     """The limits and times of the section `archive` apply to each origin."""
-    at = origin.location
-    s3 = S3ArchiveSettings(bucket=at.bucket, region=at.region, endpoint_url=at.endpoint_url, addressing=at.addressing)
-    return replace(limits, kind="s3", mode=origin.mode, rules=(), s3=s3, directory=None, key_prefix=at.prefix)
+    prefix = origin.location.prefix
+    return replace(limits, kind="s3", mode=origin.mode, rules=(), s3=None, directory=None, key_prefix=prefix)

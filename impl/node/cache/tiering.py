@@ -22,10 +22,12 @@ from impl.errors import (
     NotArchived,
     NotInArchive,
     OriginConflict,
+    OriginReadOnly,
     OutcomeUnknown,
 )
 from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.cache.assigner import Assigner
+from impl.node.cache.calls import OriginLag
 from impl.node.cache.conflicts import Conflicts
 from impl.node.cache.discovery import Discovery
 from impl.node.cache.eviction.limit import CacheLimit
@@ -34,7 +36,7 @@ from impl.node.cache.lanes import Lanes
 from impl.node.cache.lookup import Lookup
 from impl.node.cache.overlay import Overlay
 from impl.node.cache.paged import PagedBodies, Pieces
-from impl.node.cache.resolver import Resolver
+from impl.node.cache.resolver import Resolver, Route
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import PROBE_EVERY_S
 from impl.node.context import NodeContext
@@ -69,7 +71,7 @@ class Tiering(Job):
         settings, clock = context.settings.archive, context.clock
         self._settings = settings
         self.resolver = resolver
-        self._assigner = assigner
+        self.assigner = assigner
         self._shipper = shipper
         self._fetcher = fetcher
         self.refusals = refusals = conflicts.quarantine
@@ -115,7 +117,7 @@ class Tiering(Job):
 
     async def check_free_space(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be shipped, Overloaded while its origin's backlog is too large."""
-        tier = (await self.resolver.route(path)).target
+        tier = _writable(await self.resolver.route(path)).target
         if tier is None or tier.mode_of(path) == "none":
             return
         if tier.excess_bytes(path) > 0:
@@ -148,7 +150,7 @@ class Tiering(Job):
 
     async def run(self, path: str, change: Change) -> Chosen:
         """Make a change, and queue it for the path's origin. Raises what `Lookup.run` does."""
-        origin = (await self.resolver.route(path)).origin_for(path)
+        origin = _writable(await self.resolver.route(path)).origin_for(path)
         return await self.lookup.run(path, replace(change, origin=origin) if origin else change)
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
@@ -170,7 +172,7 @@ class Tiering(Job):
             route = await self.resolver.route(path)
             is_misplaced = not head.deleted and head.origin != route.origin_for(path, head.origin)
             if is_misplaced:  # the bucket's origin has changed, and its transfer may have passed this path
-                await self._assigner.assign(path)
+                await self.assigner.assign(path)
         except AmberioError as error:
             raise OutcomeUnknown(f"{path!r} is written, but perhaps not queued for its origin: {error}") from error
         if route.target is None or route.target.mode_of(path) != "write_through":
@@ -224,7 +226,7 @@ class Tiering(Job):
         if (tier := (await self.resolver.route(path)).target) is None:
             raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/archive.md")
         await self.lookup.head(path)
-        await self._assigner.assign(path, on_demand=True)
+        await self.assigner.assign(path, on_demand=True)
         shipped = await self.refusals.retry(path)
         return shipped.generation, tier.key_of(path)
 
@@ -299,6 +301,13 @@ class Tiering(Job):
             discovery=self.discovery.state,
         )
 
+    async def lag_of(self, bucket: str) -> OriginLag | None:
+        """The backlog for a bucket's own exclusive origin; None without one. Raises NoQuorum."""
+        await self.resolver.route(prefix := f"{bucket}/")
+        if bucket not in self.resolver.attached:
+            return None
+        return OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s)
+
     def _request_metrics(self) -> Any:
         """Those of the default origin."""
         return self.resolver.default and getattr(self.resolver.default.archive, "metrics", None)
@@ -324,6 +333,12 @@ class Tiering(Job):
         yield metrics.INVALIDATED.of(self._lanes.total(lambda lane: lane.invalidated))
         for each in filter(None, (self._fetcher, self.limit, self._request_metrics())):
             yield from each.collect()
+
+
+def _writable(route: Route) -> Route:
+    if route.target and route.target.origin and route.target.origin.is_read_only:
+        raise OriginReadOnly(f"the origin of {route.target.bucket} is read-only; nothing was written")
+    return route
 
 
 def _cursor_after(path: str) -> str:

@@ -8,6 +8,7 @@ with its record, and a replica that missed the notice asks for it.
 from collections.abc import Iterable
 from functools import partial
 
+from impl.model import Register
 from impl.node.context import NodeContext
 from impl.protocol.messages import Read, State
 from impl.protocol.tiering import on_confirm, on_quarantine
@@ -33,11 +34,12 @@ def take_over(registers: Registers, path: str, slot: int, states: Iterable[State
 
 
 class ArchiveRecords:
-    """Asks other replicas for their records."""
+    """Asks other replicas for their records. `name` keeps its reads apart from others in the trace."""
 
-    def __init__(self, context: NodeContext) -> None:
+    def __init__(self, context: NodeContext, name: str = "a") -> None:
+        self._node_id = context.topology.node_id
         self._locate = context.topology.locate
-        self._reads = context.topology.read_ids("a")
+        self._reads = context.topology.read_ids(name)
         self._registers = context.store.registers
         self._peers = context.peers
         self._timing = context.timing
@@ -47,3 +49,15 @@ class ArchiveRecords:
         response = await self._peers.ask(node, Read(path, next(self._reads)), self._timing.step_s)
         if isinstance(response, State):
             take_over(self._registers, path, self._locate(path)[0], (response,))
+
+    async def is_finalized(self, path: str, generation: int) -> bool:
+        """Whether a replica that answers has recorded this generation, or a newer one, as finalized."""
+        for node in self._locate(path)[1].nodes:
+            record: object
+            if node == self._node_id:
+                record = await self._registers.read(path)
+            else:
+                record = await self._peers.ask(node, Read(path, next(self._reads)), self._timing.step_s)
+            if isinstance(record, Register | State) and record.archived >= generation and record.is_finalized:
+                return True
+        return False

@@ -48,7 +48,7 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
         Part(name, closed, is_silent=is_silent and name == "archive") for name in ("archive", "write-back", "fetcher")
     ]
     archive, write_back, fetcher = parts
-    origins = resolver.Resolver(_context(), ArchiveTier("o", archive, ArchiveSettings(), Mock()), AsyncMock())
+    origins = resolver.Resolver(_context(), ArchiveTier("o", archive, ArchiveSettings(), Mock()), AsyncMock(), Mock())
     built = Tiering(
         _context(), origins, Mock(), fetcher, Mock(), Mock(), Mock(), Mock(), Mock(), Mock(tasks=()), Mock()
     )
@@ -108,7 +108,7 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
         absent: Any = SimpleNamespace()
         refusing: Any = Refusing(error, is_of_object)
         tier = ArchiveTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
-        origins, shipper = resolver.Resolver(_context(), tier, AsyncMock()), Mock(through=refusing.through)
+        origins, shipper = resolver.Resolver(_context(), tier, AsyncMock(), Mock()), Mock(through=refusing.through)
         tiering = Tiering(
             _context(), origins, absent, absent, shipper, absent, absent, absent, Mock(), Mock(tasks=()), absent
         )

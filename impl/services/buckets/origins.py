@@ -1,8 +1,11 @@
-"""Attaches buckets to origins, changes the attachment, and ends it. Only operators reach this."""
+"""Attaches buckets to origins, changes the attachment, and ends it. Only operators reach this.
+
+For an exclusive origin, each of these begins a transfer of the bucket's objects (transfers.py).
+"""
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -12,22 +15,27 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.model import Head, Stored
 from impl.node.cache.calls import Key
 from impl.node.cache.clean import Cache
+from impl.node.cache.transfer import Transferrer
 from impl.node.interface import Written
 from impl.origin.client import OriginLink
-from impl.origin.definition import SEALED_KEY, AccessKey, Origin, StoredKey
+from impl.origin.definition import SEALED_KEY, AccessKey, Detachment, Location, Origin, StoredKey, origin_of
 from impl.origin.probe import probe, region_of
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.s3_errors import BucketNotEmpty, OriginRefusal
 from impl.services.buckets.service import Buckets, check_origin, write_bucket
-from impl.services.rules.bucket import Bucket, check_bucket_name, of_head, path_of
+from impl.services.registers import walk
+from impl.services.rules.bucket import START, Bucket, check_bucket_name, of_head, path_of
 
 NewCredentials = AccessKey | Literal["environment", "anonymous"]
+SHIPPED_BY: Final = ("PutObject ", "CompleteMultipartUpload ", "DeleteObject ")
+"""The operations on whose conditions the exclusive modes rely (spec/tiering/Tiering.tla)."""
 
 
 class Attachments:
     """All methods raise AttachmentConflict if the bucket is not in a state for them."""
 
-    def __init__(self, buckets: Buckets, cache: Cache, keys: ClusterKeys) -> None:
+    def __init__(self, buckets: Buckets, cache: Cache, keys: ClusterKeys, transferrer: Transferrer) -> None:
+        self._transferrer = transferrer
         self._buckets = buckets
         self._node = buckets.node
         self._cache = cache
@@ -50,13 +58,24 @@ class Attachments:
         if self._node.is_logged(path_of(name)):
             raise AttachmentConflict(f"the bucket {name} is in log.buckets; use another name")
         self._attached(bucket, wanted)
-        origin = await self._tested(replace(wanted, id=self._buckets.random.token()[:16]), credentials)
+        if await self._transferrer.is_in_default_origin(name):
+            raise AttachmentConflict(f"the archive has objects of {name}, which an origin would hide; use another name")
+        await self._require_unused(wanted, name)
+        if not wanted.is_shared and await self._transferrer.has_registers(name):
+            wanted = replace(wanted, transfer="attach")
+        origin = await self._tested(self._renamed(wanted), credentials)
         try:
-            await (self._convert(bucket, origin) if found else self._create(self._attached(bucket, origin)))
+            if found is None:
+                await self._create(self._attached(bucket, origin))
+            elif origin.is_shared or origin.is_read_only:
+                await self._convert(bucket, origin)
+            else:
+                await self._replace(bucket, None, origin)
         except AmberioError as error:
             if not isinstance(error, OutcomeUnknown):
                 await self._delete_key(origin)
             raise
+        await self._announce(name, origin)
         return origin
 
     async def change(
@@ -65,19 +84,62 @@ class Attachments:
         """Change the settings of an attachment. It is tested again if they concern access. Raises as `attach`."""
         bucket, before = await self.get(name)
         origin = edit(before)
-        _check_mode(origin)
-        if origin.location != before.location:
-            origin = replace(origin, id=self._buckets.random.token()[:16])
+        if origin.is_shared != before.is_shared:
+            raise AttachmentConflict(
+                f"{name} cannot change from {before.mode} to {origin.mode} while it serves; detach it, leaving its "
+                "objects at the origin, and attach it again"
+            )
+        if _place(origin.location) != _place(before.location):
+            origin = self._renamed(origin if origin.is_shared else _moving(name, before, origin))
+            await self._require_unused(origin, name)
         if origin.location.endpoint_url != before.location.endpoint_url and credentials is None:
             raise InvalidArgument("credentials are not sent to another endpoint unless you give them again")
-        if credentials or origin.id != before.id or (before.is_read_only and not origin.is_read_only):
+        if credentials or origin.location != before.location or (before.is_read_only and not origin.is_read_only):
             origin = await self._tested(origin, credentials)
         await self._replace(bucket, before, origin)
+        await self._announce(name, origin)
         return origin
 
-    async def detach(self, name: str) -> None:
-        """End an attachment. The objects stay at the origin, and the bucket is empty."""
-        await self._replace(*await self.get(name), None)
+    async def detach(self, name: str, how: Detachment = "fetch") -> None:
+        """End an attachment. A shared bucket is then empty; for an exclusive one, this begins the transfer."""
+        bucket, before = await self.get(name)
+        if before.is_shared:
+            await self._replace(bucket, before, None)
+            return
+        may_follow = {"fetch": ("", "fetch"), "leave": ("", "attach", "fetch", "leave")}
+        if how != "abandon" and before.transfer not in may_follow[how]:
+            raise _busy(name, before)
+        await self._replace(bucket, before, origin := replace(before, transfer=how))
+        await self._announce(name, origin)
+
+    async def end_transfer(self, name: str, is_done: Callable[[Origin], bool]) -> None:
+        """Record that a bucket's transfer is done, unless another one has taken its place."""
+        bucket = await self._buckets.get(name)
+        if (before := bucket.origin) is not None and is_done(before):
+            await self._replace(
+                bucket, before, None if before.is_detaching else replace(before, transfer="", previous=None)
+            )
+
+    def _renamed(self, origin: Origin) -> Origin:
+        return replace(origin, id=self._buckets.random.token()[:16], attached_ms=self._buckets.clock.now_ms())
+
+    async def _announce(self, name: str, origin: Origin) -> None:
+        """A node that reports on an origin notices its transfer; any other does so within a minute."""
+        if origin.transfer:
+            with suppress(AmberioError):
+                await self._cache.reports(name, origin.id)
+
+    async def _require_unused(self, origin: Origin, name: str) -> None:
+        """An exclusive origin has one writer. Only other buckets of this cluster can be ruled out."""
+        async for path, head in walk(self._node, START):
+            for other in _with_previous(origin_of(head)) if path != path_of(name) else ():
+                pairs = ((origin, other), (other, origin))
+                is_disturbed = any(not one.is_shared and not writer.is_read_only for one, writer in pairs)
+                if is_disturbed and other.location.overlaps(origin.location):
+                    raise AttachmentConflict(
+                        f"{path.removeprefix(START)} is attached to {other.location.url}, and an exclusive origin "
+                        "has only one writer; use another prefix"
+                    )
 
     async def _tested(self, origin: Origin, credentials: NewCredentials | None) -> Origin:
         """The origin with what it supports, and with these credentials, which are stored."""
@@ -93,6 +155,7 @@ class Attachments:
             origin = await probe(await origins.client_with(origin, key, link), self._buckets.random.token())
         except (OriginRefusal, OriginUnavailable, OutcomeUnknown) as error:
             raise _failed_test(origin, error, link.traffic.trouble) from error
+        _check_mode(origin)
         if isinstance(credentials, AccessKey) and isinstance(origin.credentials, StoredKey):
             await self._store_key(origin.credentials, credentials)
         return origin
@@ -103,7 +166,6 @@ class Attachments:
             raise AttachmentConflict(
                 f"{bucket.name} is attached to {bucket.origin.location.url}; change or detach that"
             )
-        _check_mode(origin)
         check_origin(attached := replace(bucket, origin=origin, creation_id=self._buckets.random.token()))
         return attached
 
@@ -123,23 +185,25 @@ class Attachments:
             await self._buckets.guard.end(bucket.name, origin.id, bucket.creation_id, write)
         except BucketNotEmpty:
             raise AttachmentConflict(
-                f"the bucket {bucket.name} has objects, which those of a shared origin would hide; use another name"
+                f"{bucket.name} has objects, which a shared or read-only origin cannot take; use another name"
             ) from None
         with suppress(AmberioError):  # garbage collection ends them otherwise
             await self._buckets.uploads.end_all(bucket)
 
-    async def _replace(self, bucket: Bucket, before: Origin, origin: Origin | None) -> None:
+    async def _replace(self, bucket: Bucket, before: Origin | None, origin: Origin | None) -> None:
         def edit(found: Bucket) -> Bucket:
             if found.origin != before:
                 raise AttachmentConflict(f"the origin of {bucket.name} has just been changed; try again")
             return replace(found, origin=origin)
 
         await self._buckets.change(bucket, edit, self._buckets.random.token())
-        if origin is None or origin.credentials != before.credentials:
-            await self._delete_key(before)
-        if origin is None or origin.id != before.id:
-            with suppress(AmberioError):  # nothing reads them any more, and eviction removes them
-                await self._cache.drop(Key(bucket.name, before.id, ""), with_pages=True)
+        kept = _with_previous(origin)
+        for former in _with_previous(before):
+            if all(former.credentials != each.credentials for each in kept):
+                await self._delete_key(former)
+            if all(former.id != each.id for each in kept):
+                with suppress(AmberioError):  # nothing reads them any more, and eviction removes them
+                    await self._cache.drop(Key(bucket.name, former.id, ""), with_pages=True)
 
     async def _store_key(self, stored: StoredKey, key: AccessKey) -> None:
         sealed = await self._keys.seal(msgspec.json.encode(key), stored.path)
@@ -158,9 +222,37 @@ class Attachments:
                 await self._node.delete(origin.credentials.path, condition=NO_CONDITION, write_id=None)
 
 
+def _with_previous(origin: Origin | None) -> list[Origin]:
+    return [] if origin is None else [origin, *_with_previous(origin.previous)]
+
+
+def _place(location: Location) -> tuple[str | None, str]:
+    return location.endpoint_url, location.url
+
+
+def _moving(name: str, before: Origin, origin: Origin) -> Origin:
+    if before.transfer:
+        raise _busy(name, before)
+    if origin.is_read_only:
+        raise AttachmentConflict(f"the objects of {name} cannot move to a read-only origin; detach it, and attach that")
+    if origin.location.overlaps(before.location):
+        raise InvalidArgument(f"{origin.location.url} overlaps {before.location.url}; move to a prefix beside it")
+    return replace(origin, transfer="move", previous=replace(before, pins=()))
+
+
+def _busy(name: str, origin: Origin) -> AttachmentConflict:
+    return AttachmentConflict(
+        f"the objects of {name} are being transferred ({origin.transfer}); wait for that, or abandon the origin"
+    )
+
+
 def _check_mode(origin: Origin) -> None:
-    if not origin.is_shared:
-        raise InvalidArgument(f"mode is {origin.mode}, which only the section `archive` offers; use shared")
+    ignored = [name for name in origin.ignored_conditions if name.startswith(SHIPPED_BY)]
+    if ignored and not origin.is_shared and not origin.accepts_ignored_conditions:
+        raise InvalidArgument(
+            f"mode is {origin.mode}, but {origin.location.url} ignores {', '.join(ignored)}, so a late request could "
+            "destroy a newer object; use shared, or take that risk with accepts_ignored_conditions"
+        )
 
 
 def _failed_test(origin: Origin, error: AmberioError, trouble: str | None) -> AmberioError:

@@ -41,6 +41,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.ReplacedMeanwhile: ErrorCode("ServiceUnavailable", 503),
     node.OutcomeUnknown: ErrorCode("ServiceUnavailable", 503),
     node.NotArchived: ErrorCode("NotArchived", 424),
+    node.OriginReadOnly: ErrorCode("AccessDenied", 403),
     node.PeerError: ErrorCode("ServiceUnavailable", 503),
     node.NoSuchMasterKey: ErrorCode("KMS.NotFoundException", 400),
     node.KeyUnavailable: ErrorCode("ServiceUnavailable", 503),

@@ -1,0 +1,111 @@
+"""A bucket's own origin as an archive.
+
+botocore encodes and decodes the requests. `OriginClient` sends them, so that they have the origin's credentials,
+bandwidth and counters.
+"""
+
+import dataclasses
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import aclosing
+from functools import cache
+from typing import Any
+from urllib.parse import parse_qsl, quote, unquote_plus
+
+import botocore.session
+from botocore.awsrequest import HeadersDict
+from botocore.exceptions import ClientError
+from botocore.parsers import ResponseParserError, create_parser
+from botocore.serialize import create_serializer
+from msgspec.structs import replace
+
+from impl.archive.failures import as_archive_error
+from impl.archive.interface import ArchivedObject
+from impl.archive.remote import RemoteArchive
+from impl.archive.retries import ArchiveLimits
+from impl.archive.s3 import Response, S3Operations, archived_object
+from impl.environment import Clock, Random
+from impl.errors import ArchiveUnavailable, KeyUnavailable, OriginUnavailable, OutcomeUnknown
+from impl.origin.client import OriginClient
+from impl.origin.definition import Origin
+from impl.origin.requests import OriginRequest, content_md5
+from impl.s3_errors import OriginRefusal
+
+Connect = Callable[[], Awaitable[OriginClient]]
+"""Returns a client with the origin's current credentials."""
+
+
+def open_origin(origin: Origin, connect: Connect, clock: Clock, random: Random) -> RemoteArchive:
+    """An archive whose keys include the origin's prefix. Its timeouts allow for the origin's bandwidth caps."""
+    limits = ArchiveLimits()
+    if rates := [rate for rate in (origin.upload_bytes_per_s, origin.download_bytes_per_s) if rate]:
+        capped_s = limits.in_flight_max * limits.part_bytes / min(rates)
+        limits = dataclasses.replace(limits, attempt_s=limits.attempt_s + capped_s)
+    return RemoteArchive(OriginBucket(origin.location.bucket, connect, clock), limits, clock, random)
+
+
+class OriginBucket(S3Operations):
+    """See `ArchiveBucket`."""
+
+    def __init__(self, name: str, connect: Connect, clock: Clock) -> None:
+        super().__init__(name, clock)
+        self._connect = connect
+
+    async def close(self) -> None:
+        """The connections are shared by all origins of the node."""
+
+    async def _read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+        given = {"Key": key, "Range": f"bytes={start}-{stop - 1}"} | ({"IfMatch": f'"{if_match}"'} if if_match else {})
+        response = await self._send("get_object", given, body_bytes_max=stop - start)
+        about, body = archived_object(key, response), response["Body"]
+        if len(body) != min(stop, about.size_bytes) - start:
+            raise ArchiveUnavailable(f"get_object {key}: {len(body)} bytes received out of {given['Range']}")
+        return about, body
+
+    async def _send(self, operation: str, given: Mapping[str, Any], body_bytes_max: int = 0) -> Response:
+        model, what = _service().operation_model(operation.title().replace("_", "")), f"{operation} at the origin"
+        try:
+            client = await self._connect()
+            whole = replace(client.origin, location=replace(client.origin.location, prefix=""))
+            client, request = dataclasses.replace(client, origin=whole), _encode(model, {"Bucket": self._name, **given})
+            if not body_bytes_max:
+                response, document = await client.call(request)
+                return _decode(model, response.headers, document.strip())
+            response, body = await client.open(request), bytearray()
+            async with aclosing(response.pieces()) as pieces:
+                while len(body) <= body_bytes_max and (piece := await anext(pieces, None)):
+                    body += piece
+            return {**_decode(model, response.headers, b""), "Body": bytes(body)}
+        except OriginRefusal as refusal:
+            metadata = {"HTTPStatusCode": refusal.status, "HTTPHeaders": dict(refusal.headers)}
+            failure: Any = {"Error": {"Code": refusal.code, "Message": str(refusal)}, "ResponseMetadata": metadata}
+            raise as_archive_error(ClientError(failure, model.name), what) from refusal
+        except (OriginUnavailable, OutcomeUnknown, KeyUnavailable, ResponseParserError) as error:
+            raise ArchiveUnavailable(f"{what}: {error}") from error
+
+
+@cache
+def _service() -> Any:
+    return botocore.session.Session().get_service_model("s3")
+
+
+def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
+    if isinstance(source := given.get("CopySource"), dict):
+        given["CopySource"] = quote(f"{source['Bucket']}/{source['Key']}")
+    if model.name == "ListObjectsV2":
+        given["EncodingType"] = "url"  # XML cannot represent every key
+    encoded = create_serializer("rest-xml", include_validation=False).serialize_to_request(given, model)
+    query = dict(parse_qsl(encoded["url_path"].partition("?")[2], keep_blank_values=True))
+    query |= {name: str(value) for name, value in encoded["query_string"].items()}
+    headers = {name.lower(): str(value) for name, value in encoded["headers"].items()}
+    if (body := bytes(encoded["body"])) and "Body" not in given:
+        headers |= content_md5(body)
+    return OriginRequest(encoded["method"], given.get("Key"), query, headers, body)
+
+
+def _decode(model: Any, headers: Mapping[str, str], body: bytes) -> Response:
+    parsable = HeadersDict({name: value for name, value in headers.items() if name != "expires"})  # it may be no date
+    raw = {"status_code": 200, "headers": parsable, "body": body}
+    decoded = create_parser("rest-xml").parse(raw, model.output_shape)
+    for entry in decoded.get("Contents", ()) if decoded.get("EncodingType") == "url" else ():
+        entry["Key"] = unquote_plus(entry["Key"])
+    return {**decoded, "ExpiresString": headers.get("expires")}

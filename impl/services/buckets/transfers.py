@@ -1,0 +1,162 @@
+"""Runs the transfers that follow when an exclusive origin is attached, changed or detached.
+
+A bucket's origin says which transfer is due. The default origin, whose name here is "", is due one whenever the section
+`archive` names another place or other modes. Progress is kept in a register, so any node can continue. A transfer ends
+with a pass in which no path has failed.
+"""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import Final
+from zlib import crc32
+
+import msgspec
+import structlog
+from msgspec.structs import replace
+
+from impl.background import BackgroundTask, Job, every
+from impl.environment import Clock
+from impl.errors import AmberioError, NoQuorum, NotReady
+from impl.model import BUCKETS_START, SYSTEM_START
+from impl.node.cache.transfer import Transferrer
+from impl.node.interface import ObjectNode
+from impl.origin.definition import Origin, origin_of
+from impl.protocol.change import NO_CONDITION
+from impl.services.buckets.origins import Attachments
+from impl.services.registers import is_ours, live_head, walk
+
+PROGRESS_START: Final = SYSTEM_START + "transfers/"
+EVERY_S: Final = 1.0
+SEARCH_EVERY_S: Final = 60.0
+"""How often a node lists the buckets, for transfers of which it has not been told."""
+RETRY_S_MAX: Final = 60.0
+FAILED_MAX: Final = 20
+REASON_CHARS_MAX: Final = 500
+
+log = structlog.get_logger(__name__)
+
+
+class TransferProgress(msgspec.Struct, frozen=True):
+    """The current pass of a transfer: its last path, and the objects and bytes that are in place.
+
+    `failed` has the first paths that are not, with the reasons; `trouble` is why the pass does not advance.
+    """
+
+    goal: str = ""
+    after: str | None = None
+    objects: int = 0
+    size_bytes: int = 0
+    failed: dict[str, str] = {}
+    trouble: str = ""
+    is_done: bool = False
+
+
+class Transfers(Job):
+    """A task for each transfer that is due, so that one origin does not delay another. `request_s` outlasts a write."""
+
+    def __init__(
+        self, node: ObjectNode, attachments: Attachments, transferrer: Transferrer, clock: Clock, request_s: float
+    ) -> None:
+        self._node = node
+        self._attachments = attachments
+        self.transferrer = transferrer
+        self._resolver = transferrer.resolver
+        self._clock = clock
+        self._request_s = request_s
+        self._running: dict[str, BackgroundTask] = {}
+        self._search_at_s = 0.0
+        self._default: TransferProgress | None = None
+        self.tasks = (BackgroundTask("transfers", self.run_pass, every(clock, EVERY_S), waits_first=True),)
+
+    async def close(self) -> None:
+        await super().close()
+        for task in self._running.values():
+            await task.close()
+
+    def problems(self) -> Sequence[str]:
+        """What keeps the default origin from having all objects, for the health of the cluster."""
+        progress = self._default or TransferProgress()
+        reasons = [*filter(None, (progress.trouble,)), *(f"{path}: {why}" for path, why in progress.failed.items())]
+        return [f"objects from before the section `archive` was changed are not in place: {why}" for why in reasons[:1]]
+
+    async def progress(self, name: str) -> TransferProgress | None:
+        """The progress of a bucket's transfer; None if none is due. Raises NoQuorum."""
+        goal = _goal_of(origin_of(await self._node.head(BUCKETS_START + name))) if name else self._default_goal()
+        if name and not goal:
+            return None
+        head = await live_head(self._node, PROGRESS_START + name)
+        if head is None or head.body is None:
+            return TransferProgress(goal) if goal else None
+        found = msgspec.json.decode(head.body, type=TransferProgress)
+        return TransferProgress(goal) if found.goal != goal else None if found.is_done else found
+
+    async def run_pass(self) -> None:
+        """Start the transfers that are due and this node's, and stop the others."""
+        if self._node.no_quorum() is not None:
+            return
+        with suppress(NoQuorum, NotReady):  # the usual state of a cluster that is starting
+            await self._search()
+        due = [name for name, (origin, _) in self._resolver.attached.items() if origin.transfer]
+        due = [name for name in due + [""] * bool(self._default) if is_ours(self._node, PROGRESS_START + name)]
+        for name in [name for name in self._running if name not in due]:
+            await self._running.pop(name).close()
+        for name in (name for name in due if name not in self._running):
+            wait = every(self._clock, EVERY_S)
+            self._running[name] = BackgroundTask("transfer", partial(self._transfer, name), wait, waits_first=False)
+            self._running[name].start()
+
+    async def _search(self) -> None:
+        if self._default is not None or not self._search_at_s:
+            self._default = await self.progress("")
+        if self._clock.monotonic_s() >= self._search_at_s:
+            async for path, head in walk(self._node.stores()[0], BUCKETS_START):
+                if _goal_of(origin_of(head)):
+                    await self._resolver.route(f"{path.removeprefix(BUCKETS_START)}/")
+            self._search_at_s = self._clock.monotonic_s() + SEARCH_EVERY_S
+
+    async def _transfer(self, name: str) -> None:
+        retry_s, goal = EVERY_S, None
+        while (progress := await self.progress(name)) is not None:
+            if goal != progress.goal and progress.goal.endswith(("leave", "abandon")):
+                await self._clock.sleep(self._request_s)  # until no lookup can import an object any more
+            goal, progress = progress.goal, await self._advanced(name, progress)
+            if progress.is_done and name:
+                await self._attachments.end_transfer(name, partial(_has_goal, goal))
+                await self._node.delete(PROGRESS_START + name, condition=NO_CONDITION, write_id=None)
+                await self._resolver.route(f"{name}/")
+                return
+            body = msgspec.json.encode(progress)
+            await self._node.put(PROGRESS_START + name, body, condition=NO_CONDITION, write_id=None, content_type="")
+            if progress.trouble or (progress.failed and progress.after is None):
+                await self._clock.sleep(retry_s)
+                retry_s = min(1.5 * retry_s, RETRY_S_MAX)
+
+    async def _advanced(self, name: str, progress: TransferProgress) -> TransferProgress:
+        try:
+            step = await self.transferrer.step(name, progress.after)
+        except AmberioError as error:
+            return replace(progress, trouble=str(error)[:REASON_CHARS_MAX])
+        before = progress if progress.after else TransferProgress()
+        failed = {
+            path: why[:REASON_CHARS_MAX] for path, why in islice((before.failed | step.failed).items(), FAILED_MAX)
+        }
+        objects, size_bytes = before.objects + step.objects, before.size_bytes + step.size_bytes
+        if step.objects or step.failed:
+            log.info("transferred", bucket=name, objects=objects, size_bytes=size_bytes, failed=len(step.failed))
+        is_done = step.next_after is None and not failed
+        return TransferProgress(progress.goal, step.next_after, objects, size_bytes, failed, is_done=is_done)
+
+    def _default_goal(self) -> str:
+        if (tier := self._resolver.default) is None:
+            return ""
+        return f"{tier.id} {crc32(msgspec.json.encode((tier.settings.mode, tier.settings.rules))):08x}"
+
+
+def _goal_of(origin: Origin | None) -> str:
+    return f"{origin.id} {origin.transfer}" if origin and origin.transfer else ""
+
+
+def _has_goal(goal: str, origin: Origin) -> bool:
+    return _goal_of(origin) == goal

@@ -1,0 +1,178 @@
+"""Attaching, changing and detaching an exclusive origin, in a cluster that has no section `archive` to ship to."""
+
+import os
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from integration.support.attached import Attached, BucketClient, attached, refusal, unattached
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.moto_server import Moto
+from integration.support.presets import ADMINISTERED
+
+pytestmark = pytest.mark.gate
+
+LARGE = os.urandom(100_000)
+LAG_BYTES = 3 * len(LARGE)
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    more = {"archive": {"lag_bytes_max": LAG_BYTES}, "advanced": {"job_page_rows": 4}}
+    with running(Nodes(tmp_path_factory.mktemp("nodes"), 3, preset=ADMINISTERED, more=more)) as cluster:
+        yield cluster
+        assert [name for name in cluster.names if "Traceback" in cluster.log(name)] == []
+
+
+def contents(client: BucketClient, prefix: str = "") -> dict[str, bytes | None]:
+    return {key.removeprefix(prefix): client.get(key) for key in client.listed(Prefix=prefix)}
+
+
+def fill(client: BucketClient, name: str, prefix: str = "") -> dict[str, bytes]:
+    bodies = {f"{name}/small é+": b"small", f"{name}/large": LARGE, f"{name}/empty": b""}
+    for key, body in bodies.items():
+        client.put(prefix + key, body)
+    return bodies
+
+
+def transfer(bucket: Attached) -> Any:
+    reply = bucket.ask("GET cache")
+    assert reply.status in (200, 409), reply
+    return reply.json.get("transfer")
+
+
+def flush(bucket: Attached) -> dict[str, str]:
+    steps = [bucket.admin("POST origin/flush")]
+    while cursor := steps[-1]["next_cursor"]:
+        steps.append(bucket.admin("POST origin/flush", cursor=cursor))
+    return {path: reason for step in steps for path, reason in step["failed"].items()}
+
+
+def take_down(moto: Moto, bucket: Attached, key: str = "") -> None:
+    moto.trouble = lambda request: "fail" if f"{bucket.origin.bucket}/{key}" in request["PATH_INFO"] else None
+
+
+def test_requests_at_the_origin_do_not_depend_on_what_it_holds(nodes: Nodes, moto: Moto) -> None:
+    def cost(call: Any, *arguments: object, **given: object) -> int:
+        moto.reset()
+        call(*arguments, **given)
+        return sum(bucket.origin.bucket in request for request in moto.seen)
+
+    costs = set()
+    for count in (0, 30):
+        bucket = unattached(nodes, moto)
+        for number in range(count):
+            bucket.origin.put(f"k{number}", b"theirs")
+        costs.add(cost(bucket.admin, "PUT origin", **bucket.settings(), mode="write_through"))
+    assert len(costs) == 1
+    client = bucket.clients[0]
+    assert cost(client.listed) == 1
+    assert [cost(each.get, "k0") for each in bucket.clients] == [1, 0, 0]
+    assert [cost(client.get, "missing") for _ in range(2)] == [1, 0]
+    assert max(cost(client.put, key, b"ours") for key in ("k0", "k1", "missing")) <= 2
+
+
+def test_lists_and_conditions_see_the_origin_under_what_is_not_shipped(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, "in", mode="write_back")
+    client, expected = bucket.clients[0], fill(bucket.origin, "a", "in/") | fill(bucket.origin, "c", "in/")
+    bucket.origin.put("outside")
+    moto.trouble = lambda request: "throttle" if request["REQUEST_METHOD"] in ("PUT", "DELETE") else None
+    expected |= fill(client, "b")
+    for key in [key for key in expected if key.startswith("a/")]:
+        client.delete_object(Key=key)
+        del expected[key]
+    assert bucket.clients[1].listed(MaxKeys=2) == sorted(expected)
+    assert client.list_objects_v2(Delimiter="/")["CommonPrefixes"] == [{"Prefix": "b/"}, {"Prefix": "c/"}]
+    assert refusal(client.put, "c/large", IfNoneMatch="*")[0] == 412
+    native = nodes.page("n3", prefix=bucket.name)["items"]
+    assert [item["path"] for item in native] == [f"{bucket.name}/{key}" for key in sorted(expected)]
+    assert bucket.ask("POST origin/flush").status == 503
+    moto.reset()
+    wait_until(lambda: bucket.ask("POST origin/flush").status == 200)
+    assert flush(bucket) == {} and contents(bucket.origin, "in/") == expected
+
+
+def test_attaching_ships_what_exists_and_destroys_nothing_at_the_origin(nodes: Nodes, moto: Moto) -> None:
+    bucket = unattached(nodes, moto)
+    (client := bucket.clients[0]).create_bucket()
+    expected = fill(client, "ours") | fill(bucket.origin, "theirs")
+    for key in fill(client, "theirs"):
+        client.delete_object(Key=key)
+    bucket.admin("PUT origin", **bucket.settings(), mode="write_back")
+    assert client.listed() == sorted(expected)
+    wait_until(lambda: not transfer(bucket))
+    assert contents(bucket.origin) == contents(client) == expected
+
+
+def test_a_move_takes_everything_along_while_clients_write_and_all_nodes_are_killed(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, "old", mode="write_through")
+    client = bucket.clients[0]
+    expected = fill(client, "a") | fill(bucket.origin, "b", "old/") | fill(bucket.origin, "z", "old/")
+    moto.trouble = lambda request: "refuse" if request["PATH_INFO"].endswith("old/z/large") else None
+    bucket.admin("POST origin", url=bucket.settings("new")["url"])
+    expected |= fill(client, "during")
+    for key in ("a/large", "z/empty"):
+        client.delete_object(Key=key)
+        del expected[key]
+    wait_until(lambda: f"{bucket.name}/z/large" in transfer(bucket)["failed"])
+    assert bucket.ask("DELETE origin").code == "AttachmentConflict"
+    for node in nodes.names:
+        nodes.kill(node)
+    moto.reset()
+    nodes.start()
+    wait_until(lambda: not transfer(bucket))
+    for key in bucket.origin.listed(Prefix="old/"):
+        bucket.origin.delete_object(Key=key)
+    assert contents(bucket.origin, "new/") == contents(client) == expected
+
+
+@pytest.mark.parametrize("objects", ["fetch", "leave", "abandon"])
+def test_detaching_keeps_each_object_on_the_side_that_was_asked_for(nodes: Nodes, moto: Moto, objects: str) -> None:
+    bucket = attached(nodes, moto, mode="write_back")
+    client, theirs = bucket.clients[0], fill(bucket.origin, "theirs")
+    client.get("theirs/large")
+    if objects == "abandon":
+        take_down(moto, bucket)
+    ours = fill(client, "ours")
+    bucket.admin(f"DELETE origin?objects={objects}")
+    wait_until(lambda: bucket.ask("GET cache").status == 409)
+    take_down(moto, bucket)
+    assert contents(client) == {"fetch": ours | theirs, "leave": {}, "abandon": ours}[objects]
+    moto.reset()
+    client.delete_object(Key="ours/large")
+    assert contents(bucket.origin) == (theirs if objects == "abandon" else ours | theirs)
+    if objects == "leave":
+        bucket.admin("PUT origin", **bucket.settings(), mode="write_back")
+        assert contents(client) == ours | theirs
+
+
+def test_the_outage_and_backlog_of_one_origin_do_not_stop_another(nodes: Nodes, moto: Moto) -> None:
+    down, up = (attached(nodes, moto, mode="write_back") for _ in range(2))
+    take_down(moto, down)
+    for number in range(4):
+        down.clients[0].put(f"k{number}", LARGE)
+    wait_until(lambda: down.admin("GET cache")["nodes"]["n1"]["lag"]["pending_bytes"] > LAG_BYTES)
+    assert refusal(down.clients[0].put, "more") == (503, "SlowDown")
+    wait_until(lambda: up.admin("GET cache")["nodes"]["n1"]["lag"]["pending"] == 0)
+    expected = fill(up.clients[0], "ours")
+    wait_until(lambda: contents(up.origin) == expected)
+    moto.reset()
+    wait_until(lambda: len(down.origin.listed()) == 4)
+
+
+def test_a_read_only_origin_is_read_and_refuses_writes(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_back", is_read_only=True)
+    client, theirs = bucket.clients[0], fill(bucket.origin, "theirs")
+    assert refusal(client.put, "k") == refusal(client.delete_object, Key="theirs/large") == (403, "AccessDenied")
+    assert contents(client) == theirs
+
+
+def test_what_would_be_unsafe_is_refused(nodes: Nodes, moto: Moto) -> None:
+    bucket, other = attached(nodes, moto, mode="write_back"), unattached(nodes, moto)
+    assert b"detach it" in bucket.ask("POST origin", mode="shared").body
+    assert b"overlaps" in bucket.ask("POST origin", url=bucket.settings("within")["url"]).body
+    assert b"one writer" in other.ask("PUT origin", **bucket.settings("within")).body
+    moto.trouble = lambda request: request.pop("HTTP_IF_NONE_MATCH", None) and None
+    strict = other.settings() | {"mode": "write_back", "accepts_ignored_conditions": None}
+    assert b"PutObject If-None-Match" in other.ask("PUT origin", **strict).body
