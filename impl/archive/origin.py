@@ -53,6 +53,9 @@ class OriginBucket(S3Operations):
     async def close(self) -> None:
         """The connections are shared by all origins of the node."""
 
+    async def _check_bucket(self) -> None:
+        """Attaching has found the bucket, and a key that is limited to a prefix may not ask for it."""
+
     async def _read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         given = {"Key": key, "Range": f"bytes={start}-{stop - 1}"} | ({"IfMatch": f'"{if_match}"'} if if_match else {})
         response = await self._send("get_object", given, body_bytes_max=stop - start)

@@ -45,6 +45,10 @@ Mode = Annotated[
 ReadOnly = Annotated[
     bool | None, typer.Option("--read-only/--read-write", rich_help_panel=SWITCHES, help="Whether writes are refused.")
 ]
+AcceptIgnored = Annotated[
+    bool | None,
+    typer.Option("--accept-ignored-conditions", help="Allow an exclusive mode at an origin that ignores conditions."),
+]
 Ttl = Annotated[
     int | None,
     typer.Option(parser=_parse_ttl, metavar="DURATION", help="How soon others' changes are seen; 60s by default."),

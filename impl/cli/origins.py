@@ -1,24 +1,26 @@
 """`amberio origin`: attach buckets to origins, and steer what the cluster caches of them."""
 
+import time
 from collections.abc import Iterator
-from typing import Annotated
+from typing import Annotated, Final
 
 import botocore.session
 import msgspec
 import typer
 from rich.table import Table
 
-from impl.api.admin.origins import Attachment, CacheStatus, Dropped, Warmed
+from impl.api.admin.origins import Attachment, CacheStatus, Dropped, Flushed, Warmed
 from impl.cli import origin_options as options
 from impl.cli.declarations import command, group
-from impl.cli.http import CommandError
+from impl.cli.http import CommandError, Unavailable
 from impl.cli.origin_options import place_of, settings_of
 from impl.cli.output import size, table
 from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.node.cache.calls import NodeReport
-from impl.origin.definition import StoredKey
+from impl.origin.definition import Detachment, StoredKey
+from impl.services.buckets.transfers import TransferProgress
 
 
 def _parse_bucket(text: str) -> str:
@@ -34,6 +36,8 @@ OriginEndpoint = Annotated[str | None, typer.Option(metavar="URL", help="The ori
 Credentials = Annotated[
     str | None, typer.Option(metavar="SOURCE", help=f"Where the origin's key is: {options.SOURCES}.")
 ]
+Wait = Annotated[bool, typer.Option(help="Wait until the objects of an exclusive bucket are transferred.")]
+POLL_S: Final = 1.0
 
 app = group("Attach buckets to cloud buckets, and steer their cache.")
 
@@ -58,6 +62,8 @@ def attach(
     serve_stale: options.ServeStale = None,
     download_limit: options.Bandwidth = None,
     upload_limit: options.Bandwidth = None,
+    accept_ignored_conditions: options.AcceptIgnored = None,
+    wait: Wait = True,
 ) -> None:
     """Test an origin, and serve its objects in a bucket. A missing bucket is created.
 
@@ -80,9 +86,10 @@ def attach(
             region=region,
             addressing=addressing,
             **options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit),
+            accepts_ignored_conditions=accept_ignored_conditions,
             **key,
         )
-    _show_attachment(session, result)
+    _show_attachment(session, result, wait)
 
 
 @command(app, "origin change photos --ttl 1h --serve-stale", "origin change photos --credentials file:new-key.env")
@@ -101,21 +108,76 @@ def change(
     serve_stale: options.ServeStale = None,
     download_limit: options.Bandwidth = None,
     upload_limit: options.Bandwidth = None,
+    accept_ignored_conditions: options.AcceptIgnored = None,
+    wait: Wait = True,
 ) -> None:
-    """Change some settings of a bucket's origin. A new location or key is tested first."""
+    """Change some settings of a bucket's origin. A new location or key is tested first.
+
+    All objects of an exclusive bucket are copied to a new location, through the cluster.
+    """
     fields = options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit)
     fields |= {"url": url, "endpoint_url": origin_endpoint, "region": region, "addressing": addressing}
+    fields |= {"accepts_ignored_conditions": accept_ignored_conditions}
     if credentials:
         fields |= options.credential_fields(credentials, session.access_key_id)
     if all(value is None for value in fields.values()):
         raise CommandError("nothing to change; give an option, such as --ttl 5m")
-    _show_attachment(session, session.admin("POST", f"/buckets/{bucket}/origin", **fields))
+    _show_attachment(session, session.admin("POST", f"/buckets/{bucket}/origin", **fields), wait)
 
 
-@command(app, "origin detach photos")
-def detach(session: Session, bucket: Bucket) -> None:
-    """Detach a bucket from its origin, which keeps its objects."""
-    session.show(session.admin("DELETE", f"/buckets/{bucket}/origin"), f"{bucket} is detached")
+@command(app, "origin detach photos", "origin detach photos --objects leave")
+def detach(
+    session: Session,
+    bucket: Bucket,
+    objects: Annotated[Detachment, typer.Option(help="What becomes of the objects of an exclusive bucket.")] = "fetch",
+    wait: Wait = True,
+) -> None:
+    """Detach a bucket from its origin, which keeps its objects. A shared bucket is then empty.
+
+    An exclusive bucket is flushed. Then `fetch` brings all objects into the cluster, and `leave` removes them from it.
+    `abandon` is for an origin that is lost: it sends no request, and removes the objects that only the origin had.
+    """
+    result = session.admin("DELETE", f"/buckets/{bucket}/origin", objects=objects)
+    if wait:
+        _await_transfer(session, bucket)
+    session.show(result, f"{bucket} is {'being ' if _transfer_of(session, bucket) else ''}detached")
+
+
+@command(app, "origin flush photos --wait")
+def flush(
+    session: Session,
+    bucket: Bucket,
+    wait: Annotated[bool, typer.Option(help="Wait for an origin that is unreachable, and for a transfer.")] = False,
+) -> None:
+    """Ship all that was written before this command. Exits with 1 if the origin refuses some of it."""
+    objects = size_bytes = failed = 0
+    cursor = None
+    with progress(f"flushing {bucket}") as shown:
+        while True:
+            try:
+                step = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/origin/flush", cursor=cursor), Flushed)
+            except Unavailable as error:
+                if not wait:
+                    raise
+                shown.update(f"flushing {bucket}: {error}")
+                time.sleep(POLL_S)
+                continue
+            objects, size_bytes, failed = (
+                objects + step.objects,
+                size_bytes + step.size_bytes,
+                failed + len(step.failed),
+            )
+            warn(*(f"{path}: {reason}" for path, reason in step.failed.items()))
+            shown.update(f"flushing {bucket}: {objects:,} objects, {size(size_bytes)}")
+            if (cursor := step.next_cursor) is None:
+                break
+    if wait and not failed:
+        _await_transfer(session, bucket)
+    session.show(
+        {"objects": objects, "size_bytes": size_bytes, "failed": failed},
+        f"{objects:,} at the origin ({size(size_bytes)}), {failed:,} failed",
+    )
+    raise typer.Exit(1 if failed else 0)
 
 
 @command(app, "origin list")
@@ -208,8 +270,30 @@ def _split(keys: str) -> tuple[str, str]:
     return bucket, prefix
 
 
-def _show_attachment(session: Session, result: object) -> None:
+def _transfer_of(session: Session, bucket: str) -> TransferProgress | None:
+    try:
+        return msgspec.convert(session.admin("GET", f"/buckets/{bucket}/cache"), CacheStatus).transfer
+    except CommandError:
+        if any(each["bucket"] == bucket for each in session.admin("GET", "/origins")):
+            raise
+        return None
+
+
+def _await_transfer(session: Session, bucket: str) -> None:
+    """The cluster goes on if this is interrupted."""
+    reported: list[str] = []
+    with progress(f"transferring {bucket}") as shown:
+        while transfer := _transfer_of(session, bucket):
+            shown.update(f"transferring {bucket}: {transfer.objects:,} objects, {size(transfer.size_bytes)}")
+            warn(*(line for line in transfer.obstacles if line not in reported))
+            reported = transfer.obstacles or reported
+            time.sleep(POLL_S)
+
+
+def _show_attachment(session: Session, result: object, wait: bool) -> None:
     found = msgspec.convert(result, Attachment)
+    if wait and found.origin.transfer:
+        _await_transfer(session, found.bucket)
     session.show(result, f"{found.bucket} is attached to {place_of(found.origin)} ({settings_of(found.origin)})")
     options.warn_of_ignored_conditions(found.origin)
 
@@ -235,6 +319,12 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
     ratios = f"{found.hit_ratio or 0:.1%} of requests, {found.byte_hit_ratio or 0:.1%} of bytes"
     yield "hit ratio", "no reads yet" if found.hit_ratio is None else ratios
     yield "saved", f"{found.saved_requests:,} requests, {size(found.saved_bytes)}"
+    if lags := [report.lag for report in found.nodes.values() if report.lag]:
+        most, oldest_s = max(lags, key=lambda lag: lag.pending), max(lag.oldest_s for lag in lags)
+        yield "lag", f"up to {most.pending:,} changes on a node ({size(most.pending_bytes)}), for {oldest_s:.0f} s"
+    if transfer := found.transfer:
+        yield "transfer", f"{origin.transfer}: {transfer.objects:,} objects, {size(transfer.size_bytes)}"
+        yield from (("waits for", line) for line in transfer.obstacles)
 
 
 def _nodes_table(found: CacheStatus) -> Table:

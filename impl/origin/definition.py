@@ -96,8 +96,6 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The prefixes of keys that are evicted only if nothing else is left."""
     accepts_ignored_conditions: bool = False
     """Whether an operator has allowed an exclusive mode although the origin ignores conditions of shipments."""
-    attached_ms: int = 0
-    """When this location was attached."""
     transfer: Transfer = ""
     previous: "Origin | None" = None
     """During a `move`, where the objects come from."""

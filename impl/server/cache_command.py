@@ -61,6 +61,7 @@ def cache(
     serve_stale: options.ServeStale = None,
     download_limit: options.Bandwidth = None,
     upload_limit: options.Bandwidth = None,
+    accept_ignored_conditions: options.AcceptIgnored = None,
     nodes: NodeCount = None,
     host: Host = None,
     port: Port = None,
@@ -74,6 +75,7 @@ def cache(
     default_endpoint, default_region = _select_profile(profile)
     fields = options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit)
     fields |= {"url": url, "region": region, "addressing": addressing}
+    fields["accepts_ignored_conditions"] = accept_ignored_conditions
     fields["endpoint_url"] = default_endpoint if endpoint_url is None else endpoint_url
     fields["credentials"] = {None: None, True: "anonymous", False: "environment"}[is_anonymous]
     location = _edited(Origin("", Location("")), fields).location

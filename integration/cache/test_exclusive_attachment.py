@@ -42,13 +42,6 @@ def transfer(bucket: Attached) -> Any:
     return reply.json.get("transfer")
 
 
-def flush(bucket: Attached) -> dict[str, str]:
-    steps = [bucket.admin("POST origin/flush")]
-    while cursor := steps[-1]["next_cursor"]:
-        steps.append(bucket.admin("POST origin/flush", cursor=cursor))
-    return {path: reason for step in steps for path, reason in step["failed"].items()}
-
-
 def take_down(moto: Moto, bucket: Attached, key: str = "") -> None:
     moto.trouble = lambda request: "fail" if f"{bucket.origin.bucket}/{key}" in request["PATH_INFO"] else None
 
@@ -70,7 +63,7 @@ def test_requests_at_the_origin_do_not_depend_on_what_it_holds(nodes: Nodes, mot
     assert cost(client.listed) == 1
     assert [cost(each.get, "k0") for each in bucket.clients] == [1, 0, 0]
     assert [cost(client.get, "missing") for _ in range(2)] == [1, 0]
-    assert max(cost(client.put, key, b"ours") for key in ("k0", "k1", "missing")) <= 2
+    assert max(cost(client.put, key, b"ours") for key in ("k0", "k1", "new")) <= 2
 
 
 def test_lists_and_conditions_see_the_origin_under_what_is_not_shipped(nodes: Nodes, moto: Moto) -> None:
@@ -89,8 +82,8 @@ def test_lists_and_conditions_see_the_origin_under_what_is_not_shipped(nodes: No
     assert [item["path"] for item in native] == [f"{bucket.name}/{key}" for key in sorted(expected)]
     assert bucket.ask("POST origin/flush").status == 503
     moto.reset()
-    wait_until(lambda: bucket.ask("POST origin/flush").status == 200)
-    assert flush(bucket) == {} and contents(bucket.origin, "in/") == expected
+    nodes.json("origin", "flush", bucket.name, "--wait")
+    assert contents(bucket.origin, "in/") == expected
 
 
 def test_attaching_ships_what_exists_and_destroys_nothing_at_the_origin(nodes: Nodes, moto: Moto) -> None:
@@ -116,6 +109,7 @@ def test_a_move_takes_everything_along_while_clients_write_and_all_nodes_are_kil
         client.delete_object(Key=key)
         del expected[key]
     wait_until(lambda: f"{bucket.name}/z/large" in transfer(bucket)["failed"])
+    assert "z/large" in nodes.amberio("origin", "status", bucket.name).out
     assert bucket.ask("DELETE origin").code == "AttachmentConflict"
     for node in nodes.names:
         nodes.kill(node)
@@ -135,8 +129,7 @@ def test_detaching_keeps_each_object_on_the_side_that_was_asked_for(nodes: Nodes
     if objects == "abandon":
         take_down(moto, bucket)
     ours = fill(client, "ours")
-    bucket.admin(f"DELETE origin?objects={objects}")
-    wait_until(lambda: bucket.ask("GET cache").status == 409)
+    nodes.json("origin", "detach", bucket.name, "--objects", objects)
     take_down(moto, bucket)
     assert contents(client) == {"fetch": ours | theirs, "leave": {}, "abandon": ours}[objects]
     moto.reset()

@@ -121,7 +121,7 @@ class Attachments:
             )
 
     def _renamed(self, origin: Origin) -> Origin:
-        return replace(origin, id=self._buckets.random.token()[:16], attached_ms=self._buckets.clock.now_ms())
+        return replace(origin, id=self._buckets.random.token()[:16])
 
     async def _announce(self, name: str, origin: Origin) -> None:
         """A node that reports on an origin notices its transfer; any other does so within a minute."""
@@ -251,7 +251,7 @@ def _check_mode(origin: Origin) -> None:
     if ignored and not origin.is_shared and not origin.accepts_ignored_conditions:
         raise InvalidArgument(
             f"mode is {origin.mode}, but {origin.location.url} ignores {', '.join(ignored)}, so a late request could "
-            "destroy a newer object; use shared, or take that risk with accepts_ignored_conditions"
+            "destroy a newer object; use shared, or take that risk with --accept-ignored-conditions"
         )
 
 

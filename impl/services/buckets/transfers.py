@@ -52,6 +52,11 @@ class TransferProgress(msgspec.Struct, frozen=True):
     trouble: str = ""
     is_done: bool = False
 
+    @property
+    def obstacles(self) -> list[str]:
+        """A line for each reason why the transfer does not end."""
+        return [*filter(None, (self.trouble,)), *(f"{path}: {why}" for path, why in self.failed.items())]
+
 
 class Transfers(Job):
     """A task for each transfer that is due, so that one origin does not delay another. `request_s` outlasts a write."""
@@ -77,8 +82,7 @@ class Transfers(Job):
 
     def problems(self) -> Sequence[str]:
         """What keeps the default origin from having all objects, for the health of the cluster."""
-        progress = self._default or TransferProgress()
-        reasons = [*filter(None, (progress.trouble,)), *(f"{path}: {why}" for path, why in progress.failed.items())]
+        reasons = self._default.obstacles if self._default else []
         return [f"objects from before the section `archive` was changed are not in place: {why}" for why in reasons[:1]]
 
     async def progress(self, name: str) -> TransferProgress | None:
