@@ -279,6 +279,7 @@ def _with_admitted(change: Change, found: Head | None, head: Head) -> Head:
     etag = change.admits or (found.origin_etag if found else "")
     is_first = found is None or found.is_vacant or found.is_dropped
     before_ms = change.unseen_before_ms if found is None or is_first or change.admits else found.unseen_before_ms
+    before_ms = 0 if change.reassigns else before_ms  # it says nothing about the objects of another origin
     return msgspec.structs.replace(head, origin_etag=etag, unseen_before_ms=before_ms) if etag or before_ms else head
 
 

@@ -32,7 +32,7 @@ def port(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
             yield node.ports["n1"]
 
 
-@pytest.fixture(scope="module", params=["shared"])
+@pytest.fixture(scope="module", params=["shared", "write_through"])
 def bucket(request: pytest.FixtureRequest, nodes: Nodes, port: int) -> Attached:
     name = f"{request.param.replace('_', '-')}-{port}"
     origin = BucketClient(boto_client("s3", f"http://127.0.0.1:{port}", Credentials("key", ORIGIN_SECRET)), name)

@@ -23,6 +23,7 @@ from tracegen.systems.amberio.targets.incidents import (
     restores,
     services,
     stale,
+    transfers,
     uploads,
 )
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
@@ -38,6 +39,7 @@ INCIDENTS: Final[Mapping[str, Incident]] = {
         archive,
         conflicts,
         evictions,
+        transfers,
         requests,
         leaks,
         services,
