@@ -33,11 +33,15 @@ OPTIONAL_S: Final = 3.0
 
 
 def decides(route: Route, head: Head | None) -> bool:
-    """Does this head hide what the origin has? A deletion from before the origin was attached does not."""
+    """Does this head hide what the origin has? A deletion from before the origin was attached does not.
+
+    Such a tombstone can appear at any time, if only some replicas have forgotten it.
+    """
     if head is None or head.is_dropped:
         return False
-    is_attaching = route.transfer == "attach" and route.target is not None and head.origin != route.target.id
-    return bool(head.version_ids) or not is_attaching
+    if head.version_ids or route.lookup is None or not route.lookup.bucket:
+        return True
+    return any(tier.id == head.origin for tier in route.tiers) or (route.transfer == "fetch" and not head.origin)
 
 
 class Lookup:

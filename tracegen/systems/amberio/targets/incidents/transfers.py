@@ -9,6 +9,7 @@ from zlib import crc32
 import msgspec
 from msgspec.structs import replace
 
+from impl.access.credentials import Credential, Credentials, Identity
 from tracegen.core.cluster import ExistingObject, Response
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
 from tracegen.systems.amberio.scripting import expect, until
@@ -68,6 +69,7 @@ async def _prepare(site: IncidentSite) -> None:
             replace(node.settings.cache, size_bytes=1),
         )
         node.settings = replace(node.settings, archive=archive, cache=cache)
+        node.access_keys = Credentials([Credential(Identity("operator", "operator", True), "secret", OPERATOR_TOKEN)])
     await site.start(*site.cluster.nodes)
     await site.create(BUCKET)
     for number, key in enumerate(KEYS):
