@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, cast
 import apsw
 
 from impl.archive.remote import RemoteArchive
+from impl.config.tiers import DEFAULT_START
 from impl.errors import InternalError
 from impl.model import UPLOAD_PARTS_START, Head, Register, replicated
 from impl.node.runtime import NodeRuntime
@@ -40,6 +41,8 @@ class PartUse(NamedTuple):
 
     path: str
     is_archived: bool
+    has_own_origin: bool = False
+    """Whether that copy is at the origin of its bucket, for which eviction is always on."""
 
 
 class CachedValue(NamedTuple):
@@ -125,9 +128,10 @@ class Inside:
             if register is None or register.head is None or path.startswith(UPLOAD_PARTS_START):
                 continue
             head = register.head
+            has_own_origin = bool(head.origin) and not head.origin.startswith(DEFAULT_START)
             is_archived = not head.version and register.is_finalized and register.archived >= head.generation
             for ref in replicated(head.parts):
-                uses.setdefault((at, ref.digest), []).append(PartUse(path, is_archived))
+                uses.setdefault((at, ref.digest), []).append(PartUse(path, is_archived, has_own_origin))
             for ref in (ref for version in head.older for ref in replicated(version.parts)):
                 uses.setdefault((at, ref.digest), []).append(PartUse(path, False))
         return uses

@@ -490,7 +490,7 @@ class SimNode:
         if inside is None or part is None:
             return
         for use in inside.uses(part[0]).get(part, ()):
-            if not use.is_archived or not self.settings.archive.evict:
+            if not use.is_archived or not (self.settings.archive.evict or use.has_own_origin):
                 self.violations[f"{self.name} has deleted the part {part[1][:12]}, which {use.path} needs"] = None
 
     def _router(self, server: Server) -> Router:
