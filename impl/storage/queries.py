@@ -1,4 +1,4 @@
-"""Queries over many registers, merged from the disks of a node; and the two indexes that callers maintain.
+"""Queries over many registers, merged from the disks of a node; and the index that callers maintain.
 
 A query runs in each disk's reader thread. It sees the last commit; those for lists return once reads see it, too. Paths
 are in byte order. Where omitting a path would be wrong, as in a list, a query fails with any one disk; those for
@@ -172,18 +172,6 @@ class Queries:
     async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
         """The next paths whose heads the archive refuses, each with the reason."""
         return sorted(await self._rows(lambda view: view.quarantined(after, limit)), key=_PATH)[:limit]
-
-    async def keep_imported_part(self, path: str, etag: str, part: int, digest: str) -> None:
-        """Record the digest of the part that caches an imported body from the offset `part`. Its head names none."""
-        await self._disks.of_path(path).commit(lambda _: Batch(imported=[(path, etag, part, digest)]))
-
-    async def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        """The digest that was recorded with `keep_imported_part`, if any."""
-        return await self._disks.of_path(path).query(lambda view: view.imported_part(path, etag, part))
-
-    async def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
-        """Which of these digests were recorded with `keep_imported_part`, each with its path."""
-        return await self._rows(lambda view: view.imported_among(digests))
 
     # -- for garbage collection and scrubbing
 

@@ -17,7 +17,6 @@ from impl.storage.keyvalue.records import (
     EVENTS,
     FLOORS,
     FORMAT,
-    IMPORTED,
     NODE,
     REGISTERS,
     BadRecord,
@@ -181,8 +180,6 @@ class KeyValueEngine(KeyValueView):
             put(f"{EVENTS}{last}", last, b"".join(event + b"\n" for _, event in batch.events))
         for slot, floor in batch.floors.items():
             put(f"{FLOORS}{slot}", floor)
-        for path, etag, part, digest in batch.imported:
-            put(records.imported_key(path, etag, part), digest)
         if batch.numbers or (batch.disk_generations, batch.behind, batch.disks) != (None, None, None):
             put(NODE, NodeRecord(dict(state.numbers), dict(state.disk_generations), sorted(state.behind), state.disks))
         return changes
@@ -244,15 +241,13 @@ class KeyValueEngine(KeyValueView):
                 floors[int(key.removeprefix(FLOORS))] = floor
             elif key.startswith(EVENTS):
                 self._contents.events.append(records.unpack(key, value, int)[0])
-            elif key.startswith(IMPORTED):
-                records.unpack(key, value, str)
             else:
                 node, _ = records.unpack(key, value, NodeRecord)
                 self._state = DiskState(node.numbers, {}, node.disk_generations, frozenset(node.behind), node.disks)
         except BadRecord:
             if key.startswith(REGISTERS):
                 self._index.change(key.removeprefix(REGISTERS), LOST)
-            elif not key.startswith(IMPORTED):
+            else:
                 raise
             return 0
         return records.checksum_of(value or b"")

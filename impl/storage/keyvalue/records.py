@@ -10,7 +10,6 @@
 | `node` | `NodeRecord` |
 | `floors/<slot>` | a register |
 | `events/<number>` | the number again: that of the last event |
-| `imported/<part>/<etag>/<path>` | the digest of the part |
 | `digest` | `Digest` |
 """
 
@@ -31,7 +30,6 @@ REGISTERS: Final = "registers/"
 NODE: Final = "node"
 FLOORS: Final = "floors/"
 EVENTS: Final = "events/"
-IMPORTED: Final = "imported/"
 DIGEST: Final = "digest"
 CHECKSUM_BYTES: Final = 17
 """The length of the first line."""
@@ -75,16 +73,6 @@ class Digest(msgspec.Struct, frozen=True):
     format: int
     keys: int
     values: int
-
-
-def imported_key(path: str, etag: str, part: int) -> str:
-    """The key of a part of an imported body."""
-    return f"{IMPORTED}{part}/{etag.replace('%', '%25').replace('/', '%2F')}/{path}"
-
-
-def imported_path(key: str) -> str:
-    """The path in an `imported_key`."""
-    return key.split("/", 3)[3]
 
 
 def hash_of(key: str) -> int:

@@ -129,22 +129,6 @@ class KeyValueView:
             found = _intact(map(self._load, islice(self._index.quarantined.after(after), limit)))
         return [(path, register.quarantined) for path, register in found if register.quarantined is not None]
 
-    def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        return self._imported(records.imported_key(path, etag, part))
-
-    def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
-        with self._lock:
-            keys = [key for key in self._contents.checksums if key.startswith(records.IMPORTED)]
-        found = ((records.imported_path(key), self._imported(key)) for key in keys)
-        return sorted({(path, digest) for path, digest in found if digest is not None and digest in digests})
-
-    def _imported(self, key: str) -> str | None:
-        with self._lock:
-            try:
-                return self._contents.get(key, str)[0] if key in self._contents.checksums else None
-            except BadRecord:
-                return None  # it only saves work
-
     def close(self) -> None:
         return None
 

@@ -181,8 +181,6 @@ def write_batch(connection: apsw.Connection, batch: Batch) -> None:
         # one row for the group: its numbers are consecutive, and the JSON has no line breaks
         lines = b"\n".join(event for _, event in batch.events)
         connection.execute("INSERT INTO events VALUES (?, ?)", (batch.events[-1][0], lines))
-    for row in batch.imported:
-        connection.execute("INSERT OR REPLACE INTO imported VALUES (?, ?, ?, ?)", row)
     _write_state(connection, batch)
     if batch.agreed:
         connection.executemany(

@@ -209,18 +209,6 @@ class SqliteView:
         return [(path, decode_quarantine(encoded)) for path, encoded in rows]
 
     @_translated()
-    def imported_part(self, path: str, etag: str, part: int) -> str | None:
-        row = self.connection.execute(
-            "SELECT digest FROM imported WHERE path = ? AND etag = ? AND part = ?", (path, etag, part)
-        ).fetchone()
-        return None if row is None else str(row[0])
-
-    @_translated()
-    def imported_among(self, digests: Collection[str]) -> list[tuple[str, str]]:
-        rows = self.connection.execute("SELECT path, digest FROM imported")
-        return sorted({(str(path), str(digest)) for path, digest in rows if digest in digests})
-
-    @_translated()
     def close(self) -> None:
         if not self._is_borrowed:
             self.connection.close()

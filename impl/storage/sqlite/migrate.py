@@ -96,7 +96,12 @@ def _add_summaries(connection: apsw.Connection) -> None:
     connection.execute("DROP TABLE old_registers")
 
 
-STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {12: _create, 13: _add_summaries}
+def _drop_imported(connection: apsw.Connection) -> None:
+    """Imported bodies are cached in the page cache."""
+    connection.execute("DROP TABLE imported")
+
+
+STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {12: _create, 13: _add_summaries, 14: _drop_imported}
 """The step that leads to each format, the first from an empty file; within the caller's transaction."""
 OLDEST_FORMAT: Final = min(STEPS)
 FORMAT: Final = max(STEPS)

@@ -21,7 +21,7 @@ from impl.storage.sqlite.rows import UNKNOWN_SLOT, lost_row
 
 REGISTERS: Final = "registers"
 IMPORTED: Final = "imported"
-"""A table that only saves work: unreadable rows are left out."""
+"""A table of older formats that only saved work: unreadable rows are left out."""
 BY_ROWS: Final = "SELECT CAST(path AS BLOB) FROM registers NOT INDEXED"
 BY_INDEXES: Final = (
     "SELECT CAST(path AS BLOB) FROM registers INDEXED BY objects WHERE deletion = 0 UNION ALL "

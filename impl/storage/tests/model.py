@@ -28,8 +28,6 @@ from impl.storage.tests.rig import head
 from impl.summary import summary_of
 
 PATHS: Final = ("/u/x", "a", "a.rec", "a.rec/b", "a/", "a/../b", "a/b", "b" * 300, "é%2F\n", "\U0001f600")
-IMPORTS: Final = (("a", "e/1", 1), ("1/a", "e", 1), ("a", "e/1", 2))
-DIGESTS: Final = ({"a"}, {"a", "b"})
 BALLOTS: Final = (Ballot(1, "n1"), Ballot(2, "n2"))
 PROMISES: Final = (Ballot(2, "n2"), Ballot(2**40, "n1"))
 _replace = msgspec.structs.replace
@@ -71,9 +69,6 @@ def batches(draw: st.DrawFn) -> Batch:
         puts=[Put(path, slot_of(path), each) for path, each in changed.items() if each is not None],
         gone=[path for path, each in changed.items() if each is None],
         agreed=list(product(draw(st.sampled_from(((), (), PATHS, PATHS[:3]))), [draw(st.sampled_from(BALLOTS))])),
-        imported=[
-            (*key, draw(st.text("ab", max_size=1))) for key in draw(st.lists(st.sampled_from(IMPORTS), max_size=1))
-        ],
         events=[(0, b'{"n":%d}' % number) for number in draw(st.lists(st.integers(0, 9), max_size=2))],
         prune=draw(st.sampled_from((0, 0, 3, 2**63 - 1))),
         numbers=draw(
@@ -112,8 +107,6 @@ def query_results(engine: Engine, view: View) -> QueryResults:
         "lacking": view.lacking(DELETIONS),
         "unshipped": waiting,
         "next unshipped": [view.unshipped((each.since_ms, each.path), 1) for each in waiting],
-        "imported": [view.imported_part(*key) for key in IMPORTS],
-        "importing": [view.imported_among(digests) for digests in DIGESTS],
     }
     for page in PAGES:
         rows = view.page(*page, with_bodies=True) + view.page(*page, with_bodies=False)
@@ -151,7 +144,6 @@ class Model(msgspec.Struct, frozen=True):
 
     puts: Mapping[str, Put] = {}
     agreed: frozenset[str] = frozenset()
-    imported: Mapping[tuple[str, str, int], str] = {}
     events: tuple[tuple[tuple[int, bytes], ...], ...] = ()
     state: DiskState = DiskState()
 
@@ -170,8 +162,7 @@ class Model(msgspec.Struct, frozen=True):
         kept = {path for path in self.agreed if deleted.get(path) == _deletions(self.puts)[path]}
         agreed = {path for path, ballot in batch.agreed if path in deleted and deleted[path][0] == ballot}
         events = [group for group in self.events if group[-1][0] > batch.prune] + [tuple(batch.events)]
-        imported = {**self.imported, **{row[:3]: row[3] for row in batch.imported}}
-        return Model(puts, frozenset(kept | agreed), imported, tuple(filter(None, events)), self.state.after(batch))
+        return Model(puts, frozenset(kept | agreed), tuple(filter(None, events)), self.state.after(batch))
 
     def query_results(self) -> QueryResults:
         whole = {path: self.puts[path].register for path in sorted(self.puts, key=str.encode)}
@@ -201,11 +192,6 @@ class Model(msgspec.Struct, frozen=True):
             "lacking": [path for path, ballot in DELETIONS if path not in deleted or deleted[path][0] != ballot],
             "unshipped": waiting,
             "next unshipped": [waiting[place + 1 : place + 2] for place in range(len(waiting))],
-            "imported": [self.imported.get(key) for key in IMPORTS],
-            "importing": [
-                sorted({(path, digest) for (path, *_), digest in self.imported.items() if digest in digests})
-                for digests in DIGESTS
-            ],
         }
         for page in PAGES:
             after, limit = page

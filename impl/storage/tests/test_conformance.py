@@ -182,7 +182,7 @@ def test_slotlets_differ_exactly_where_heads_do(engine: OpenStore, tmp_path: Pat
     asyncio.run(run())
 
 
-# -- DiskGenerationRecord, Counters and ImportedParts
+# -- DiskGenerationRecord and Counters
 
 
 @every_engine
@@ -211,20 +211,12 @@ def test_what_a_node_has_recorded_outlives_its_process(engine: OpenStore, tmp_pa
             await store.records.learn("n2", disk_generation)
         assert await store.records.counter("place") == 0
         await store.records.set_counter("place", 7)
-        assert await store.queries.imported_part("p", "etag", 1) is None
-        await store.queries.keep_imported_part("p", "etag", 1, "digest")
 
     async def recall(store: Store) -> None:
         assert (store.records.disk_generation, store.records.disk_generations) == (1, {"n2": 3}), (
             "a disk generation only rises"
         )
         assert await store.records.counter("place") == 7
-        assert await store.queries.imported_part("p", "etag", 1) == "digest"
-        assert await store.queries.imported_part("p", "other", 1) is None
-        assert [await store.queries.imported_among({digest}) for digest in ("digest", "other")] == [
-            [("p", "digest")],
-            [],
-        ]
 
     play(engine, tmp_path, record, recall)
 

@@ -37,12 +37,12 @@ def kept(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, dict[str, Regi
                     name, 0, accepting(name, 7, b"%d" % number * (3000 if number % 8 == 0 else 50))
                 )
             await store.registers.apply("promised", 0, preparing("promised", 9))
-            await store.queries.keep_imported_part("imported", "etag", 1, "d" * 3 * pages.PAGE_BYTES)
+            await store.records.set_counter("d" * 3 * pages.PAGE_BYTES, 1)
             return {path: await store.registers.read(path) for path in (*NAMES, "promised")}
 
     registers = asyncio.run(fill())
     connection = database.open_database(file)
-    connection.execute("DELETE FROM imported")  # which leaves free pages
+    connection.execute("DELETE FROM node WHERE key LIKE '%ddd%'")  # which leaves free pages
     connection.close()
     return file, registers
 

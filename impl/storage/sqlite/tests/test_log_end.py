@@ -59,10 +59,8 @@ def test_a_log_is_not_corrupt_however_often_the_power_fails_during_a_commit(
         database.commit(connection, partial(database.write_batch, connection, Batch(numbers={"step": step})))
         durable = log_of(file).read_bytes()
         frames, _ = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
-        digest = f"{step}" * pages * PAGE_BYTES
-        database.commit(
-            connection, partial(database.write_batch, connection, Batch(imported=[("p", "etag", step, digest)]))
-        )
+        long_key = f"{step}" * pages * PAGE_BYTES
+        database.commit(connection, partial(database.write_batch, connection, Batch(numbers={long_key: step})))
         database.abandon(connection)
         cut_power(log_of(file), durable, frames, lost)
     database.open_database(file).close()
@@ -74,7 +72,7 @@ def logged(directory: Path) -> tuple[bytes, bytes]:
     file = directory / "logged.db"
     connection = database.open_database(file)
     # so that the number of pages is no power of two: if it were, one bit could hide that a frame ends a commit
-    database.write_batch(connection, Batch(imported=[("p", "etag", 1, "d" * PAGE_BYTES)]))
+    database.write_batch(connection, Batch(numbers={"d" * 2 * PAGE_BYTES: 1}))
     connection.close()
     connection = database.open_database(file)
     for step in range(1, COMMITS + 1):

@@ -34,11 +34,11 @@ def intact(tmp_path_factory: pytest.TempPathFactory) -> Path:
         async with opened(file.parent) as store:
             for path, body in BODIES.items():
                 await store.registers.apply(path, 0, accepting(path, 7, body))
-            await store.queries.keep_imported_part("imported", "etag", 1, "d" * 9 * PAGE_BYTES)
+            await store.records.set_counter("d" * 9 * PAGE_BYTES, 1)
 
     asyncio.run(fill())
     with closing(database.open_database(file)) as connection:
-        connection.execute("DELETE FROM imported; DELETE FROM events")
+        connection.execute("DELETE FROM node WHERE key LIKE '%ddd%'; DELETE FROM events")
     return file
 
 
@@ -83,7 +83,7 @@ def test_a_database_that_is_cut_off_is_noticed(intact: Path, tmp_path: Path) -> 
 
 def test_pages_that_a_crashed_checkpoint_left_empty_are_no_damage(intact: Path, tmp_path: Path) -> None:
     connection = database.open_database(file := Path(shutil.copy(intact, tmp_path)))
-    connection.execute("INSERT INTO imported VALUES ('a', 'b', 1, ?)", ("d" * 30 * PAGE_BYTES,))
+    connection.execute("INSERT INTO node VALUES (?, 1)", ("d" * 30 * PAGE_BYTES,))
     database.abandon(connection)
     zero(file, file.stat().st_size // PAGE_BYTES + 5)
     with closing(Sqlite(file)) as engine:

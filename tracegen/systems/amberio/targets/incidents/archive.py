@@ -104,6 +104,7 @@ async def evicted_body_is_corrupt(site: IncidentSite) -> None:
     await site.must(500, "GET", "a")
     site.archive.faults.outage = "refuses"
     await site.must(503, "GET", "b")
+    await site.must(503, "POST", f"{STATE}/restore/b")
     site.archive.faults.outage = None
     await site.stop("n2", "n3")
     await site.must(503, "GET", "only-promised")

@@ -13,6 +13,7 @@ from tracegen.systems.amberio.targets.incidents.archive import BACK, IMPORTING, 
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import header
+from tracegen.systems.amberio.workload.prefill import STATE
 
 
 async def eviction_is_not_confirmed(site: IncidentSite) -> None:
@@ -141,8 +142,8 @@ async def reader_hangs_up(site: IncidentSite) -> None:
     await site.put("a")
     await until("it is evicted", lambda: not site.holders("a"))
     site.archive.route("n1").faults.slow_s = 0.3
-    _, response = await asyncio.gather(site.at("n1", give_up()), site.ask("GET", "a"))
-    expect("the other reader's body", response.body, site.bodies["a"])
+    _, response = await asyncio.gather(site.at("n1", give_up()), site.ask("POST", f"{STATE}/restore/a"))
+    expect("the other reader's status", response.status, 200)
 
 
 async def part_occurs_twice(site: IncidentSite) -> None:
@@ -153,6 +154,8 @@ async def part_occurs_twice(site: IncidentSite) -> None:
     await site.must(200, "POST", upload, completion((at, header(sent[at], b"etag")) for at in parts).encode())
     site.bodies["bucket/a"] = b"".join(parts.values())
     await asyncio.sleep(A_WHILE_S)
+    await site.read("bucket/a")
+    await site.must(200, "POST", f"{STATE}/restore/bucket/a")
 
 
 async def import_is_corrupt(site: IncidentSite) -> None:

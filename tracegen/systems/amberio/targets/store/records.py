@@ -1,4 +1,4 @@
-"""Calls for what a store keeps besides registers: floors, disk generations, counters, agreed deletions, imports."""
+"""Calls for what a store keeps besides registers: floors, disk generations, counters, agreed deletions."""
 
 import random
 from collections.abc import AsyncIterator, Hashable, Sequence
@@ -18,12 +18,6 @@ from tracegen.systems.amberio.targets.store.model import PATHS
 from tracegen.systems.amberio.targets.store.registers import RegisterCalls
 
 COUNTER: Final = "a counter"
-IMPORTED: Final = tuple((path, etag, part) for path in PATHS[::7] for etag, part in (("e", 0), ("e", 1), ("e/%", 0)))
-
-
-def digest_of(imported: tuple[str, str, int]) -> str:
-    """What stands for the digest of a part of an imported body."""
-    return f"{IMPORTED.index(imported):064x}"
 
 
 class RecordCalls:
@@ -87,13 +81,6 @@ class RecordCalls:
                 "a disk generation", lambda state: state.disk_generations.get(node, 0) >= disk_generation
             )
 
-    async def import_part(self) -> None:
-        imported = self._rng.choice(IMPORTED)
-        self._model.numbers.ask(imported, 1)
-        async with self._process.may_fail(imported[0]):
-            await self._store.queries.keep_imported_part(*imported, digest_of(imported))
-            self._model.numbers.acknowledge([self._process.directory_of(imported[0])], imported, 1)
-
     async def reserve_rounds(self) -> None:
         """Disks that a fault has hit need not have recorded them."""
         numbers, process, count = self._model.numbers, self._process, self._rng.randint(1, 3)
@@ -130,19 +117,9 @@ class RecordCalls:
             ("disk_generation", node): store.records.disk_generations.get(node, 0) for node in OTHERS
         }
         found[COUNTER] = await store.records.counter(COUNTER)
-        kept = []
-        for imported in (each for each in IMPORTED if self._process.directory_of(each[0]) in serving):
-            digest = await store.queries.imported_part(*imported)
-            model.expect(digest in (None, digest_of(imported)), f"the imported part {imported} has another's digest")
-            found[imported] = int(digest is not None)
-            kept += [(imported[0], digest)] if digest else []
         for key, value in found.items():
             possible = model.numbers.possible(serving, key)
             model.expect(value in possible, f"it has {value} for {key}, which is not in {possible}")
-        asked = [digest for _, digest in kept[::2]]
-        model.expect_equal(
-            "the imported parts among some", sorted(await store.queries.imported_among(asked)), sorted(kept[::2])
-        )
 
     @asynccontextmanager
     async def _keeping(self, key: Hashable, value: int) -> AsyncIterator[None]:

@@ -52,7 +52,7 @@ class StoreWorkload:
         self._calls: dict[Callable[[], Awaitable[None]], int] = {
             **{registers.step: 20, registers.burst: 5, registers.read: 10, registers.await_steps: 2},
             **{registers.fail_to_decide: 1, records.raise_floors: 2, records.catch_up: 2, records.agree: 2},
-            **dict.fromkeys((records.learn, records.import_part, records.reserve_rounds), 1),
+            **dict.fromkeys((records.learn, records.reserve_rounds), 1),
         }
 
     async def begin(self) -> None:
