@@ -141,6 +141,7 @@ class NodeRuntime(JobGroup):
         self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
         self.transferrer = Transferrer(context, requests, tiering, self.node)
         self.cache.lag_of = tiering.lag_of
+        self.cache.evict_below = tiering.limit.evict_below
 
         # Maintenance and membership
         gc = GarbageCollector(context, uploads, lister, grace_s=healing.parts_grace_s, end_uploads=end_uploads)

@@ -49,6 +49,9 @@ class Seen(msgspec.Struct, frozen=True):
 
 NOTHING: Final = Seen(False)
 
+PRESUMED_BYTES_MAX: Final = 1024 * 1024
+"""The largest body that is sent without a probe."""
+
 WAITED_MS_MAX: Final = 10**9
 """The longest waiting time that a trace states."""
 
@@ -92,7 +95,7 @@ def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
     `archived` is this node's record. `has_our_etags`: the archive gives objects the etags of their heads. A wrong guess
     costs sending the body twice, so it must be small.
     """
-    if head.body is None or archived >= head.generation:
+    if head.deleted or head.size_bytes > PRESUMED_BYTES_MAX or archived >= head.generation:
         return None
     if not archived:
         return Seen(True, 0, head.origin_etag) if head.origin_etag else NOTHING

@@ -217,7 +217,10 @@ class OriginsAdmin:
             position = msgspec.json.decode(params.cursor or "[]", type=warming.Position)
         except msgspec.DecodeError:
             raise InvalidArgument("cursor is not from an earlier step; leave it out to start again") from None
-        step = await warming.warm(self._cache.shared(params.bucket, origin), params.prefix, position)
+        if origin.is_shared:
+            step = await warming.warm(self._cache.shared(params.bucket, origin), params.prefix, position)
+        else:
+            step = await warming.warm_exclusive(self._node, params.bucket, origin, params.prefix, position)
         cursor = None if step.next is None else msgspec.json.encode(step.next).decode()
         return Warmed(step.objects, step.size_bytes, step.skipped, cursor)
 

@@ -36,7 +36,8 @@ class Cache(Job):
         self.origins = origins = Origins(context, registers, unseal, store)
         self._calls = CacheCalls(context, self._respond)
         self.lag_of: Callable[[str], Awaitable[calls.OriginLag | None]] | None = None
-        """Set by the part of the node that ships, which is built later."""
+        self.evict_below: Callable[[str], Awaitable[int]] | None = None
+        """Both are set by the part of the node that ships, which is built later."""
         self.serve = self._calls.serve
         self.pages = Pages(context, self._calls, read_budget)
         self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced)
@@ -105,6 +106,8 @@ class Cache(Job):
         if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
             self.store.pin(call.prefix.origin_id, ())
             self.origins.links.pop(call.prefix.bucket, None)
+        elif call.with_pages and not origin.is_shared and self.evict_below is not None:
+            return await self._entries.drop(call) + await self.evict_below(f"{call.prefix.bucket}/{call.prefix.key}")
         return await self._entries.drop(call)
 
     async def _report(self, call: calls.Report) -> NodeReport:

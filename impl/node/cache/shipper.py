@@ -38,6 +38,7 @@ from impl.protocol import events
 from impl.protocol.messages import Archived
 from impl.protocol.tiering import (
     NOTHING,
+    PRESUMED_BYTES_MAX,
     Seen,
     as_ours,
     holds,
@@ -353,7 +354,7 @@ class Shipper:
                     if_match=seen.etag,
                     if_absent=not seen.is_present,
                 )
-        if head.body is not None:
+        if head.size_bytes <= PRESUMED_BYTES_MAX:
             self._has_our_etags[head.origin] = etag == head.etag
         return is_resumed
 

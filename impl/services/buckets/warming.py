@@ -6,9 +6,11 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.errors import ReplacedMeanwhile
+from impl.errors import AmberioError, ReplacedMeanwhile
 from impl.node.cache.calls import Wanted
 from impl.node.cache.shared import SharedBucket
+from impl.node.interface import ObjectNode
+from impl.origin.definition import Origin
 from impl.origin.requests import OriginRequest, parse
 from impl.s3_errors import OriginRefusal
 
@@ -37,9 +39,50 @@ class Step(msgspec.Struct):
 async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
     """Take one step. Raises what `SharedBucket` does."""
     sizes, is_truncated = await _listed(bucket, prefix, position.after)
-    step, spans, (after, offset) = Step(), {}, (position.after, position.offset)
-    left_bytes = STEP_BLOCKS * bucket.pages.block_bytes
-    left_bytes = min(left_bytes, STEP_S * bucket.origin.download_bytes_per_s or left_bytes)
+    step, spans = _planned(bucket.origin, bucket.pages.block_bytes, sizes, is_truncated, position)
+    await asyncio.gather(*(_fetch(bucket, key, span, sizes[key], step) for key, span in spans.items()))
+    return step
+
+
+async def warm_exclusive(node: ObjectNode, bucket: str, origin: Origin, prefix: str, position: Position) -> Step:
+    """Take one step, by reading as a client does. Raises what a list does."""
+    start, advanced = f"{bucket}/", node.advanced
+    page = await node.list_objects(start + prefix, STEP_OBJECTS, start + position.after if position.after else None)
+    sizes = {item.path.removeprefix(start): item.size_bytes for item in page.items}
+    block_bytes = advanced.cache_page_bytes * advanced.cache_block_pages
+    step, spans = _planned(origin, block_bytes, sizes, page.next_after is not None, position)
+    reading = asyncio.Semaphore(advanced.job_concurrency)
+
+    async def read(key: str, span: range) -> None:
+        try:
+            async with reading:
+                await _read(node, start + key, span, is_last=span.stop == sizes[key])
+        except AmberioError as error:
+            step.skipped[key] = str(error)
+        else:
+            step.objects += span.stop == sizes[key]
+            step.size_bytes += len(span)
+
+    await asyncio.gather(*(read(key, span) for key, span in spans.items()))
+    return step
+
+
+async def _read(node: ObjectNode, path: str, span: range, *, is_last: bool) -> None:
+    """An encrypted body is longer than it is listed."""
+    head = await node.head(path)
+    if head is not None and head.body is None and span.start < head.stored_bytes:
+        stop = head.stored_bytes if is_last else min(span.stop, head.stored_bytes)
+        async for _ in node.body(path, head, span.start, stop):
+            pass
+
+
+def _planned(
+    origin: Origin, block_bytes: int, sizes: dict[str, int], is_truncated: bool, position: Position
+) -> tuple[Step, dict[str, range]]:
+    """A step that has done nothing yet, and the bytes that it must fetch of each key."""
+    spans, (after, offset) = {}, (position.after, position.offset)
+    left_bytes = STEP_BLOCKS * block_bytes
+    left_bytes = min(left_bytes, STEP_S * origin.download_bytes_per_s or left_bytes)
     for key, size_bytes in sizes.items():
         spans[key] = span = range(offset, min(size_bytes, offset + left_bytes))
         left_bytes -= len(span)
@@ -47,9 +90,7 @@ async def warm(bucket: SharedBucket, prefix: str, position: Position) -> Step:
             offset, is_truncated = span.stop, True
             break
         after, offset = key, 0
-    await asyncio.gather(*(_fetch(bucket, key, span, sizes[key], step) for key, span in spans.items()))
-    step.next = Position(after, offset) if is_truncated else None
-    return step
+    return Step(next=Position(after, offset) if is_truncated else None), spans
 
 
 async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int, step: Step) -> None:

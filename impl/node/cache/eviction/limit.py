@@ -89,6 +89,7 @@ class CacheLimit(Job):
         def select(path: str) -> bool:
             return path.startswith(prefix) and not self._is_pinned(path)
 
+        await self._resolver.route(prefix)  # for its latest pins
         before_bytes = self._evicted_bytes
         await self._rows.evict_below(prefix, lambda path: select(path) and self._is_first(path))
         while await self.parts.evict_selected(lambda path, _: select(path)):

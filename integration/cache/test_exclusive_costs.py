@@ -1,0 +1,228 @@
+"""What an exclusive bucket costs, counted at its origin and on the disks, and what its objects look like there."""
+
+import random
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from impl import metrics
+from impl.config.schema import KIB, MIB
+from impl.tests.moved import assert_moved
+from integration.support.attached import Attached, attached, refusal
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.moto_server import Fault, Moto
+from integration.support.presets import ADMINISTERED
+
+pytestmark = pytest.mark.gate
+
+LARGE = random.Random(1).randbytes(24 * MIB + 123)
+OVERHEAD_BYTES = 2 * MIB
+"""Besides the write-ahead logs and the reserve, whose sizes are fixed (docs/operate/archive.md)."""
+
+
+def cluster(root: Path, count: int, lifetime_s: int, size_bytes: int = 1024 * MIB) -> Nodes:
+    more = {"archive": {"request_lifetime_s": lifetime_s}, "cache": {"size_bytes": size_bytes}}
+    return Nodes(root, count, preset=ADMINISTERED, more=more, replication={"total_slots": 16})
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(cluster(tmp_path_factory.mktemp("nodes"), 3, 900)) as started:
+        yield started
+        assert [name for name in started.names if "Traceback" in started.log(name)] == []
+
+
+def index(bucket: Attached) -> list[Any]:
+    """The records of all nodes."""
+    line = f"GET /_/api/v1/archive/index?prefix={bucket.name}/&limit=1000"
+    return [item for node in bucket.nodes.names for item in bucket.nodes.request(line, at=node).json["items"]]
+
+
+def until_finalized(bucket: Attached, objects: int) -> None:
+    copies = objects * len(bucket.nodes.names)
+    wait_until(lambda: sum(item["is_archived"] and item["is_finalized"] for item in index(bucket)) == copies)
+
+
+def cold(nodes: Nodes, moto: Moto, writer: str, body: bytes = LARGE) -> Attached:
+    """A bucket whose object `k` is only at the origin."""
+    bucket = attached(nodes, moto, mode="write_through")
+    (bucket.origin if writer == "origin" else bucket.clients[0]).put("k", body)
+    if writer == "cluster":
+        until_finalized(bucket, 1)
+        assert bucket.admin("POST cache/evict", prefix="")["size_bytes"] >= len(body)
+    moto.reset()
+    return bucket
+
+
+def on_disk(nodes: Nodes) -> int:
+    size_bytes = 0
+    for pattern in ("**/*.db", "slots/*/parts/*"):
+        for file in nodes.disk("n1").glob(pattern):
+            with suppress(FileNotFoundError):
+                size_bytes += file.stat().st_size
+    return size_bytes
+
+
+def test_a_small_write_takes_two_requests_with_its_lookup_or_its_finalization(tmp_path: Path, moto: Moto) -> None:
+    with running(cluster(tmp_path, 3, 6)) as own:
+        bucket = attached(own, moto, mode="write_back")
+        for body in (b"new", b"overwritten"):
+            moto.reset()
+            for number, client in enumerate(bucket.clients * 2):
+                client.put(f"{number}", body)
+            until_finalized(bucket, 6)
+            assert (
+                sorted(line.split()[0] for line in moto.seen if f"{bucket.origin.bucket}/" in line)
+                == ["HEAD"] * 6 + ["PUT"] * 6
+            )
+
+
+@pytest.mark.parametrize("writer", ["origin", "cluster"])
+def test_cold_readers_fetch_only_what_they_read_and_only_once(nodes: Nodes, moto: Moto, writer: str) -> None:
+    bucket = cold(nodes, moto, writer)
+    assert bucket.clients[1].get("k", Range="bytes=-4096") == LARGE[-4096:]
+    assert 0 < moto.sent_bytes <= 256 * KIB
+    with ThreadPoolExecutor(12) as readers:
+        assert all(readers.map(lambda client: client.get("k") == LARGE, bucket.clients * 4))
+    assert moto.sent_bytes <= 1.1 * len(LARGE)
+    moto.reset()
+    assert all(client.get("k") == LARGE for client in bucket.clients) and moto.seen == []
+    status = bucket.admin("GET cache")
+    assert status["cached_bytes"] <= 1.1 * len(LARGE) and status["byte_hit_ratio"] > 0.9
+    assert not any(part["is_here"] for item in index(bucket) for part in item["ranges"])
+
+
+@pytest.mark.parametrize("size_bytes", [1000, 100_000])
+def test_what_is_warmed_and_pinned_is_read_without_the_origin(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
+    bucket = cold(nodes, moto, "cluster", body := LARGE[:size_bytes])
+    bucket.origin.put("theirs", body)
+    bucket.clients[0].put("written", body)
+    bucket.admin("POST cache/pin", prefix="")
+    assert bucket.admin("POST cache/warm", prefix="")["objects"] == 3
+    assert bucket.admin("POST cache/evict", prefix="")["size_bytes"] == 0
+    moto.reset()
+    assert [bucket.clients[2].get(key) for key in ("k", "theirs", "written")] == [body] * 3 and moto.seen == []
+
+
+@pytest.mark.parametrize("size_bytes", [1000, 100_000])
+def test_each_node_confirms_all_that_it_evicts_with_a_list(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    for number in range(24):
+        bucket.clients[0].put(f"{number}", LARGE[number : number + size_bytes])
+    until_finalized(bucket, 24)
+    moto.reset()
+    assert bucket.admin("POST cache/evict", prefix="")["size_bytes"] >= 24 * size_bytes
+    assert len(moto.seen) <= 2 * len(nodes.names)
+
+
+def test_a_large_copy_of_a_cached_object_transfers_none_of_it(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.clients[0].put("a +é", body := LARGE[: 9 * MIB])
+    moto.reset()
+    bucket.clients[1].copy_object(Key="copy", CopySource={"Bucket": bucket.name, "Key": "a +é"})
+    assert moto.sent_bytes + moto.received_bytes < 4 * KIB
+    assert bucket.origin.get("copy") == body
+
+
+def test_an_interrupted_shipment_sends_only_the_remaining_parts(nodes: Nodes, moto: Moto) -> None:
+    def sent(number: int) -> int:
+        return sum(f"partNumber={number}" in line for line in moto.seen)
+
+    bucket = attached(nodes, moto, mode="write_back")
+    moto.trouble = lambda request: "fail" if "partNumber=2" in request["QUERY_STRING"] and sent(2) <= 5 else None
+    bucket.clients[0].put("k", body := LARGE[: 8 * MIB + 1])
+    until_finalized(bucket, 1)
+    assert (sent(1), sent(2)) == (1, 6)
+    assert bucket.origin.get("k") == body and "Uploads" not in bucket.origin.list_multipart_uploads()
+
+
+def test_headers_metadata_and_tags_are_the_same_on_both_sides(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    headers = {"ContentType": "text/csv", "CacheControl": "max-age=5", "ContentLanguage": "de"}
+    for key, writer, reader in (
+        ("ours", bucket.clients[0], bucket.origin),
+        ("theirs", bucket.origin, bucket.clients[1]),
+    ):
+        etag = writer.put(key, b"body", Metadata={"note": "kept"}, Tagging="team=a%20b", **headers)
+        found = reader.get_object(Key=key)
+        assert (headers | {"ETag": etag}).items() <= found.items() and found["Metadata"]["note"] == "kept"
+        assert reader.get_object_tagging(Key=key)["TagSet"] == [{"Key": "team", "Value": "a b"}]
+        bucket.clients[2].put_object_tagging(Key=key, Tagging={"TagSet": (tags := [{"Key": "new", "Value": "tag"}])})
+        assert bucket.origin.get_object_tagging(Key=key)["TagSet"] == tags
+
+
+@pytest.mark.parametrize("writer", ["origin", "cluster"])
+@pytest.mark.parametrize(("fault", "status"), [("refuse", 403), ("throttle", 503)])
+def test_an_error_of_the_origin_reaches_the_reader(
+    nodes: Nodes, moto: Moto, writer: str, fault: Fault, status: int
+) -> None:
+    bucket = cold(nodes, moto, writer, LARGE[:1000])
+    moto.trouble = lambda _: fault
+    assert nodes.request(f"GET /{bucket.name}/k").status == status
+
+
+def test_an_operator_resolves_conflicts_either_way(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    for choice, kept in (("keep-ours", b"ours"), ("take-theirs", b"theirs")):
+        bucket.clients[0].put(choice, b"first")
+        bucket.origin.put(choice, b"theirs")
+        assert refusal(bucket.clients[0].put, choice, b"ours") == (409, "OriginConflict")
+        listed = nodes.amberio("archive", "conflicts")
+        assert listed.code == 1 and choice in listed.out
+        assert nodes.amberio("archive", choice, f"{bucket.name}/{choice}").code == 0
+        assert bucket.origin.get(choice) == bucket.clients[1].get(choice) == kept
+
+
+@pytest.mark.parametrize("size_bytes", [60 * KIB, 500 * KIB])
+def test_the_disk_holds_the_limit_after_several_times_as_much(
+    tmp_path: Path, moto: Moto, size_bytes: int, is_small: bool
+) -> None:
+    limit_bytes = 8 * MIB
+    bodies = {
+        f"{at:04}": LARGE[at : at + size_bytes] for at in range((2 if is_small else 6) * limit_bytes // size_bytes)
+    }
+    with running(cluster(tmp_path, 1, 900, limit_bytes)) as own:
+        (client,) = attached(own, moto, mode="write_through").clients
+        etags = {key: client.put(key, body) for key, body in bodies.items()}
+        assert on_disk(own) <= 1.2 * limit_bytes + OVERHEAD_BYTES
+        for key in list(bodies)[::3]:
+            found = client.get_object(Key=key)
+            assert (found["ETag"], found["Body"].read()) == (etags[key], bodies[key])
+        own.stop("n1")  # which moves the logs into the files
+        assert on_disk(own) <= 1.2 * limit_bytes + OVERHEAD_BYTES
+
+
+def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto) -> None:
+    def described(key: str) -> dict[str, object]:
+        found = client.head_object(Key=key, ChecksumMode="ENABLED")
+        return {name: value for name, value in found.items() if name not in ("ResponseMetadata", "LastModified")}
+
+    with running(cluster(tmp_path, 1, 6, MIB)) as own:
+        bucket = attached(own, moto, mode="write_back")
+        (client,), before = bucket.clients, {}
+        for key in (f"{number:03}{'x' * 900}" for number in range(100)):
+            client.put(key, key.encode(), Metadata={"note": "n" * 1000}, Tagging="a=b", CacheControl="private")
+            before[key] = described(key)
+        wait_until(lambda: len(index(bucket)) <= 64)
+        assert_moved(own.scrape(), metrics.EVICTED_REGISTERS)
+        assert client.listed() == list(before)
+        assert {key: described(key) for key in before} == before
+
+
+def test_dirty_data_that_fills_the_cache_is_kept_and_slows_writes_down(tmp_path: Path, moto: Moto) -> None:
+    def put(number: int) -> int:
+        return own.request(f"PUT /{bucket.name}/{number}", LARGE[number : number + MIB]).status
+
+    with running(cluster(tmp_path, 1, 900, 8 * MIB)) as own:
+        bucket = attached(own, moto, mode="write_back")
+        moto.trouble = lambda request: "throttle" if request["REQUEST_METHOD"] == "PUT" else None
+        assert [put(number) for number in range(9)] == [200] * 8 + [503]
+        assert b"SlowDown" in own.request(f"PUT /{bucket.name}/small", b"").body
+        assert_moved(own.scrape(), metrics.DIRTY_BYTES)
+        assert all(bucket.clients[0].get(f"{number}") == LARGE[number : number + MIB] for number in range(8))
+        moto.reset()
+        wait_until(lambda: put(8) == 200)
