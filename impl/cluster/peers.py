@@ -117,9 +117,11 @@ class Peers:
         self.start((node,), request, timeout_s, on_response)
         return await reply
 
-    async def put_part(self, node: str, slot: int, digest: str, chunks: Sequence[bytes], timeout_s: float) -> None:
+    async def put_part(
+        self, node: str, slot: int, digest: str, chunks: Sequence[bytes], timeout_s: float, is_of_upload: bool = False
+    ) -> None:
         """Store a part on a node; returns when it is on disk there. Raises DiskFull, PeerError."""
-        header = wire.PartHeader(slot, digest, sum(map(len, chunks)))
+        header = wire.PartHeader(slot, digest, sum(map(len, chunks)), is_of_upload=is_of_upload)
         await self._bulk[node].converse(FrameKind.PUT_PART, wire.encode(header), timeout_s, chunks)
 
     async def get_part(self, node: str, slot: int, digest: str, timeout_s: float) -> list[bytes]:

@@ -38,6 +38,7 @@ class RegisterHandlers(Protocol):
 class PartHandlers(Protocol):
     async def put(self, slot: int, digest: str, chunks: list[bytes]) -> bool: ...
     async def get(self, slot: int, digest: str) -> bytes: ...
+    def mark_uploaded(self, digest: str) -> None: ...
 
 
 class ShardHandlers(Protocol):
@@ -203,6 +204,8 @@ class PeerServer:
 
     async def _put(self, link: Link, request_id: int, header: wire.PartHeader, chunks: list[bytes]) -> None:
         event = ""
+        if header.is_of_upload:
+            self._parts.mark_uploaded(header.digest)
         try:
             if header.shard:
                 event = await self._node.shards.put(header, chunks)

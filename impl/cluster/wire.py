@@ -144,6 +144,7 @@ class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     size_bytes: int
     shard: str = ""
     task: Task | None = None
+    is_of_upload: bool = False
 
 
 class Sender(msgspec.Struct, frozen=True, array_like=True):

@@ -300,7 +300,7 @@ class Node:
         source = None if head is None else self._tiering.source(path, head)
         try:
             for ref in replicated(stored.parts):
-                await self._uploads.spread_again(*self._locate(path), ref, source)
+                await self._uploads.spread_again(*self._locate(path), ref, source, is_of_upload=True)
         except ChecksumMismatch as error:
             raise NotReady("the part was evicted while it was being stored; upload it again") from error
 

@@ -32,6 +32,7 @@ from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Disk
 from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.layout import STRIPING, PartLayout
+from impl.storage.uploaded import UploadedParts
 from impl.storage.uses import Part, Uses
 
 THREADS: Final = 4
@@ -67,6 +68,7 @@ class PartStore(Collector):
         self._collected = 0
         self._collected_bytes = 0
         self.uses = Uses(advanced)
+        self.uploaded = UploadedParts(advanced.parts_batch)
         self.verified = BlockChecksums(advanced)
         # how many writes of each part are in progress, or failed and left a name that a power cut may remove
         self._unfinalized: Counter[Part] = Counter()
@@ -81,6 +83,10 @@ class PartStore(Collector):
         return await asyncio.get_running_loop().run_in_executor(
             self._threads, self._put, slot, digest, chunks, verified
         )
+
+    def mark_uploaded(self, digest: str) -> None:
+        """Call this before storing a part that an unfinished upload relies on."""
+        self.uploaded.mark(digest)
 
     async def get(self, slot: int, digest: str) -> bytes:
         """Read a part and verify its digest. Raises NeverWritten, or ChecksumMismatch if it is corrupt."""

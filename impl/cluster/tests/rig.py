@@ -114,6 +114,9 @@ class PartsDouble:
         self.parts[digest] = b"".join(chunks)
         return False
 
+    def mark_uploaded(self, digest: str) -> None:
+        return None
+
     async def get(self, slot: int, digest: str) -> bytes:
         if digest not in self.parts:
             raise NeverWritten(f"no part {digest}")

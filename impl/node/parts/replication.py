@@ -110,9 +110,17 @@ class PartReplicator(Lanes):
         super().__init__(wait_s, advanced)
         self._put_at = send
 
-    async def put(self, slot: int, group: ReplicaSet, digest: str, chunks: Sequence[bytes], size_bytes: int) -> None:
-        """Return once a write quorum has fsynced the part. Raises DiskFull, NoQuorum."""
-        sends = [(node, size_bytes, partial(self._put_at, node, slot, digest, chunks)) for node in group.nodes]
+    async def put(
+        self,
+        slot: int,
+        group: ReplicaSet,
+        digest: str,
+        chunks: Sequence[bytes],
+        size_bytes: int,
+        send: Send | None = None,
+    ) -> None:
+        """Return once a write quorum has fsynced the part; `send` replaces the usual way. Raises DiskFull, NoQuorum."""
+        sends = [(node, size_bytes, partial(send or self._put_at, node, slot, digest, chunks)) for node in group.nodes]
         with self.sending(sends) as tasks:
             sending = dict(zip(tasks, group.nodes, strict=True))
             for side in group.sides or (group,):

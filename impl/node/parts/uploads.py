@@ -153,6 +153,13 @@ class Uploads:
         else:
             await self._peers.put_part(node, slot, digest, chunks, self._timing.part_s)
 
+    async def _put_for_upload(self, node: str, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
+        if node != self._node_id:
+            await self._peers.put_part(node, slot, digest, chunks, self._timing.part_s, is_of_upload=True)
+            return
+        self._parts.mark_uploaded(digest)
+        await self._put_at(node, slot, digest, chunks)
+
     async def read(
         self, slot: int, group: ReplicaSet, head: Head, start: int, end: int, source: Source | None = None
     ) -> AsyncGenerator[bytes | memoryview, None]:
@@ -209,7 +216,9 @@ class Uploads:
             finally:
                 loan.give_back()
 
-    async def spread_again(self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None) -> None:
+    async def spread_again(
+        self, slot: int, group: ReplicaSet, ref: PartRef, source: Source | None, is_of_upload: bool = False
+    ) -> None:
         """Store a part again in the form that `ref` names, from any verified copy; `source` is the last resort.
 
         On return it is as durable as after a write. Raises ChecksumMismatch, NoQuorum, DiskFull, Overloaded.
@@ -219,7 +228,8 @@ class Uploads:
             await loan.take(ref.size_bytes, self._timing.part_s)
             if ref.code is None:
                 part = await self._part(slot, group, ref, source)
-                await self._replicator.put(slot, self._groups[slot], ref.digest, [part], len(part))
+                send = self._put_for_upload if is_of_upload else None
+                await self._replicator.put(slot, self._groups[slot], ref.digest, [part], len(part), send)
             else:
                 await self._stripes.store(
                     slot, ref, [await self._stripes.read(slot, ref, range(ref.size_bytes), source)]

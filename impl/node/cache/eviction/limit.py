@@ -97,7 +97,7 @@ class CacheLimit(Job):
         return self._evicted_bytes - before_bytes
 
     async def run_pass(self) -> None:
-        """Evict what exceeds its share. Raises InternalError, and NoQuorum if only parts are left that must wait."""
+        """Evict what exceeds its share. Raises InternalError."""
         before = self._evicted_bytes, self._rows.evicted["registers"]
         try:
             await self._count_if_due()

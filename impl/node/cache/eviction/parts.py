@@ -6,8 +6,8 @@ another place than the archive has it. So does a part that is written, read or h
 collector (impl/storage/uses.py). A crash at any point leaves a whole part or none, and the archive has it either way.
 A part that no head names may go if its object was replaced; any other may belong to a write that is in progress.
 
-The record of an upload's part may be in any slot, whatever slot the part is in. So one slot without a quorum stops the
-eviction of parts everywhere: it may hold the one record that forbids it.
+The record of an upload's part may be in any slot, whatever slot the part is in. While some slot has no quorum, the last
+list of these records stands in, with the parts that uploads have stored since (impl/storage/uploaded.py).
 
 Bounds: the files are listed once, and then counted as they come and go. A pass lists only as many slots as it needs
 for a sample, in rotation, and "least recently used" holds within that. It reads the registers in pages, and frees a
@@ -25,11 +25,12 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.model import UPLOAD_PARTS_START, Head, Register
+from impl.errors import NoQuorum
+from impl.model import UPLOAD_PARTS_START, Head, Register, replicated
 from impl.node.cache.eviction.confirmation import NOT_HELD, Confirmed
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
-from impl.node.maintenance.garbage_collector import of_uploads
+from impl.node.maintenance.garbage_collector import uploaded
 from impl.protocol.tiering import evict_after_ms, eviction_of, may_evict
 from impl.storage.uses import Part
 
@@ -110,18 +111,19 @@ class PartEvictor(Collector):
         began_s, evicted = self._clock.monotonic_s(), self._evicted
         if began_s < self._paused_until_s:
             return
-        try:
-            await self.run_pass()
-        finally:
-            if evicted == self._evicted:
-                took_s = self._clock.monotonic_s() - began_s
-                self._paused_until_s = began_s + min(BACKOFF_FACTOR * took_s, BACKOFF_S_MAX)
+        await self.run_pass()
+        size_bytes, limit_bytes = self._bounds()
+        if evicted == self._evicted and size_bytes > limit_bytes:
+            self._paused_until_s = began_s + min(BACKOFF_FACTOR * (self._clock.monotonic_s() - began_s), BACKOFF_S_MAX)
 
     async def run_pass(self) -> None:
-        """If the parts exceed the limit, evict the least recently used that may go. Raises InternalError, NoQuorum."""
+        """If the parts exceed the limit, evict the least recently used that may go. Raises InternalError."""
         for slots in () if self._is_measured else self._batches():
             await self._parts.sizes(slots)
         self._is_measured = True
+        if self._parts.uploaded.needs_list:
+            async with self._evicting:
+                await self._uploading(set())
         size_bytes, limit_bytes = self._bounds()
         if size_bytes > limit_bytes:
             excess_bytes = size_bytes - int(limit_bytes * LOW_MARK)
@@ -160,10 +162,18 @@ class PartEvictor(Collector):
         for part, candidate in candidates.items():
             candidate.is_replaced = self._parts.uses.was_replaced(part, self._clock.monotonic_s() - REPLACED_S)
         going = {digest for (_, digest), candidate in candidates.items() if candidate.is_archived}
-        uploading = await of_uploads(self._lister, going) if going else set()
+        uploading = await self._uploading(going) if going else set()
         for (_, digest), candidate in candidates.items():
             candidate.is_uploading = digest in uploading
         await self._evict(candidates, oldest_first, too_many_bytes)
+
+    async def _uploading(self, digests: set[str]) -> set[str]:
+        """Those of these parts that an unfinished upload may refer to."""
+        pages = ({ref.digest for ref in replicated(refs)} async for refs in uploaded(self._lister))
+        try:
+            return await self._parts.uploaded.listed_among(digests, pages)
+        except NoQuorum:
+            return self._parts.uploaded.possibly_among(digests)
 
     def _batches(self) -> list[Sequence[int]]:
         count = self._advanced.local_slots_batch

@@ -90,6 +90,7 @@ async def unshipped_body_is_lost(site: IncidentSite) -> None:
     site.archive.faults.outage = "refuses"
     await site.put("a", "b")
     site.lose_body("a")
+    await asyncio.sleep(A_WHILE_S)  # until no attempt has it in memory
     site.archive.faults.outage = None
     await until("nothing waits", lambda: not site.metric("unshipped"))
     expect("what is quarantined, and archived", (await _quarantined(site), [*site.archived()]), (["a"], ["b"]))

@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from impl.model import BUCKETS_START
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import completion, expect, until, versioning
@@ -86,16 +87,29 @@ async def registers_are_evicted(site: IncidentSite) -> None:
 
 
 async def slot_has_no_quorum(site: IncidentSite) -> None:
-    """Inline bodies are evicted from the slots that have a quorum, while another has none."""
-    locate = site.running("n1").node.locate
-    down = locate("0")[1].nodes[:2]
-    paths = [path for path in map(str, range(40)) if not set(down) <= set(locate(path)[1].nodes)][:6]
+    """While one slot has no quorum, the others evict small and large bodies, but no part that an upload needs."""
+    await site.create("bucket")
+    locate, names = site.running("n1").node.locate, [f"bucket/{number}" for number in range(60)]
+
+    def survives(path: str, down: tuple[str, ...]) -> bool:
+        return not set(down) <= set(locate(path)[1].nodes)
+
+    stuck = next(path for path in names if survives(f"{BUCKETS_START}bucket", locate(path)[1].nodes[:2]))
+    down = locate(stuck)[1].nodes[:2]
+    small, large, shared = [path for path in names if survives(path, down)][:3]
+    await asyncio.sleep(A_WHILE_S)
     site.archive.faults.outage = "refuses"
-    await site.put("0", *paths, size_bytes=1000)
+    await site.put(stuck, small, size_bytes=1000)
+    await site.put(large, shared)
+    upload = await begin_upload(site, shared)
+    await site.must(200, "PUT", f"{upload}&partNumber=1", site.bodies[shared] or b"")
     await site.stop(*down)
     site.archive.faults.outage = None
-    await until("the others are evicted", lambda: paths and _inline(site) == {"0"})
+    await until("the others are evicted", lambda: _inline(site) == {stuck} and set(site.holders(large)) <= set(down))
+    await asyncio.sleep(4 * A_WHILE_S)
+    expect("who has the upload's part", site.holders(shared), sorted(locate(shared)[1].nodes))
     await site.start(*down)
+    await site.must(204, "DELETE", upload)
 
 
 async def replaced_parts_are_evicted(site: IncidentSite) -> None:
