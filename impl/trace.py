@@ -14,6 +14,7 @@ With tracing off there is no file, ids are "", and everything here returns immed
 import os
 import re
 from collections.abc import Callable, Iterable
+from contextlib import ExitStack
 from contextvars import ContextVar
 from pathlib import Path
 from typing import Final, Protocol
@@ -320,10 +321,10 @@ def _scan_back(text: bytes, disk: int) -> tuple[tuple[int, int] | None, int]:
 
 
 class SharedTrace:
-    """Events of the log tier or of volumes, each passed as a line to `write`; nothing happens if that is None.
+    """Events of the log tier, volumes or the cache, each passed as a line to `write`, unless that is None.
 
     All nodes append to one file, whose order is real time. So this is for clusters on one machine, and for the
-    simulator. The manifests of LogTiering.tla and Volume.tla describe the events.
+    simulator. The manifests of LogTiering.tla, Volume.tla and Cache.tla describe the events.
     """
 
     def __init__(self, write: Callable[[bytes], object] | None = None, node: str = "", **fields: str) -> None:
@@ -339,3 +340,13 @@ class SharedTrace:
         """Write an event."""
         if self._write is not None:
             self._write(msgspec.json.encode({"event": event, **self._fields, **fields}) + b"\n")
+
+
+def open_shared_trace(section: str, file: Path | None, node_id: str, closing: ExitStack) -> SharedTrace:
+    """The trace for a section's `trace_file`, which is on none of the node's disks. Raises ConfigError."""
+    if file is None:
+        return SharedTrace()
+    try:
+        return SharedTrace(closing.enter_context(RealDisk().open_to_append(file)).write, node_id)
+    except OSError as error:
+        raise ConfigError(f"{section}.trace_file is {file}: {error.strerror}; name a writable file") from None

@@ -8,6 +8,7 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.history.amberio.model import VOLUME_GUARANTEES, Generations
+from checker.history.amberio.shared_cache import SharedCache
 from checker.history.blocks import BlockDevice, Guarantee
 from checker.history.cycles import Isolation
 from checker.history.model import Model
@@ -38,6 +39,7 @@ _MODELS: Final[tuple[Model, ...]] = (
     S3Bucket(),
     BlockDevice(()),
     Generations(),
+    SharedCache(),
     *map(AppendLists, Isolation),
 )
 BUILT_IN: Final = {model.name: model for model in _MODELS} | {

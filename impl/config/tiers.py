@@ -145,6 +145,8 @@ class CacheSettings(Section, frozen=True):
     """The limit for all buckets together, on each node, with metadata."""
     directory: Annotated[Path | None, Derived("the node's first disk")] = None
     """An existing directory for the cache's file, `cache-NODE.db`."""
+    trace_file: Path | None = None
+    """For tests on one machine: all nodes append the events of `Cache.tla` to this file."""
 
 
 class ScanSettings(Section, frozen=True):

@@ -13,7 +13,7 @@ from impl.logtier.log.interface import OrderedLog
 from impl.logtier.log.remote import RemoteLog
 from impl.logtier.tier import LogEnvironment
 from impl.storage.log.files import RealFiles
-from impl.trace import SharedTrace
+from impl.trace import open_shared_trace
 
 HOT_DIRECTORY: Final = "hot"
 """On a node's first disk."""
@@ -46,12 +46,7 @@ def open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
 
 async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> LogEnvironment:
     """What the tier of a node runs on. Raises ConfigError."""
-    own, trace = settings.log, SharedTrace()
-    if own.trace_file is not None:
-        try:
-            trace = SharedTrace(locks.enter_context(RealDisk().open_to_append(own.trace_file)).write, node_id)
-        except OSError as error:
-            raise ConfigError(f"log.trace_file is {own.trace_file}: {error.strerror}; name a writable file") from None
+    own, trace = settings.log, open_shared_trace("log", settings.log.trace_file, node_id, locks)
     files = RealFiles(settings.node(node_id).disks[0].path / HOT_DIRECTORY, is_data_only=own.wal.sync != "fsync")
     ordered = open_log(settings, locks, clock)
     # the node's write-back scheduler begins a new archive; to us, an empty directory is one that is not mounted

@@ -42,6 +42,8 @@ class Note(msgspec.Struct, frozen=True, array_like=True):
     generation: int
     monotonic_s: float
     wall_ms: int
+    exchange: str = ""
+    """Its name in traces."""
 
 
 class Description(msgspec.Struct, frozen=True, array_like=True):

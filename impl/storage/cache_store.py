@@ -43,6 +43,8 @@ class CacheStore:
         self.evicted_bytes = 0
         self.trouble: str | None = None
         """Why the last operation on the file failed."""
+        self.has_outdated_file = False
+        """Whether a file that has missed changes could not be deleted, so that the next process may read it."""
         self._path = file
         self._disk = disk
         self._has_space = has_space
@@ -63,6 +65,7 @@ class CacheStore:
             found = await self._get_one(names[0])
         else:
             found = await self._run(lambda file: file.get(names), {}) if names else {}
+        self._forget([name for name in names if name not in found])  # or memory would have what is reported as gone
         if is_hit:
             self._hits.update(found.keys())
             if len(self._hits) >= UNRECORDED_HITS_MAX:
@@ -198,10 +201,12 @@ class CacheStore:
                 connection.close(True)
 
     def _delete_file(self) -> None:
+        self.has_outdated_file = True
         for file in files_of(self._path):
             with suppress(FileNotFoundError):
                 self._disk.remove(file)
         self._disk.keep_names(self._path.parent)
+        self.has_outdated_file = False
 
 
 def _memory_bytes(name: Name, value: bytes) -> int:

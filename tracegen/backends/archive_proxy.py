@@ -6,6 +6,7 @@ the node that sent it, and a delayed one may arrive when nobody waits for it any
 
 import asyncio
 import random
+import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final, Literal, cast
@@ -268,6 +269,7 @@ class _Client(asyncio.Protocol):
 
     def on_headers_complete(self) -> None:
         self._request.method = self._parser.get_method().decode()
+        self._request.target = re.sub(b"^http://[^/]*", b"", self._request.target)  # as it is sent to an HTTP proxy
         expected = any(name.lower() == b"expect" for name, _ in self._request.headers)
         if self._proxy.is_refusing():
             self.end()

@@ -23,7 +23,11 @@ class RunClock:
         self.epoch_ms_at_zero_us = time.time_ns() // 1_000_000 if epoch_ms is None else epoch_ms
 
     def now_us(self) -> int:
-        return int((self._monotonic_s() - self._zero_s) * 1e6)
+        return self.us_at(self._monotonic_s())
+
+    def us_at(self, monotonic_s: float) -> int:
+        """A reading of the underlying clock, as a time of the run."""
+        return int((monotonic_s - self._zero_s) * 1e6)
 
 
 class Recorder:

@@ -45,6 +45,12 @@ class TableReader:
             return default
         return value
 
+    def flag(self, key: str, default: bool) -> bool:
+        value = self._take(key, default)
+        if not isinstance(value, bool):
+            self.error(key, f"is {value!r}", "use true or false")
+        return value is True
+
     def text(self, key: str, default: str | None = None) -> str:
         """A non-empty string; required if there is no default."""
         value = self._take(key, default)

@@ -65,6 +65,11 @@ class RunPaths:
         return self.root / "archive.ndjson"
 
     @property
+    def cache_trace(self) -> Path:
+        """The events of all nodes' caches, in order."""
+        return self.root / "cache.ndjson"
+
+    @property
     def verdict(self) -> Path:
         return self.root / "verdict.json"
 

@@ -80,7 +80,7 @@ class NodeReport(msgspec.Struct, frozen=True):
 
 
 class _Call(msgspec.Struct, frozen=True, tag=True, array_like=True):
-    pass
+    """Where a call has a `request`, that is its name in traces."""
 
 
 class Lookup(_Call, frozen=True):
@@ -92,6 +92,7 @@ class Lookup(_Call, frozen=True):
     may_be_stale: bool
     wanted: Wanted | None
     needs_checksum: bool
+    request: str
 
 
 class TakeNote(_Call, frozen=True):
@@ -99,6 +100,7 @@ class TakeNote(_Call, frozen=True):
 
     key: Key
     term: int
+    request: str
 
 
 class Publish(_Call, frozen=True):
@@ -116,6 +118,7 @@ class Invalidate(_Call, frozen=True):
 
     etags: list[tuple[Key, str | None]]
     is_durable: bool
+    request: str
 
 
 class ReadPages(_Call, frozen=True):

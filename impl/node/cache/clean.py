@@ -16,8 +16,10 @@ from impl.node.cache.origins import Origins, Registers, Unseal
 from impl.node.cache.owners import Owners
 from impl.node.cache.pages import Pages
 from impl.node.cache.shared import SharedBucket
+from impl.node.cache.trace import CacheTrace
 from impl.node.context import NodeContext
 from impl.origin.definition import Origin
+from impl.trace import open_shared_trace
 
 
 class Cache(Job):
@@ -41,15 +43,24 @@ class Cache(Job):
         self.serve = self._calls.serve
         self.pages = Pages(context, self._calls, read_budget)
         self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced)
-        self._owners = Owners(registers, self._calls, context.clock, context.random)
+        events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
+        self._trace = CacheTrace(events, context.random)
+        self._owners = Owners(registers, self._calls, context.clock, context.random, self._trace)
         misses = Misses(context.topology.node_id, blocks, self.pages)
         self._entries = Entries(
-            context, store, calls=self._calls, origins=origins, owners=self._owners, blocks=blocks, misses=misses
+            context,
+            store,
+            self._trace,
+            calls=self._calls,
+            origins=origins,
+            owners=self._owners,
+            blocks=blocks,
+            misses=misses,
         )
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
         """A bucket in shared mode, for one request."""
-        return SharedBucket(bucket, origin, self.origins, self._owners, self.pages)
+        return SharedBucket(bucket, origin, self.origins, self._owners, self.pages, self._trace)
 
     async def drop(self, prefix: Key, *, with_pages: bool) -> tuple[int, dict[str, str]]:
         """Do `CacheStore.drop` on all nodes. Returns the bytes, and why some nodes did not. Raises as `Owners`.
@@ -88,7 +99,7 @@ class Cache(Job):
             case calls.ReadPages():
                 return await self._blocks.read(call)
             case calls.TakeNote():
-                return self._entries.note(call.term)
+                return self._entries.note(call)
             case calls.Drop():
                 return await self._drop(call)
             case calls.Report():

@@ -3,6 +3,7 @@
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import ExitStack, aclosing
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, NamedTuple
 
 from impl.errors import AmberioError, OutcomeUnknown, ReplacedMeanwhile
@@ -11,6 +12,7 @@ from impl.node.cache.misses import body_of
 from impl.node.cache.origins import Origins
 from impl.node.cache.owners import Owners
 from impl.node.cache.pages import Pages
+from impl.node.cache.trace import CacheTrace
 from impl.origin.client import OriginResponse, Traffic
 from impl.origin.definition import Origin
 from impl.origin.requests import OriginRequest
@@ -37,6 +39,7 @@ class SharedBucket:
     origins: Origins
     owners: Owners
     pages: Pages
+    trace: CacheTrace
 
     @property
     def traffic(self) -> Traffic:
@@ -60,7 +63,7 @@ class SharedBucket:
         with ExitStack() as on_failure:
             on_failure.callback(response.close)
             if is_current:
-                await self.observed({request.key: response.etag or None})
+                await self.observed({request.key: None})  # not by its ETag: it also shows metadata
             on_failure.pop_all()
         return response
 
@@ -70,9 +73,12 @@ class SharedBucket:
         """Describe a key, and on a miss fetch the first `wanted` bytes. With `max_age_s`, it is never stale."""
         ttl_s = self.origin.ttl_s if max_age_s is None else min(max_age_s, self.origin.ttl_s)
         named, may_be_stale = self._key(key), self.origin.serves_stale and max_age_s is None
-        return await self.owners.ask(
-            named, lambda term: Lookup(named, term, ttl_s, may_be_stale, wanted, needs_checksum), Found
+        begun = self._begin(named)
+        found = await self.owners.ask(
+            begun, named, lambda term: Lookup(named, term, ttl_s, may_be_stale, wanted, needs_checksum, begun), Found
         )
+        self.trace.emit("Answer", named, found.description, request=begun, is_stale=found.is_stale)
+        return found
 
     async def read(self, key: str, found: Found, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         """The bytes [start, stop) of what a lookup has found. Raises ReplacedMeanwhile if some are gone."""
@@ -97,13 +103,15 @@ class SharedBucket:
         """Change a key at the origin, and cache the result (spec: Note, Ask, Route, Publish)."""
         assert request.key is not None
         named, is_durable = self._key(request.key), self.origin.serves_stale
-        note = await self.owners.ask(named, lambda term: TakeNote(named, term), Note)
+        begun = self._begin(named)
+        note = await self.owners.ask(begun, named, lambda term: TakeNote(named, term, begun), Note)
         response, _ = await self._ask([request.key], request)
         description, content = result_of(response)
+        self.trace.emit("Ask", named, description, exchange=note.exchange, is_durable=self.origin.serves_stale)
         await self.pages.put(body_of(named, description), 0, content)
-        await _after_write(
-            self.owners.ask(named, lambda term: Publish(named, term, note, description, is_durable), type(None))
-        )
+        publish = partial(Publish, named, note=note, description=description, is_durable=is_durable)
+        await _after_write(self.owners.ask(note.exchange, named, publish, type(None)))
+        self.trace.emit("Answer", named, description, request=begun, is_stale=False)
         return response
 
     async def change(self, keys: list[str], request: OriginRequest) -> tuple[OriginResponse, bytes]:
@@ -130,6 +138,10 @@ class SharedBucket:
 
     async def _invalidate(self, keys: list[str]) -> None:
         await self.owners.invalidate([(self._key(key), None) for key in keys], is_durable=self.origin.serves_stale)
+
+    def _begin(self, key: Key) -> str:
+        self.trace.emit("Begin", key, request=(request := self.trace.new_id()))
+        return request
 
     def _key(self, key: str) -> Key:
         return Key(self.name, self.origin.id, key)

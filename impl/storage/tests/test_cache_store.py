@@ -3,6 +3,7 @@
 import asyncio
 import tempfile
 from pathlib import Path
+from unittest.mock import Mock
 
 import apsw
 import pytest
@@ -40,6 +41,20 @@ def test_a_read_finds_the_last_value_that_was_put_before_it_began(steps: list[tu
 
     with tempfile.TemporaryDirectory() as home:
         asyncio.run(run(CacheStore(Path(home, "cache.db"), RealDisk(), MIB, lambda: True, ADVANCED_DEFAULTS)))
+
+
+def test_an_item_that_was_reported_as_gone_does_not_come_back_from_memory(tmp_path: Path) -> None:
+    """A list invalidates only the entries that it finds."""
+
+    async def run(store: CacheStore) -> None:
+        await store.put({NAMES[0]: b"old"})
+        assert await store.get(NAMES[:1])
+        await store.put({NAMES[1]: b"empties the file"})
+        assert (await store.get(NAMES), await store.get(NAMES[:1])) == ({}, {})
+        await store.close()
+
+    has_space = Mock(side_effect=[True, OSError("the disk fails")])
+    asyncio.run(run(CacheStore(tmp_path / "cache.db", RealDisk(), MIB, has_space, ADVANCED_DEFAULTS)))
 
 
 @pytest.mark.parametrize(("key_bytes", "value_bytes"), [(8, 0), (1024, 1), (8, 4200), (8, 64 * KIB)])

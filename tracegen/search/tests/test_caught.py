@@ -13,7 +13,7 @@ from tracegen.systems.amberio.tests.sim.test_crash import need_fuse
 
 SAMPLED = {
     **{"incidents": 4, "store": 2, "crash": 2, "volumes": 1, "log-tier": 1, "behaviours": 1},
-    **{"model": 2, "model-cluster": 1},
+    **{"model": 2, "model-cluster": 1, "cache": 2},
 }
 RUNS_MAX = {"model": 30, "model-cluster": 30, "store": 100, "volumes": 100, "bit-rot": 1}
 SEEDS = range(1, 11)

@@ -18,7 +18,7 @@ GUEST_KEY: Final = {"access_key_id": "guest", "secret": "the-key-of-a-second-acc
 KEY: Final = {"access_key_id": "harness", "secret": "no-secret-as-these-nodes-are-open"}
 OPERATOR_TOKEN: Final = "no-secret-as-these-nodes-are-open-too"
 OPERATOR: Final = {"access_key_id": "operator", "secret": KEY["secret"], "token": OPERATOR_TOKEN, "root": True}
-"""The admin API is never open, so changes of membership need a key."""
+"""The admin API is never open, so changes of membership and attachments need a key."""
 NO_SECTIONS: Final[Mapping[str, object]] = {}
 
 
@@ -54,7 +54,7 @@ def node_config(
 ) -> dict[str, object]:
     """One node's configuration. `routes` are the addresses at which it reaches other nodes, if not their own.
 
-    `archive`: the sections about the archive.
+    `archive`: the sections about the archive, or about the cache.
     """
     nodes = [
         {
@@ -86,7 +86,7 @@ def node_config(
         "trace": {"enabled": True, "directory": own.traces},
         "logging": {"format": "json", "level": "info"},
         "s3": {"anonymous": True, "part_bytes_min": 1}
-        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" else {}),
+        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" or "cache" in archive else {}),
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
         "healing": healing,

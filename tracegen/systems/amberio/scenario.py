@@ -1,4 +1,4 @@
-"""Amberio's tables of a scenario file: `[cluster]`, `[archive]`, and `[workload]` or `operations`.
+"""Amberio's tables of a scenario file: `[cluster]`, `[archive]` or `[origin]`, and `[workload]` or `operations`.
 
 `[archive]` uses the same names as the nodes' configuration. The scenarios in `tracegen/scenarios` are all of this kind.
 """
@@ -158,6 +158,41 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
     return found
 
 
+@dataclass(frozen=True)
+class OriginShape:
+    """The run's S3 is the origin of shared buckets (`archive/shared_buckets.py`), and the archive's faults hit it.
+
+    `cache_bytes` is the nodes' `cache.size_bytes`.
+    """
+
+    ttl_s: float
+    serves_stale: bool
+    cache_bytes: int
+
+
+OF_SHARED: Final = (
+    "clients_per_node",
+    "think_ms",
+    "keys",
+    "hot_keys",
+    "hot_share",
+    "deadline_s",
+    "repeat_share",
+    "sizes",
+)
+"""The fields of a workload that apply to shared buckets."""
+
+
+def _origin(reader: TableReader) -> OriginShape:
+    shape = OriginShape(
+        reader.number("ttl_s", 1.0, 0.0, 3600.0),
+        reader.flag("serves_stale", False),
+        reader.integer("cache_bytes", 2**26, 2**16, BYTES_MAX),
+    )
+    reader.finish()
+    return shape
+
+
 APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
 NODES_MAX: Final = 16
@@ -304,6 +339,7 @@ class AmberioScenario(Scenario):
     operations: tuple[Listed, ...] = ()
     prefix: str = ""
     archive: ArchiveShape = NO_ARCHIVE
+    origin: OriginShape | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "nodes", self.cluster.node_ids)
@@ -314,6 +350,8 @@ class AmberioScenario(Scenario):
 
     @property
     def archive_lifetime_s(self) -> float | None:
+        if self.origin:
+            return REQUEST_LIFETIME_S_MAX
         return self.archive.request_lifetime_s if self.archive.kind == "s3" else None
 
     def tables(self) -> dict[str, object]:
@@ -325,6 +363,7 @@ class AmberioScenario(Scenario):
             "operations": list(_operation_tables(self.operations)),
             "cluster": asdict(self.cluster),
             "archive": _without_defaults(self.archive, NO_ARCHIVE, "mode") if self.archive.is_there else {},
+            "origin": asdict(self.origin) if self.origin else {},
             "workload": {name: value for name, value in load.items() if name in OF_LISTED or not self.operations},
         }
 
@@ -393,7 +432,12 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
         operations=operations.read_all(reader.tables("operations"), cluster.node_ids, common.duration_s, kinds),
         prefix=prefix,
         archive=archive,
+        origin=_origin(reader.table("origin")) if reader.has("origin") else None,
     )
+    unused = _without_defaults(workload, LoadShape(), "").keys() - OF_SHARED
+    if scenario.origin and (archive.is_there or scenario.operations or unused):
+        remedy = f"leave out [archive] and operations, and of [workload] all but {', '.join(OF_SHARED)}"
+        reader.error("origin", "has clients of its own", remedy)
     if workload.api == "s3" and not _BUCKET.fullmatch(scenario.bucket):
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")

@@ -53,7 +53,13 @@ def simulate(
     advanced = draw_advanced(seed, is_small=is_small, has_few_keys=has_few_keys)
     with simulation(seed, scenario.duration_s + TIMEOUT_S) as sim:
         cluster = SimCluster(
-            scenario.cluster, run_paths, sim.loop, str(seed), archive=scenario.archive, advanced=advanced
+            scenario.cluster,
+            run_paths,
+            sim.loop,
+            str(seed),
+            archive=scenario.archive,
+            origin=scenario.origin,
+            advanced=advanced,
         )
         sim.at_exit(cluster.close)
         system, scenario = Amberio.with_mutants(mutants), replace(scenario, seed=seed)

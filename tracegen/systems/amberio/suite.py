@@ -6,19 +6,21 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
-from typing import Final, Protocol
+from typing import Final, Protocol, cast
 
 import msgspec
 
 from checker.history.amberio import archive
 from checker.history.amberio.archive import ArchiveKeys
 from tracegen.core.calling import together
-from tracegen.core.cluster import ExistingObject, PluginCluster
+from tracegen.core.cluster import Connection, ExistingObject, PluginCluster
 from tracegen.core.nemesis import Capability
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.faults.registry import needs_of
 from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
 from tracegen.systems.amberio.archive.audit import audit, finalized_early
+from tracegen.systems.amberio.archive.s3 import ProxiedArchive
+from tracegen.systems.amberio.archive.shared_buckets import SharedBucketClients
 from tracegen.systems.amberio.audits import (
     ReplicaHeads,
     await_convergence,
@@ -49,6 +51,9 @@ class Inspected(Protocol):
     @property
     def operators(self) -> Operators: ...
 
+    def origin_connection(self) -> Connection:
+        """A connection to the simulated S3 that no fault hits."""
+
     def under_way(self) -> list[str]:
         """The requests that nodes are working on."""
 
@@ -69,11 +74,17 @@ def workloads_of(
 ) -> list[Workload]:
     """With `must_live`, the healed cluster must finish its requests, repair itself and accept new writes in time."""
     cluster, shape, seed = context.cluster, scenario.cluster, scenario.seed
+    operators = inspected.operators if inspected else RemoteOperators(cluster, shape, str(seed))
+    if scenario.origin:
+        to_origin = (
+            inspected.origin_connection if inspected else lambda: cast(ProxiedArchive, cluster.archive).connection()
+        )
+        clients = SharedBucketClients(scenario, context, to_origin, mutants)
+        return [clients] if shape.changes == "none" else [clients, operators]
     recorder = ObjectRecorder(context.recorder)
     shared = Shared(seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario))
     common = scenario, context, shared
     convergence = Convergence(*common, inspected.flush_traces if inspected else lambda: None)
-    operators = inspected.operators if inspected else RemoteOperators(cluster, shape, str(seed))
     workloads = (
         SelfRepair(inspected, convergence) if inspected and must_live else None,
         ObjectClients(*common, mutants),

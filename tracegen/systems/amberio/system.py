@@ -49,7 +49,14 @@ from tracegen.systems.amberio.node_config import (
     write_config,
 )
 from tracegen.systems.amberio.probes import HEALTH, coordinator_of, reports_ready
-from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ClusterShape, read_tables
+from tracegen.systems.amberio.scenario import (
+    NO_ARCHIVE,
+    REQUEST_LIFETIME_S_MAX,
+    AmberioScenario,
+    ClusterShape,
+    OriginShape,
+    read_tables,
+)
 from tracegen.systems.amberio.suite import workloads_of
 from tracegen.systems.amberio.workload.exchange import refused
 from tracegen.systems.amberio.workload.native import BLOBS
@@ -81,6 +88,7 @@ class Amberio(System):
         count = int(self.options["nodes"])
         self._shape = ClusterShape(nodes=count, factor=count, min_write_replicas=count // 2 + 1)
         self._archive = NO_ARCHIVE
+        self._origin: OriginShape | None = None
         self._s3: ProxiedArchive | None = None
         self._secret = secrets.token_hex(16)
         self.nodes = self._shape.node_ids
@@ -105,6 +113,9 @@ class Amberio(System):
         self._paths.make()
         if isinstance(scenario, AmberioScenario):
             self._shape, self._archive, self.nodes = scenario.cluster, scenario.archive, scenario.nodes
+            self._origin = scenario.origin
+        if self._origin:
+            self._paths.cache_trace.touch()
         if self.mutants:
             write_changes(self.mutants, self._paths.changes)
         if self._archive.kind == "directory":
@@ -116,7 +127,7 @@ class Amberio(System):
     async def running_archive(
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
     ) -> AsyncIterator[ProxiedArchive | None]:
-        if self._archive.kind != "s3":
+        if self._archive.kind != "s3" and not self._origin:
             yield None
             return
         log, changes = self._paths.log("archive"), self._paths.archive_changes
@@ -124,7 +135,8 @@ class Amberio(System):
             server = container_server(cluster, str(self.container.machine_image), changes)
         else:
             server = process_server(log)
-        self._s3 = ProxiedArchive(self.nodes, server, log, changes, self._archive.request_lifetime_s)
+        lifetime_s = REQUEST_LIFETIME_S_MAX if self._origin else self._archive.request_lifetime_s
+        self._s3 = ProxiedArchive(self.nodes, server, log, changes, lifetime_s)
         try:
             await self._s3.start(existing)
             yield self._s3
@@ -138,7 +150,12 @@ class Amberio(System):
         place = self._s3.place(node.name) if self._s3 else {"directory": {"path": str(self._paths.archive)}}
         archive = self._archive.sections(place) if self._archive.is_there else NO_SECTIONS
         own, every = sites[node.name], list(sites.values())
+        if self._origin:
+            archive = {"cache": {"size_bytes": self._origin.cache_bytes, "trace_file": str(self._paths.cache_trace)}}
         return node_config(own, every, self._shape, self._secret, routes=routes, archive=archive)
+
+    def environment(self, node: Node) -> Mapping[str, str]:
+        return self._s3.environment(node.name) if self._s3 and self._origin else {}
 
     def prepare(self, node: Node) -> None:
         write_config(node.home / "config.yaml", self.config_of(node))
@@ -188,7 +205,7 @@ class Amberio(System):
             capabilities=(),
             faketime=IMAGE_FAKETIME,
             read_only=(PROGRAM, self._paths.changes) if self.mutants else (),
-            writable=(self._paths.archive,) if self._archive.kind == "directory" else (),
+            writable=tuple(filter(Path.exists, (self._paths.archive, self._paths.cache_trace))),
         )
 
 

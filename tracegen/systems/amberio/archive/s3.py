@@ -33,7 +33,7 @@ SERVER: Final = "tracegen.systems.amberio.archive.s3_server"
 READY_S: Final = 120.0
 POLL_S: Final = 0.02
 READ_S: Final = 30.0
-_SOMEBODY: Final = (("authorization", "AWS4-HMAC-SHA256 Credential=harness/20260101/us-east-1/s3/aws4_request"),)
+SOMEBODY: Final = (("authorization", "AWS4-HMAC-SHA256 Credential=harness/20260101/us-east-1/s3/aws4_request"),)
 """Requests need some identity; moto accepts any, without checking the signature."""
 _XML: Final = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 
@@ -68,8 +68,8 @@ async def request(address: Address, target: str, deadline_s: float, put: Existin
     connection = HttpConnection(*address)
     try:
         if put is None:
-            return await connection.request("GET", target, _SOMEBODY, None, deadline_s)
-        headers = (*_SOMEBODY, ("content-type", put.content_type))
+            return await connection.request("GET", target, SOMEBODY, None, deadline_s)
+        headers = (*SOMEBODY, ("content-type", put.content_type))
         return await connection.request("PUT", target, headers, put.body, deadline_s)
     finally:
         connection.close()
@@ -124,7 +124,16 @@ class ProxiedArchive:
             }
         }
 
+    def environment(self, node: str) -> dict[str, str]:
+        """With these variables, a node finds this server at any origin's address."""
+        proxy = {"http_proxy": "http://{}:{}".format(*self._proxies[node].address), "no_proxy": ""}
+        return proxy | {"AWS_ACCESS_KEY_ID": "harness", "AWS_SECRET_ACCESS_KEY": "harness-secret"}
+
     # -- what a run sees
+
+    def connection(self) -> HttpConnection:
+        """A connection to the server, past the proxies."""
+        return HttpConnection(*self._address)
 
     @property
     def late(self) -> int:

@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import Any, BinaryIO, Final, cast
+from typing import Any, BinaryIO, Final
 from urllib.parse import parse_qs
 
 import msgspec
@@ -29,7 +29,7 @@ _FAILED: Final = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{}</Code><M
 
 
 class Archive:
-    """A WSGI application: moto's S3, one write at a time."""
+    """A WSGI application: moto's S3, one request at a time."""
 
     def __init__(self, bucket: str, log: BinaryIO) -> None:
         self._bucket = bucket
@@ -40,7 +40,8 @@ class Archive:
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         if environ["REQUEST_METHOD"] in ("GET", "HEAD"):
-            return cast(Iterable[bytes], self._moto(environ, start_response))
+            with self._lock:  # nobody sees a change before it is logged
+                return list(self._moto(environ, start_response))
         # WSGI decodes the bytes of a path as Latin-1
         path = environ["PATH_INFO"].encode("latin-1").decode("utf-8", "replace")
         key = path.removeprefix(f"/{self._bucket}/")

@@ -7,12 +7,21 @@ from itertools import count
 from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
-from tracegen.faults.registry import LOSES_COPIES
+from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES
 from tracegen.runner.scenario_file import SCENARIOS
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.codes import shape_of
-from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw
-from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, SizeRange, load
+from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw, draw_archive_fault
+from tracegen.systems.amberio.scenario import (
+    NO_ARCHIVE,
+    AmberioScenario,
+    ArchiveShape,
+    ClusterShape,
+    LoadShape,
+    OriginShape,
+    SizeRange,
+    load,
+)
 
 # -- changes of membership
 # A change follows the last one sooner or later than a move takes, so some moves finish and some are abandoned. There is
@@ -194,6 +203,41 @@ def glitches(seed: int) -> AmberioScenario:
     others = (fault for fault in scenario.faults if fault.nemesis != "disk_restored")
     aimed = (replace(fault, when="mid_step") if fault.when == "mid_write" else fault for fault in others)
     return replace(scenario, faults=(*aimed, glitching))
+
+
+# -- shared buckets
+
+TTL_S: Final = (0.0, 0.1, 0.5, 60.0, 60.0)
+CACHE_BYTES: Final = (2**16, 2**18, 2**26, 2**26)
+"""The smallest holds nothing, and the next a few objects."""
+CACHED_SIZES: Final = (
+    SizeRange(1, 0, 1),
+    SizeRange(6, 1, 9000),
+    SizeRange(2, 66_000, 66_000),
+    SizeRange(1, 9000, 300_000),
+)
+OF_PARTS: Final = ("bit_rot", "bad_sectors")
+
+
+def shared_buckets(seed: int) -> AmberioScenario:
+    """The cluster and the faults of a random scenario, some with glitches or changes of membership, and an origin."""
+    rng = random.Random(f"{seed}/swarm/origin")
+    scenario = rng.choice((draw, draw, draw, glitches, brief))(seed)
+    shape, duration_s = replace(scenario.cluster, code="none", later_code="same"), scenario.duration_s
+    faults = [fault for fault in scenario.faults if fault.nemesis not in (*ARCHIVE_NEMESES, *OF_PARTS)]
+    for kind in rng.sample([kind for kind in ARCHIVE_NEMESES if kind != "foreign_writer"], rng.randint(0, 3)):
+        faults.append(draw_archive_fault(rng, shape, ArchiveShape(request_lifetime_s=1.0), kind, duration_s))
+    load = LoadShape(
+        clients_per_node=max(1, 6 // shape.nodes),
+        think_ms=round(15 * duration_s, 1),
+        keys=rng.randint(1, 4),
+        hot_keys=1,
+        deadline_s=rng.choice((0.5, 2.5)),
+        repeat_share=rng.choice((0.0, 0.6)),
+        sizes=CACHED_SIZES[: rng.randint(2, 4)],
+    )
+    origin = OriginShape(rng.choice(TTL_S), rng.random() < 0.5, rng.choice(CACHE_BYTES))
+    return replace(scenario, cluster=shape, workload=load, faults=tuple(faults), archive=NO_ARCHIVE, origin=origin)
 
 
 # -- written scenarios, for which the seed decides only limits, timing and what clients do

@@ -19,6 +19,7 @@ from impl.cluster.secret import Secret
 from impl.config.cluster import NodeSettings
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.settings import Settings
+from impl.config.tiers import CacheSettings
 from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
@@ -30,7 +31,7 @@ from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.cluster import ExistingObject, NodeState, ProbeResult, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape, OriginShape
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.audits.disks import audit, corrupt_rows, rows_left, unstored
@@ -45,8 +46,9 @@ from tracegen.systems.amberio.sim.glitching import Glitching
 from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
 from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.operators import SimOperators
-from tracegen.systems.amberio.sim.origin import SimTransport
+from tracegen.systems.amberio.sim.origin import DirectConnection, SimTransport
 from tracegen.systems.amberio.sim.settings import (
+    OPERATOR_KEYS,
     SECRET,
     body_settings,
     cluster_table,
@@ -134,6 +136,7 @@ class SimCluster:
         seed: str,
         *,
         archive: ArchiveShape = NO_ARCHIVE,
+        origin: OriginShape | None = None,
         trace: bool = True,
         advanced: AdvancedSettings = ADVANCED_DEFAULTS,
         settings: Settings | None = None,
@@ -156,9 +159,11 @@ class SimCluster:
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = run_paths.traces if trace else None
-        self._settings = settings = settings or settings_of(
-            shape, traces, run_paths.disks, limits, archive, advanced=advanced
-        )
+        settings = settings or settings_of(shape, traces, run_paths.disks, limits, archive, advanced=advanced)
+        if origin:
+            cache = CacheSettings(origin.cache_bytes, trace_file=run_paths.cache_trace)
+            settings = msgspec.structs.replace(settings, cache=cache)
+        self._settings, self._is_cache = settings, origin is not None
         self._bucket: SimBucket | None = None
         if archive.is_there:
             rng = random.Random(f"{seed}/archive")
@@ -189,6 +194,8 @@ class SimCluster:
         }
         for node in self._nodes.values():
             node.on_removed = functools.partial(self._removed, node)
+            if origin:
+                node.access_keys = OPERATOR_KEYS
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
         self.origin = self._bucket or SimBucket(loop, random.Random(f"{seed}/archive"), self._names)
@@ -237,7 +244,11 @@ class SimCluster:
 
     @property
     def archive(self) -> SimBucket | None:
-        return self._bucket
+        return self.origin if self._is_cache else self._bucket
+
+    def origin_connection(self) -> DirectConnection:
+        """See `suite.Inspected`."""
+        return DirectConnection(self.origin.fake_bucket)
 
     def sim_node(self, node: str) -> SimNode:
         return self._nodes[node]
@@ -257,6 +268,8 @@ class SimCluster:
 
         The digests of an encrypted one are not known here; but that of its plaintext must be on no disk.
         """
+        if self._is_cache:
+            return
         if is_encrypted:
             if self._is_audited and any(
                 disk.is_durable(hashlib.sha256(body).hexdigest()) for disk in self._disks.values()
@@ -331,6 +344,8 @@ class SimCluster:
         if not self._is_audited:
             return await self._terminate_all()
         self._problems += await self._quiescence.reached()
+        leaking = (name for name, transport in self.transports.items() if transport.open_responses)
+        self._problems += (f"{name} leaks a connection to an origin" for name in leaking if self._is_cache)
         for name in self._draw.sample(self._names, min(AUDITED_MAX, len(self._names))):
             self._problems += await audit_queries(self._nodes[name], self._draw)
         insides = {name: inside for name, node in self._nodes.items() if (inside := node.inside())}

@@ -7,7 +7,7 @@ one bucket. It checks no signatures, and has no versions, tags or locks.
 import asyncio
 import contextvars
 import random
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime
 from email.utils import formatdate
 from typing import Final
@@ -104,6 +104,21 @@ class _Arriving:
 
     def close(self) -> None:
         self._open.discard(self)
+
+
+class DirectConnection:
+    """A client's `Connection` to the bucket, without latency or faults."""
+
+    def __init__(self, bucket: FakeBucket) -> None:
+        self._bucket = bucket
+
+    async def request(
+        self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
+    ) -> Response:
+        return respond(self._bucket, HttpRequest(method, target, dict(headers), b""), body or b"")
+
+    def close(self) -> None:
+        return None
 
 
 def respond(bucket: FakeBucket, request: HttpRequest, body: bytes) -> Response:

@@ -28,7 +28,7 @@ from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
-from tracegen.systems.amberio.node_config import GUEST_KEY, KEY
+from tracegen.systems.amberio.node_config import GUEST_KEY, KEY, OPERATOR_TOKEN
 from tracegen.systems.amberio.scenario import IMPORT_PAGE, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
@@ -40,6 +40,7 @@ SECRET: Final = "simulated-secret"
 KEYS: Final = Credentials(
     Credential(Identity(key["access_key_id"], key["access_key_id"]), key["secret"]) for key in (KEY, GUEST_KEY)
 )
+OPERATOR_KEYS: Final = Credentials([Credential(Identity("operator", "operator", True), KEY["secret"], OPERATOR_TOKEN)])
 REPAIR_BYTES_PER_S: Final = 256 * 1024
 """Slow enough that faults occur during repairs."""
 SCRUB_BYTES_PER_S: Final = 16 * 1024**2

@@ -50,6 +50,13 @@ def test_a_run_with_a_partition_a_kill_and_an_archive_is_accepted_and_leaves_not
     assert left_by(connect(), harness=RunLabel().harness).count == 0
 
 
+def test_shared_buckets_keep_their_promises_beside_a_foreign_writer_and_under_faults(tmp_path: Path) -> None:
+    run_paths = RunPaths(tmp_path / "run")
+    asyncio.run(execute_on("docker", scenarios.find("shared-origin"), 1, run_paths))
+    verdict = asyncio.run(verify(run_paths))
+    assert (verdict.status, verdict.replay.spec) == ("accepted", "cache"), (verdict.reasons, verdict.anomalies)
+
+
 def report_nodes(run_paths: RunPaths) -> list[str]:
     return [log.stem for log in run_paths.root.glob("logs/n*.log")]
 

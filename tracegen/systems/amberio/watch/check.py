@@ -13,7 +13,9 @@ from typing import Final, NamedTuple
 import msgspec
 
 from checker.errors import CannotCheck
+from checker.history import check_history, read_history
 from checker.history.amberio.model import find_anomalies
+from checker.history.amberio.shared_cache import SharedCache
 from checker.history.amberio.traced import ResponseEvents
 from checker.resources import spec_file
 from checker.run_file import RunFile
@@ -25,6 +27,7 @@ from checker.trace.order import linear_extension
 from checker.trace.pack import Packer, Record, kind_of
 from checker.verdict import HISTORY, TRACE, Anomaly, Check, RefusedEvent, Verdict, run_check
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio import CACHE_MANIFEST_NAME
 from tracegen.systems.amberio.watch.guards import Grants, check_locks, check_stripes
 from tracegen.systems.amberio.watch.healing import Healing
 from tracegen.systems.amberio.watch.membership import Membership
@@ -54,8 +57,11 @@ def check_run(run_paths: RunPaths) -> tuple[Verdict, frozenset[Reached]]:
     except (CannotCheck, msgspec.DecodeError) as error:  # the server wrote these traces, so that counts against it
         anomalies, events, reached = TraceResult([Anomaly("malformed-trace", str(error))])
     trace = Check(TRACE, anomalies, observations=events)
-    responses = ResponseEvents.of(_manifest(run.manifest))
-    history = Check(HISTORY, [] if run.history_checked_by else find_anomalies(run_paths.root, responses))
+    if run.manifest == CACHE_MANIFEST_NAME:
+        history = check_history(SharedCache(), read_history(run_paths.root))
+    else:
+        responses = ResponseEvents.of(_manifest(run.manifest))
+        history = Check(HISTORY, [] if run.history_checked_by else find_anomalies(run_paths.root, responses))
     return Verdict(run=run.id, checks=[trace, history, run_check(run.problems)]), reached
 
 

@@ -1,0 +1,36 @@
+------------------------------- MODULE SitesMC ------------------------------
+(***************************************************************************)
+(* Two clusters that share nothing but the origin.  To each, the other is  *)
+(* a foreign writer, so the other models need only one.                    *)
+(***************************************************************************)
+EXTENDS Naturals, Sequences
+
+CONSTANTS Node, Kinds, Events, ETag, Ttl, ServesStale, RequestsMax, ConcurrentMax, EventsMax
+
+VARIABLES
+    origin, now,
+    owner, node, route, request, exchange, update, client, shown, spent,
+    owner2, node2, route2, request2, exchange2, update2, client2, shown2, spent2
+
+here == <<owner, node, route, request, exchange, update, client, shown, spent>>
+there == <<owner2, node2, route2, request2, exchange2, update2, client2, shown2, spent2>>
+
+Here == INSTANCE CacheMC
+There == INSTANCE CacheMC WITH owner <- owner2, node <- node2, route <- route2, request <- request2,
+                               exchange <- exchange2, update <- update2,
+                               client <- client2, shown <- shown2, spent <- spent2
+
+Init == Here!MCInit /\ There!MCInit
+Urgent == (Here!Urgent /\ UNCHANGED there) \/ (There!Urgent /\ UNCHANGED here)
+Unhurried == (Here!Unhurried /\ UNCHANGED there) \/ (There!Unhurried /\ UNCHANGED here)
+Next == IF ENABLED Urgent THEN Urgent ELSE Unhurried
+Spec == Init /\ [][Next]_<<origin, now, here, there>>
+
+(* With a Ttl of 0, each answer was current at some time during its        *)
+(* request.                                                                *)
+Linearizable == Ttl = 0 => Here!WithinTtl /\ There!WithinTtl
+NoLostUpdate == \A v \in 2..Len(origin) : origin[v].ifMatch \in {Here!Unknown, origin[v - 1].etag}
+
+THEOREM RevalidatedReadsAreLinearizableAcrossSites == Spec => []Linearizable
+THEOREM ConditionalWritesAreExactAcrossSites == Spec => []NoLostUpdate
+=============================================================================

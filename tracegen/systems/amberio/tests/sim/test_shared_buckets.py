@@ -1,0 +1,79 @@
+"""Simulated shared buckets: TLC accepts the unmutated server's traces, and refuses forged ones and those of mutants."""
+
+import shutil
+from pathlib import Path
+
+import pytest
+
+from checker.tests.support import refusals_of
+from checker.verify import Options, verify
+from tracegen.core.run_paths import RunPaths
+from tracegen.mutants import catalogue
+from tracegen.search.mutants import simulated_cases
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.targets.case import Case
+from tracegen.systems.amberio.targets.table import TARGETS
+
+ONE_JVM = Options(jvms=1)
+
+
+def simulated(case: Case, root: Path) -> RunPaths:
+    assert TARGETS["cache"].simulate(case, RunPaths(root)).found == ()
+    return RunPaths(root)
+
+
+@pytest.fixture(scope="module")
+def run(tmp_path_factory: pytest.TempPathFactory) -> RunPaths:
+    return simulated(Case(1, scenario="shared-origin"), tmp_path_factory.mktemp("shared"))
+
+
+@pytest.mark.gate
+def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(run: RunPaths, tmp_path: Path) -> None:
+    again = simulated(Case(1, scenario="shared-origin"), tmp_path)
+    assert again.cache_trace.read_bytes() == run.cache_trace.read_bytes()
+    verdict = verify(run.root, ONE_JVM)
+    assert (verdict.status, verdict.replay.never_taken) == ("accepted", []), verdict
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize("seed", range(1, 21))
+def test_tlc_accepts_the_trace_of_a_random_run(seed: int, tmp_path: Path) -> None:
+    assert verify(simulated(Case(seed), tmp_path).root, ONE_JVM).check("trace").status == "accepted"
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize(
+    ("true", "forged", "action"),
+    [
+        ('"installs":false', '"installs":true', "Publish"),
+        ('"is_synced":true', '"is_synced":false', "Store"),
+        ('"is_stale":true', '"is_stale":false', "Answer"),
+        ('"event":"Read"', '"event":"Restart"', "Hit"),
+    ],
+)
+def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, action: str, tmp_path: Path) -> None:
+    copy = RunPaths(shutil.copytree(run.root, tmp_path / "run"))
+    copy.cache_trace.write_text(run.cache_trace.read_text().replace(true, forged))
+    assert action in refused_actions(copy.root)
+
+
+@pytest.mark.sampled(1)
+@pytest.mark.parametrize(
+    ("mutant", "action"),
+    [
+        ("generation-floor-stays", "Publish"),
+        ("joins-an-overtaken-miss", "Join"),
+        ("joins-an-expired-miss", "Join"),
+        ("hit-across-a-restart", "Hit"),
+        ("stale-across-terms", "ServeStale"),
+        ("published-write-is-not-synced", "Store"),
+    ],
+)
+def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: Path) -> None:
+    cases = simulated_cases("cache", catalogue.find(mutant).targets["cache"])
+    results = (run_case(case, tmp_path, [mutant]) for case in cases)
+    assert action in refused_actions(Path(next(result.kept for result in results if result.found)))
+
+
+def refused_actions(root: Path) -> set[str]:
+    return {each.event.action for each in refusals_of(verify(root, ONE_JVM)) if each.event}
