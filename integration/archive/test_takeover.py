@@ -77,7 +77,7 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     for key in keys:
         await of.archive.put(PREFIX + key, key.encode())
     registers: Any = Registers()
-    context = context_of(settings=replace(SETTINGS, init_scan=ScanSettings(enabled=True)))
+    context = context_of(settings=replace(SETTINGS, init_scan=ScanSettings(enabled=True)), liveness=Mock())
     tier = ArchiveTier("o", of.archive, ArchiveSettings(kind="directory", key_prefix=PREFIX), Mock())
     resolver = Resolver(context, tier, registers.head, Mock())
     overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers), registers)

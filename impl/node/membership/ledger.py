@@ -160,11 +160,11 @@ class Ledger:
 
     async def _import_all(self, totals: KindTotals) -> None:
         """Objects that are only at an origin are verified through their registers, which a list makes."""
+        if (tiering := self._tiering) is None or not (tiering.resolver.attached or tiering.discovery.state != "off"):
+            return
         after = None
         try:
-            while self._tiering and (
-                page := await self._tiering.overlay.page("", PAGE_MAX, after, False, False, False)
-            ):
+            while page := await tiering.overlay.page("", PAGE_MAX, after, False, False, False):
                 if (after := page.next_after) is None:
                     return
         except AmberioError as error:

@@ -124,8 +124,8 @@ class Attachments:
         return replace(origin, id=self._buckets.random.token()[:16])
 
     async def _announce(self, name: str, origin: Origin) -> None:
-        """A node that reports on an origin notices its transfer; any other does so within a minute."""
-        if origin.transfer:
+        """A node that reports on an origin notices it and its transfer; any other does so within a minute."""
+        if not origin.is_shared:
             with suppress(AmberioError):
                 await self._cache.reports(name, origin.id)
 

@@ -30,7 +30,7 @@ from impl.services.registers import is_ours, live_head, walk
 PROGRESS_START: Final = SYSTEM_START + "transfers/"
 EVERY_S: Final = 1.0
 SEARCH_EVERY_S: Final = 60.0
-"""How often a node lists the buckets, for transfers of which it has not been told."""
+"""How often a node lists the buckets, for origins of which it has not been told."""
 RETRY_S_MAX: Final = 60.0
 FAILED_MAX: Final = 20
 REASON_CHARS_MAX: Final = 500
@@ -116,7 +116,7 @@ class Transfers(Job):
             self._default = await self.progress("")
         if self._clock.monotonic_s() >= self._search_at_s:
             async for path, head in walk(self._node.stores()[0], BUCKETS_START):
-                if _goal_of(origin_of(head)):
+                if origin_of(head):
                     await self._resolver.route(f"{path.removeprefix(BUCKETS_START)}/")
             self._search_at_s = self._clock.monotonic_s() + SEARCH_EVERY_S
 
