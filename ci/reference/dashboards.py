@@ -140,6 +140,18 @@ _ARCHIVE: Final = (
     Panel("Circuit breakers", "none", _by("state", value, m.ARCHIVE_CIRCUIT)),
     Panel("Open requests", "none", {"sent": value(m.ARCHIVE_IN_FLIGHT), "waiting": value(m.ARCHIVE_WAITING)}),
 )
+_CACHE: Final = (
+    _stat("Hit ratio", "percentunit", f"clamp_min(1 - {rate(m.CACHE_FETCHES)} / {rate(m.CACHE_READS)}, 0)"),
+    _stat("Saved", "Bps", f"clamp_min({rate(m.CACHE_READ_BYTES)} - {rate(m.CACHE_FETCHED_BYTES)}, 0)"),
+    _stat("Cached", "bytes", value(m.CACHE_USED_BYTES)),
+    _stat("Stale reads", "reqps", rate(m.CACHE_STALE_READS)),
+    Panel("Reads", "reqps", _by("bucket", rate, m.CACHE_READS)),
+    Panel("Requests to origins", "reqps", _by("bucket", rate, m.ORIGIN_REQUESTS)),
+    Panel("Traffic", "Bps", _rates(read=m.CACHE_READ_BYTES, fetched=m.CACHE_FETCHED_BYTES, sent=m.ORIGIN_SENT_BYTES)),
+    Panel("Nodes that reach the origin", "none", _by("bucket", value, m.ORIGIN_UP)),
+    Panel("Cached", "bytes", _by(PER_NODE, value, m.CACHE_USED_BYTES)),
+    Panel("Eviction", "Bps", _by(PER_NODE, rate, m.CACHE_EVICTED_BYTES)),
+)
 _BLOCK: Final = (
     Panel("Requests", "iops", _by("volume,operation", rate, m.VOLUME_REQUEST_SECONDS)),
     Panel("Latency, p99", "s", _by("volume,operation", _P99, m.VOLUME_REQUEST_SECONDS)),
@@ -204,6 +216,7 @@ DASHBOARDS: Final = {
     "access": Dashboard("IAM and access", m.CHECK_FAILING.name, _ACCESS),
     "rules": Dashboard("lifecycle and replication", m.CHECK_FAILING.name, _RULES),
     "disks": Dashboard("disks", m.CHECK_FAILING.name, _DISKS),
+    "cache": Dashboard("cache", m.CHECK_FAILING.name, _CACHE),
     "archive": Dashboard("archive", m.ARCHIVE_UP.name, _ARCHIVE),
     "log": Dashboard("log tier", m.LOG_CURRENT_SEQ.name, _LOG),
     "block": Dashboard("block volumes", m.VOLUMES_ATTACHED.name, _BLOCK),

@@ -89,6 +89,7 @@ def test_every_query_of_a_dashboard_and_every_metric_of_an_alert_has_data(tmp_pa
             nodes.work()
             nodes.upload_in_parts("source")
             nodes.authenticate()
+            nodes.use_the_cache()
             nodes.use_a_volume()
             nodes.use_tables()
             logged.client().put_object(Bucket="logged", Key="key", Body=b"body")

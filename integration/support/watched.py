@@ -1,5 +1,6 @@
 """A cluster with everything that has metrics, whose maintenance runs often, and a workload that touches most of it."""
 
+import json
 import os
 import time
 from collections.abc import Callable
@@ -84,6 +85,14 @@ class WatchedNodes(GrpcNodes):
         s3 = self.client()
         for _ in range(SAMPLE_EVERY):
             s3.head_bucket(Bucket="bucket")
+
+    def use_the_cache(self) -> None:
+        """Attach `cached` to the cluster's own `bucket`, unless it is, and read what `work` has written there."""
+        key = {"access_key_id": "AKIAALICE", "secret_access_key": KEYS["AKIAALICE"]}
+        origin = {"url": "s3://bucket", "endpoint_url": f"http://127.0.0.1:{self.ports['n2']}", **key}
+        root = {"Authorization": f"Bearer {ROOT_KEY['token']}"}
+        self.ask("n1", "PUT", "/_admin/v1/buckets/cached/origin", json.dumps(origin).encode(), root)
+        assert self.ask("n1", "GET", "/cached/large", b"", root).status == 200
 
     def use_a_volume(self) -> None:
         """Create a volume, unless it exists, and discard its sector."""

@@ -140,6 +140,14 @@ tests:
 
   - interval: 1m
     input_series:
+      - {series: 'amberio_origin_up', values: 1x9 0x110}
+      - {series: 'amberio_origin_requests_total', values: 0x9 1x49 2+1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioOriginUnreachable"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
       - {series: 'amberio_undelivered_oldest_seconds', values: 800x59 1000x60}
     promql_expr_test:
       - *quiet

@@ -150,6 +150,15 @@ groups:
           summary: "{{ $labels.instance }} does not reach the archive."
           description: Its /_/api/v1/archive has the error. Write-through fails, and write-back falls behind.
 
+      - alert: AmberioOriginUnreachable
+        # the gauge is about the last request, which may be long ago
+        expr: amberio_origin_up == 0 and increase(amberio_origin_requests_total[4m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the origin of {{ $labels.bucket }}."
+          description: "`amberio origin status` has the error. Uncached reads and lists fail (docs/operate/cache.md)."
+
       - alert: AmberioTargetLagging
         expr: max without (instance) (amberio_undelivered_oldest_seconds) > 900
         for: 5m

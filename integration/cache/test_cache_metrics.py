@@ -1,0 +1,43 @@
+"""What the cache reports to Prometheus and through the admin API."""
+
+from pathlib import Path
+
+import jsonschema
+
+from impl import metrics
+from impl.config.schema import MIB
+from impl.tests.moved import assert_moved, moved
+from integration.support.attached import attached
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.moto_server import Moto
+from integration.support.presets import ADMINISTERED
+
+
+def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document(moto: Moto, tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": MIB}})) as node:
+        bucket = attached(node, moto, ttl_s=0.001, serves_stale=True)
+        (client,) = bucket.clients
+        client.put("large", bytes(2 * MIB))
+        bucket.origin.put("k", b"small")
+        assert client.get("k") == b"small"
+        assert_moved(
+            node.scrape(),
+            metrics.CACHE_READS,
+            metrics.CACHE_READ_BYTES,
+            metrics.CACHE_FETCHES,
+            metrics.CACHE_FETCHED_BYTES,
+            metrics.ORIGIN_UP,
+            metrics.ORIGIN_REQUESTS,
+            metrics.ORIGIN_SENT_BYTES,
+        )
+        wait_until(lambda: metrics.CACHE_EVICTED_BYTES.name in moved(node.scrape()))
+        assert client.get("k") == b"small"
+        moto.trouble = lambda _: "cut"
+        assert client.get("k") == client.get("k") == b"small"
+        assert_moved(node.scrape(), metrics.CACHE_STALE_READS, metrics.CACHE_USED_BYTES, metrics.CACHE_EVICTED_BYTES)
+        assert metrics.ORIGIN_UP.name not in moved(node.scrape())
+        document = node.amberio("cluster", "openapi").json
+        for path in ("/_admin/v1/origins", "/_admin/v1/buckets/{bucket}/cache"):
+            schema = document["paths"][path]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
+            found = node.request(f"GET {path.format(bucket=bucket.name)}").json
+            jsonschema.validate(found, schema | {"components": document["components"]})
