@@ -1,7 +1,7 @@
 """Streams a client's body to the origin while it arrives.
 
 The last bytes are held back until the body has passed its digests and signatures, so the origin never stores one that
-has not. A checksum that the client sends in a trailer goes on in a trailer.
+has not. A checksum that the client sends in a trailer, or wants for a copy, goes on in a trailer.
 """
 
 from base64 import b64encode
@@ -37,7 +37,7 @@ class OutgoingBody:
             whole = b"".join([chunk async for chunk in self._chunks()])
             return replace(request, headers={**request.headers, **self._digests()}, body=whole)
         headers = {**request.headers, **self._digests(), "content-length": str(self.size_bytes)}
-        if (algorithm := self._body.declared.trailer) is None:
+        if (algorithm := self._body.late_algorithm) is None:
             return replace(request, headers=headers, body=self._chunks())
         chunks, rest_bytes = divmod(self.size_bytes, CHUNK_BYTES)
         framing_bytes = chunks * len(f"{CHUNK_BYTES:x}\r\n\r\n") + (rest_bytes and len(f"{rest_bytes:x}\r\n\r\n"))

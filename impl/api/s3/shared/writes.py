@@ -6,8 +6,8 @@ from urllib.parse import quote
 
 from impl.access.condition_keys import REQUESTED_TAG
 from impl.access.names import action_on
-from impl.api.http.exchange import Response
-from impl.api.s3 import cached
+from impl.api.http.exchange import HeaderPairs, Response
+from impl.api.s3 import cached, versions
 from impl.api.s3.cached import shared_bucket
 from impl.api.s3.call import S3Call, http_time, xml_response
 from impl.api.s3.object import multipart, objects, posts
@@ -15,8 +15,10 @@ from impl.api.s3.shared.bodies import OutgoingBody
 from impl.api.s3.shared.forwarding import as_text, headers_of, passed_on, query_of, response_headers
 from impl.api.s3.wire import metadata, sse
 from impl.api.s3.wire.bodies import CheckedBody
+from impl.api.s3.wire.checksums import Algorithm, Checksum, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
+from impl.model import Head
 from impl.node.cache.misses import CHECKSUM_START, object_headers
 from impl.node.cache.shared import SharedBucket, WrittenObject
 from impl.origin.client import OriginResponse
@@ -27,7 +29,8 @@ from impl.s3_errors import InvalidArgument
 from impl.services.objects.spool import spooled
 
 _SOURCE: Final = "x-amz-copy-source"
-_OF_COPIES: Final = (_SOURCE, "x-amz-metadata-directive", "x-amz-tagging", "x-amz-checksum-algorithm")
+_ALGORITHM: Final = "x-amz-checksum-algorithm"
+_OF_COPIES: Final = (_SOURCE, "x-amz-metadata-directive", "x-amz-tagging", _ALGORITHM)
 
 
 async def put(call: S3Call) -> Response:
@@ -40,7 +43,7 @@ async def put(call: S3Call) -> Response:
 
 async def post(call: S3Call) -> Response:
     """PostObject."""
-    headers = {name: value for name, value in headers_of(call).items() if name != "x-amz-checksum-algorithm"}
+    headers = {name: value for name, value in headers_of(call).items() if name != _ALGORITHM}
     response = await _put(call, headers, call.body())
     about = tuple(pair for pair in response_headers(call, response.headers) if pair[0].startswith("x-amz-"))
     return posts.response(call, response.etag, about)
@@ -71,11 +74,13 @@ async def copy(call: S3Call) -> Response:
     content_type, attributes = objects.metadata_of_copy(call, named, content.head)
     headers = {name: value for name, value in _without_source(headers).items() if not name.startswith(cached.COPIED)}
     headers |= as_text(pair for pair in attributes if pair[0].startswith((*cached.COPIED, "x-amz-tagging")))
-    body = objects.reading(content, (0, content.head.size_bytes), None)
+    algorithm = algorithm_named(_ALGORITHM, call.headers[_ALGORITHM]) if _ALGORITHM in call.headers else None
+    body = objects.reading(content, (0, content.head.size_bytes), algorithm)
     body.check_size(objects.PUT_BYTES_MAX)
     response = await _put(call, headers | {"content-type": content_type}, body)
-    result = CopyObjectResult(call.buckets.clock.now_ms(), response.etag, None, None)
-    return xml_response(result, response_headers(call, response.headers))
+    checksum = _checksum_in(response)
+    result = CopyObjectResult(call.buckets.clock.now_ms(), response.etag, checksum.type if checksum else None, checksum)
+    return xml_response(result, _headers_of_copy(call, response, content.head))
 
 
 async def copy_part(call: S3Call) -> Response:
@@ -85,7 +90,10 @@ async def copy_part(call: S3Call) -> Response:
         return passed_on(call, await shared_bucket(call).call(request))
     _, content = await objects.source_of(call)
     response = await _put_part(call, _without_source(headers_of(call)), multipart.copied_range(call, content, None))
-    return xml_response(CopyPartResult(call.buckets.clock.now_ms(), response.etag, None))
+    return xml_response(
+        CopyPartResult(call.buckets.clock.now_ms(), response.etag, _checksum_in(response)),
+        _headers_of_copy(call, response, content.head),
+    )
 
 
 async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
@@ -158,6 +166,14 @@ async def _permitted_tags(call: S3Call, bucket: SharedBucket, source: CopySource
     if attributes := metadata.with_tags((), await cached.tags_of(bucket, source.key, version)):
         objects.check_may_copy_tags(call, source, attributes)
     return {"x-amz-tagging-directive": "REPLACE", "x-amz-tagging": ""} | dict(attributes)
+
+
+def _checksum_in(response: OriginResponse) -> Checksum | None:
+    return next((Checksum(each, value) for each in Algorithm if (value := response.headers.get(each.header))), None)
+
+
+def _headers_of_copy(call: S3Call, response: OriginResponse, source: Head) -> HeaderPairs:
+    return response_headers(call, response.headers) + versions.headers_of_source(source)
 
 
 def _without_source(headers: dict[str, str]) -> dict[str, str]:

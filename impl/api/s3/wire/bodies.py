@@ -71,6 +71,11 @@ class CheckedBody:
         self.checksums: tuple[Checksum, ...] = ()
 
     @property
+    def late_algorithm(self) -> Algorithm | None:
+        """That of `checksum`, if its value is not known before the body has been read."""
+        return self._algorithms[0] if self._algorithms and self.declared.checksum is None else None
+
+    @property
     def checksum(self) -> Checksum | None:
         """The first checksum: the declared one, if there is one."""
         return self.checksums[0] if self.checksums else None
