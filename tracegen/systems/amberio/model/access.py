@@ -93,6 +93,8 @@ def is_allowed(
         policy = None  # or it could lock its owner out
     if policy and principal.account != bucket.owner and blocks(bucket, "RestrictPublicBuckets") and is_public(policy):
         policy = {"Statement": [each for each in policy["Statement"] if each["Effect"] == "Deny"]}
+    if bucket.origin and version is not NEW_OBJECT:  # the cache does not know its tags
+        version = None
     existing = {EXISTING_TAG + name: value for name, value in (version.tags if version else {"": ""}).items()}
     return principal.may(
         action,

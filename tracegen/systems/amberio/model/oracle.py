@@ -30,6 +30,7 @@ class Prediction(NamedTuple):
     errors: Sequence[str]
     state: State | None = None
     document: object = None
+    otherwise: State | None = None
 
 
 class Observation(NamedTuple):
@@ -47,8 +48,8 @@ def predict(state: State, step: Step, attempt: str = "") -> Prediction:
     request = Request(state if rule.is_read else state.copy(), step, attempt)
     document = request.try_apply()
     if request.errors:
-        return Prediction(request.errors + request.optional_errors)
-    return Prediction(request.optional_errors, request.state, document)
+        return Prediction(request.errors + request.optional_errors, otherwise=request.otherwise)
+    return Prediction(request.optional_errors, request.state, document, request.otherwise)
 
 
 class Oracle:
@@ -85,7 +86,7 @@ class Oracle:
     def distinguishing_reads(self) -> Iterator[Step]:
         """Like `read_back`, but only the reads for which the states predict different responses."""
         for step in self.read_back():
-            first, *others = (predict(state, step)._replace(state=None) for state in self.states)
+            first, *others = (predict(state, step)._replace(state=None, otherwise=None) for state in self.states)
             if not others:
                 return
             if any(each != first for each in others):
@@ -110,7 +111,7 @@ class Oracle:
 
     def _after(self, state: State, step: Step, reply: Reply) -> State | None:
         """The state after a step with this response; None if it is impossible."""
-        errors, after, document = predict(state, step)
+        errors, after, document, otherwise = predict(state, step)
         if reply.error and any(reply.error in (error, error[:3]) for error in errors):
             return state
         if reply.error or after is None:
@@ -123,6 +124,8 @@ class Oracle:
                 after.learned = learned
                 return after
             text = f"response{differs}"
+        if otherwise is not None:
+            return self._after(otherwise, step, reply)
         self._mismatches.append(Mismatch(step, text))
         return None
 

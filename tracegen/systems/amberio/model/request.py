@@ -40,6 +40,8 @@ class Request:
         self.attempt = attempt
         self.errors: list[str] = []
         self.optional_errors: list[str] = []
+        self.otherwise: State | None = None
+        """A state that the cluster may have reached by itself, in which the request is tried if it does not fit."""
 
     def __getitem__(self, name: str) -> Any:
         return self.step.parameters.get(name)

@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple, Self
 from tracegen.systems.amberio.model.identities import AccessKey, Entity, Session, Tenant
 from tracegen.systems.amberio.model.lakehouse import Entry, FileUrl, Recipient, SharedTable
 from tracegen.systems.amberio.model.patterns import Learned
-from tracegen.systems.amberio.model.steps import Caller, Chosen, Document, Moment
+from tracegen.systems.amberio.model.steps import ROOT, Caller, Chosen, Document, Moment
 from tracegen.systems.amberio.model.volumes import BlockVolume
 
 NULL: Final = "null"
@@ -21,6 +21,8 @@ HISTORY_DAYS: Final = 3
 """The setting `log.retention_s`."""
 LOGGED: Final = ("photos", "ledger")
 """The setting `log.buckets` at the start."""
+LOCATIONS: Final = ("s3://cloud/", "s3://sites/no 7+é/")
+"""The origins that exist."""
 
 Grants = frozenset[tuple[str, str]]
 """An ACL: pairs of a canonical user id, a group's URI or `access.OWNER`, and a permission."""
@@ -112,6 +114,16 @@ class Upload(Mutable):
     parts: dict[int, Part] = field(default_factory=dict)
 
 
+class Attachment(NamedTuple):
+    """An origin in shared mode, at one of LOCATIONS. Without a stored `key`, nodes use that of their environment."""
+
+    id: Chosen
+    url: str
+    settings: Document
+    key: Chosen | None = None
+    pins: frozenset[str] = frozenset()
+
+
 @dataclass
 class Bucket(Mutable):
     """`objects` has the versions of each key, newest first. `settings` has documents by their subresource."""
@@ -130,6 +142,8 @@ class Bucket(Mutable):
     """Those of the keys whose last change was a write through the native API."""
     creation: Moment | None = None
     """When it was really created, if a backup has given it the date of another."""
+    origin: Attachment | None = None
+    """With one, its objects and uploads are in `State.cloud`."""
 
     @property
     def identity(self) -> Moment:
@@ -233,6 +247,14 @@ class State(Mutable):
     notified: dict[str, tuple[Document, ...]] = field(default_factory=dict)
     """The records that the webhook has got, for each key and subscription."""
     lake: Lakehouse = field(default_factory=Lakehouse)
+    cloud: dict[str, Bucket] = field(default_factory=lambda: {url: Bucket(url, ROOT, Moment(0)) for url in LOCATIONS})
+    outdated: dict[tuple[str, str], tuple[tuple[Version, ...], ...]] = field(default_factory=dict)
+    """By shared bucket and key: the earlier states of the object that the cache may still have, oldest first."""
+
+    @property
+    def own_buckets(self) -> Mapping[str, Bucket]:
+        """Those that are not shared."""
+        return {name: each for name, each in self.buckets.items() if not each.origin}
 
     @property
     def all_buckets(self) -> Mapping[str, Bucket]:

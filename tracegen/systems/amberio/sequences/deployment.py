@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from tracegen.core.cluster import ArchiveEntry, Cluster
+from tracegen.core.cluster import ArchiveEntry, Cluster, Response
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.state import State
@@ -67,6 +67,10 @@ class Deployment(ABC):
     @abstractmethod
     async def reseed_log(self) -> None:
         """Empty the log, and do what `amberio log reseed` does. All nodes are stopped."""
+
+    async def send_to_origin(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
+        """Send a request past the cluster, with the origin's key."""
+        raise NotImplementedError("only the simulator has the feature `origins`")
 
     def runs_tlc(self) -> bool:
         """Can its nodes check their own traces?"""

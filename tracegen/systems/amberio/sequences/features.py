@@ -143,6 +143,8 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "log_tier": Feature(0.4, LOG, is_configured=True, needs=("archive",), shape=DURABLE),
     "log_follower": Feature(0.4, {"log": {"followers": ["n3"]}}, is_configured=True, needs=("log_tier",), nodes_min=3),
     "archive_faults": Feature(needs=("archive",), excludes=("directory_archive",)),
+    "origins": Feature(0.25),
+    "small_cache": Feature(0.4, {"cache": {"size_bytes": 300_000}}, is_configured=True, needs=("origins",)),
     "backups": Feature(),
     # a rebuild loses the catalog, and would leave a bucket whose objects the model does not have
     "rebuilds": Feature(0.8, needs=("archive", "backups"), excludes=("tables",), shape=DURABLE),

@@ -25,6 +25,7 @@ for _module in pkgutil.iter_modules(draws.__path__):
 ATOMIC: Final = (
     re.compile("(s3|grpc|native):(Put|Get|Head|Delete)(Object|Blob)(Stream|Tagging|Acl|Retention|LegalHold)?"),
     re.compile("s3:((Put|Get|Delete)(Bucket(Versioning|Tagging|Cors|Encryption)|ObjectLockConfiguration)|.*Resource)"),
+    re.compile("shared:(Put|Get|Head|Delete)Object"),
     re.compile("iceberg:(AppendRows|CommitTransaction|LoadTable)"),
 )
 """Sets of operations that are linearizable among each other: each takes effect in one register or transaction."""
@@ -118,7 +119,7 @@ class Generator:
             return Step(len(self.used) + 1, ROOT, operation, **arguments)
         if api == "admin":
             draw.account = ROOT
-        if api == "s3" and "via" not in arguments:
+        if api in ("s3", "shared") and "via" not in arguments:
             arguments |= _of_any_s3_request(draw, name)
         if not is_read(name) and draw.uses("retries", 0.25):
             arguments["is_repeated"] = True

@@ -1,6 +1,7 @@
 """A `Deployment` in the simulator. Its nodes read the same configuration as real ones, and check all access."""
 
 import asyncio
+import random
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -20,6 +21,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.node_config import NO_SECTIONS, NodeSite, disks_below, node_config
 from tracegen.systems.amberio.scripting import expect, send_once
+from tracegen.systems.amberio.sequences import simulated_cloud
 from tracegen.systems.amberio.sequences.clients.internal import send_proved
 from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Sections, Setup, merged
@@ -46,6 +48,8 @@ class SimDeployment(Deployment):
     def __init__(self, setup: Setup, sim: Simulation, run_paths: RunPaths) -> None:
         self.setup = setup
         self._run_paths = run_paths
+        # before the cluster, as the last one that is made times the loop's work
+        self._cloud = _cloud(setup.seed, sim, run_paths) if "origins" in setup.features else None
         settings = self._settings(setup.sections)
         cluster = SimCluster(
             setup.shape, run_paths, sim.loop, str(setup.seed), archive=setup.archive, settings=settings
@@ -65,12 +69,23 @@ class SimDeployment(Deployment):
             node.is_guarded = True
             node.client_ip = "127.0.0.1"
             node.access_keys = Credentials(map(_credential, ACCESS_KEYS))
+        if self._cloud:
+            self._cloud.connect(cluster, random.Random(f"{setup.seed}/cloud"))
 
     def now_s(self) -> float:
         return self.cluster.now_ms() / 1000 + self._skew_s
 
     def set_clock(self, node: str, ahead_s: int = 0) -> None:
         self.cluster.set_skew_ms(node, (self._skew_s + ahead_s) * 1000)
+
+    def pass_days(self, days: int) -> None:
+        super().pass_days(days)
+        if self._cloud:
+            self._cloud.cluster.set_skew_ms(simulated_cloud.NODE, self._skew_s * 1000)
+
+    async def send_to_origin(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
+        assert self._cloud is not None
+        return await self._cloud.send(method, target, headers, body)
 
     async def follower_headers(self) -> Mapping[str, str]:
         has_follower = "log_follower" in self.setup.features
@@ -155,6 +170,12 @@ class SimDeployment(Deployment):
         of_archive = archive.sections(place) if archive.is_there else NO_SECTIONS
         config = node_config(sites[0], sites, shape, SECRET, routes={}, archive=of_archive)
         return settings_of(merged(config, {"trace": {"enabled": shape.nodes > 1}}, sections), {}, "the sequence")
+
+
+def _cloud(seed: int, sim: Simulation, run_paths: RunPaths) -> simulated_cloud.SimCloud:
+    deployment = SimDeployment(Setup(seed), sim, RunPaths(run_paths.root / "cloud"))
+    deployment.configure(simulated_cloud.NODE, simulated_cloud.SECTIONS)
+    return simulated_cloud.SimCloud(deployment.cluster)
 
 
 async def _backlog(server: Server) -> int | None:

@@ -205,6 +205,8 @@ class SimCluster:
         }
         for name, transport in self.transports.items():
             self._nodes[name].open_transport = transport.open
+        self.passed_on: set[bytes] = set()
+        """The bodies that an origin outside `origin` has stored. They need be on no disk."""
         self.glitching = Glitching(loop, self._nodes)
         self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
         self._quiescence = Quiescence(tuple(self._nodes.values()), shape, archive)
@@ -573,7 +575,8 @@ class SimConnection:
             is_encrypted = any(field.startswith(b"x-amz-server-side-encryption") for field in response.headers)
             if target.startswith(BLOBS):  # the native API shows encryption only by an MD5 as ETag
                 is_encrypted = hashlib.md5(body).hexdigest().encode() in response.headers.get(b"etag", b"")
-            if not (b"x-amberio-seq" in response.headers or node.settings.log.decides(_path_in(target))):
+            is_logged = b"x-amberio-seq" in response.headers or node.settings.log.decides(_path_in(target))
+            if not is_logged and body not in cluster.passed_on:
                 cluster.acknowledged(target, body, is_encrypted=is_encrypted)
         latency_s = cluster.client_latency_s()
         if response == "late" or cluster.loop.time() + latency_s > end_s:

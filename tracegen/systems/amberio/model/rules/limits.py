@@ -124,6 +124,6 @@ def check_one_node(request: Request) -> None:
 def read_back(state: State) -> Iterator[Step]:
     """All quotas and rate limits."""
     if "quotas" in state.features:
-        yield from (read("admin:GetBucketUsage", bucket=name, fresh=True) for name in state.buckets)
+        yield from (read("admin:GetBucketUsage", bucket=name, fresh=True) for name in state.own_buckets)
     if "rate_limits" in state.features:
         yield read("admin:ListRateLimits")

@@ -62,7 +62,7 @@ def upload_fields(bucket: Bucket, upload: Upload) -> Document:
     """What the lists of uploads and of parts say about an upload."""
     return {
         "Key": upload.key,
-        "Initiator": owner_document(upload.initiator),
+        "Initiator": owner_document(upload.initiator or bucket.owner),
         "Owner": owner_document(upload.version.owner or bucket.owner),
         "StorageClass": upload.version.storage_class,
         **algorithm_fields(upload.version),
@@ -120,6 +120,6 @@ def read_lists(bucket: Bucket) -> Iterator[Step]:
 
 def read_back(state: State) -> Iterator[Step]:
     """The lists of all buckets."""
-    for bucket in state.buckets.values():
+    for bucket in state.own_buckets.values():
         yield from read_lists(bucket)
         yield read("s3:ListObjectsV2", Bucket=bucket.name, EncodingType="url")

@@ -22,7 +22,7 @@ FEATURE_OF: Final = {
     "Recode": "erasure",
     "Drain": "administration",
 }
-NOT_ON_DISKS: Final = ("day", "learned", "disk_backup", "codes", "are_targets_up")
+NOT_ON_DISKS: Final = ("day", "learned", "disk_backup", "codes", "are_targets_up", "cloud")
 """The parts of the state that a restore does not take back."""
 
 

@@ -26,6 +26,7 @@ _OUTSIDE_THE_DISKS: Final = (
     "sessions",
     "notified",
     "are_targets_up",
+    "cloud",
 )
 """The fields of `State` that a rebuild leaves as they are."""
 
@@ -66,6 +67,8 @@ def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> s
     if found is None:
         state.buckets[saved.name] = replace(wanted, objects={}, uploads={}, creation=request.now())
         return "created"
+    if found.origin != saved.origin:
+        return "different"
     if _configuration(found) == _configuration(saved):
         return "same"
     if _is_closed(found):

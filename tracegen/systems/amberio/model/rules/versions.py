@@ -120,7 +120,7 @@ def _owner(request: Request, bucket: Bucket) -> str:
     is_kept = ownership == "ObjectWriter" or (
         ownership == "BucketOwnerPreferred" and request["ACL"] != "bucket-owner-full-control"
     )
-    return writer if is_kept and writer not in (bucket.owner, ANONYMOUS) else ""
+    return writer if is_kept and not bucket.origin and writer not in (bucket.owner, ANONYMOUS) else ""
 
 
 def _encryption(request: Request, bucket: Bucket) -> Document:

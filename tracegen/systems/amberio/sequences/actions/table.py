@@ -1,9 +1,11 @@
 """All operator actions, and the checks that follow each."""
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from tracegen.systems.amberio.model.rules.operator import steps_of_late_attempt, steps_of_recreation
+from tracegen.systems.amberio.model.rules.origins import SHORT_TTL_S
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.actions import (
     bucket_rules,
@@ -18,6 +20,7 @@ from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_archive,
+    "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
     "PutDuringOutage": recovery.put_during_outage,
     "Rebuild": recovery.rebuild,
     "SetLoggedBuckets": recovery.set_logged_buckets,

@@ -12,20 +12,26 @@ from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
 
 ENDPOINTS: Final = {each.name: each for section in SECTIONS for each in endpoints_of(section)}
+_JOBS: Final = ("WarmCache", "FlushOrigin")
 
 
 async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
-    """See `Client`. A response with `next_after` is the sum of all its pages."""
+    """See `Client`. A response with `next_after` is the sum of all its pages, and that of a job of all its steps."""
+    position = "cursor" if name in _JOBS else "after"
     whole: dict[str, Any] = {}
     for _ in range(PAGES_MAX):
         reply = await _request(sender, name, dict(parameters))
-        if not isinstance(page := reply.document, dict) or "next_after" not in page:
+        if not isinstance(page := reply.document, dict) or f"next_{position}" not in page:
             return reply
-        parameters["after"] = page.pop("next_after")
-        whole = {field: whole[field] + each if field in whole else each for field, each in page.items()}
-        if parameters["after"] is None:
+        parameters[position] = page.pop(f"next_{position}")
+        whole = {field: _sum(whole[field], each) if field in whole else each for field, each in page.items()}
+        if parameters[position] is None:
             return Reply(whole)
     return Reply(error=f"more than {PAGES_MAX} pages")
+
+
+def _sum(one: Any, other: Any) -> Any:
+    return one | other if isinstance(one, dict) else one + other
 
 
 async def _request(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:

@@ -20,6 +20,8 @@ from tracegen.systems.amberio.sequences.clients.sender import Client
 
 CLIENTS: Final[Mapping[str, Client]] = {
     "s3": s3.call,
+    "shared": s3.call,
+    "cloud": tiers.call_origin,
     "late": s3.call_late,
     "past": tiers.call_past,
     "archive": tiers.call_archive,

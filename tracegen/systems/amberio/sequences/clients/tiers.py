@@ -1,4 +1,4 @@
-"""The clients of the archive's routes, and of S3 at a sequence number of the log."""
+"""The clients of the archive's routes, of S3 at a sequence number of the log, and of an origin."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -35,6 +35,18 @@ async def call_archive(sender: Sender, name: str, parameters: dict[str, Any]) ->
 async def call_past(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
     """See `Client`."""
     return await s3.call(_SenderAt(**vars(sender), seq=str(parameters.pop("at"))), name, parameters)
+
+
+async def call_origin(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`. Bucket is the URL of a location."""
+    bucket, _, prefix = parameters["Bucket"].removeprefix("s3://").partition("/")
+    named = {"Bucket": bucket, "Key": prefix + parameters["Key"]}
+    return await s3.call(_OriginSender(**vars(sender) | {"key": None}), name, parameters | named)
+
+
+class _OriginSender(Sender):
+    async def send_unsigned(self, method: str, target: str, headers: Mapping[str, str], body: bytes = b"") -> Response:
+        return await self.deployment.send_to_origin(method, target, headers, body)
 
 
 @dataclass(kw_only=True)

@@ -52,7 +52,7 @@ class Draw:
     def __init__(
         self, rng: random.Random, state: State, rival: Step | None = None, recent: Document | None = None
     ) -> None:
-        self._rival = rival.parameters if rival else {}
+        self.rival = rival.parameters if rival else {}
         self.rng = rng
         self.state = state
         self.account = ACCOUNTS[self.maybe(0.25)]
@@ -83,7 +83,7 @@ class Draw:
 
     def needs(self, is_there: object, operation: str) -> None:
         """Unless something is there, mostly have this operation create it first."""
-        if not is_there and not self._rival and self.maybe(0.93):
+        if not is_there and not self.rival and self.maybe(0.93):
             raise Prerequisite(operation)
 
     def uses(self, feature: str, share: float = 0.3) -> bool:
@@ -95,15 +95,15 @@ class Draw:
 
     def bucket(self) -> Bucket:
         """A bucket, whose owner becomes the usual caller. One that does not exist is empty."""
-        name = self._rival.get("Bucket") or self.existing(self.state.buckets, *BUCKETS, share=0.97)
+        name = self.rival.get("Bucket") or self.existing(self.state.own_buckets, *BUCKETS, share=0.97)
         bucket = self.state.buckets.get(name) or Bucket(name, self.account, Moment(0))
         self.account = bucket.owner
         return bucket
 
     def key(self, bucket: Bucket, share: float = 0.9) -> str:
         """With this probability, a key that has versions."""
-        if "Key" in self._rival:
-            return str(self._rival["Key"])
+        if "Key" in self.rival:
+            return str(self.rival["Key"])
         if self._recent.get("Key") in KEYS + AWKWARD_KEYS and self.maybe(0.8):
             return str(self._recent["Key"])
         if bucket.objects and self.maybe(share):

@@ -98,7 +98,8 @@ def read_options(draw: Draw, version: Version) -> dict[str, Any]:
     return drawn
 
 
-def _source(draw: Draw) -> tuple[dict[str, Any], Version]:
+def copy_source(draw: Draw) -> tuple[dict[str, Any], Version]:
+    """The parameters that name the source of a copy, and that version."""
     named, version = draw.version()
     options = {f"CopySource{name}": value for name, value in read_options(draw, version).items()}
     return {"CopySource": named, "ExpectedSourceBucketOwner": draw.sometimes(*ACCOUNTS, share=0.05), **options}, version
@@ -123,7 +124,7 @@ def put_object(draw: Draw) -> Document:
 
 @draws("s3:CopyObject", weight=8, feature="copies")
 def copy_object(draw: Draw) -> Document:
-    drawn = _source(draw)[0] | properties(draw, bucket := draw.bucket())
+    drawn = copy_source(draw)[0] | properties(draw, bucket := draw.bucket())
     drawn["MetadataDirective"] = draw.pick(None, "COPY", "REPLACE")
     drawn["TaggingDirective"] = "REPLACE" if "Tagging" in drawn else draw.sometimes("COPY", "REPLACE")
     return {**drawn, **write_conditions(draw, bucket.current(drawn["Key"]))}
@@ -258,7 +259,7 @@ def upload_part(draw: Draw) -> Document:
 
 @draws("s3:UploadPartCopy", weight=4, feature="uploads")
 def upload_part_copy(draw: Draw) -> Document:
-    source, version = _source(draw)
+    source, version = copy_source(draw)
     return {
         **source,
         **_part(draw)[0],

@@ -64,7 +64,7 @@ draws("operator:SetLoggedBuckets", weight=0.5, feature="log_tier")(lambda draw: 
 
 def _of_log(draw: Draw, state: State) -> Draw:
     """Mostly draws from the logged buckets of this state."""
-    buckets = {name: each for name, each in state.buckets.items() if state.is_logged(name) or draw.maybe(0.1)}
+    buckets = {name: each for name, each in state.own_buckets.items() if state.is_logged(name) or draw.maybe(0.1)}
     return Draw(draw.rng, replace(state, buckets=buckets))
 
 

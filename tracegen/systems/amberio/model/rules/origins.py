@@ -1,0 +1,155 @@
+"""The admin API for origins in shared mode, and for their cache (docs/operate/cache.md)."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Satisfying
+from tracegen.systems.amberio.model.principals import authorize_admin, principal_of
+from tracegen.systems.amberio.model.request import INVALID, Request, read, rule
+from tracegen.systems.amberio.model.rules.limits import administered_bucket
+from tracegen.systems.amberio.model.state import REGION, Attachment, Bucket, State
+from tracegen.systems.amberio.model.steps import Document, Step
+
+CONFLICT: Final = "409 AttachmentConflict"
+SHORT_TTL_S: Final = 3
+ORIGIN_KEY: Final = {"access_key_id": "cloud", "secret_access_key": "secret-of-cloud"}
+_DEFAULTS: Final = {
+    "ttl_s": 60,
+    "is_read_only": False,
+    "serves_stale": False,
+    "upload_bytes_per_s": 0,
+    "download_bytes_per_s": 0,
+}
+_OF_ONE_WRITER: Final = ("object-lock", "encryption", "lifecycle", "notification", "replication", "quota")
+
+
+@rule("admin:AttachOrigin")
+def attach(request: Request) -> Document:
+    authorize_admin(request)
+    state, name = request.state, request["bucket"]
+    if name in state.buckets and "archive" in state.features:  # which may still have objects that were deleted
+        request.may_fail(CONFLICT)
+    bucket = state.buckets.setdefault(name, Bucket(name, principal_of(request).account, request.now()))
+    request.check(not bucket.origin and not bucket.objects, CONFLICT)
+    check_may_be_shared(request, bucket)
+    bucket.origin = _edited(request, Attachment(request.chosen("OriginId"), "", _DEFAULTS))
+    bucket.uploads.clear()
+    return _shown(name, bucket.origin)
+
+
+@rule("admin:ChangeOrigin")
+def change(request: Request) -> Document:
+    bucket, before = _attached(request)
+    bucket.origin = _edited(request, before)
+    return _shown(bucket.name, bucket.origin)
+
+
+@rule("admin:DetachOrigin")
+def detach(request: Request) -> Document:
+    _attached(request)[0].origin = None
+    _forget(request.state, request["bucket"])
+    return request.given("bucket")
+
+
+@rule("admin:ListOrigins")
+def list_origins(request: Request) -> list[Document]:
+    authorize_admin(request)
+    return [_shown(name, each.origin) for name, each in sorted(request.state.buckets.items()) if each.origin]
+
+
+@rule("admin:GetCacheStatus")
+def status(request: Request) -> object:
+    bucket, origin = _attached(request)
+    ratio = Satisfying("a ratio", lambda found: 0 <= (found or 0) <= 1)
+    figures = {"hit_ratio": ratio, "byte_hit_ratio": ratio, "pinned_bytes": ANY if origin.pins else 0}
+    return Including({**_shown(bucket.name, origin), **figures})
+
+
+@rule("admin:PinCache")
+def pin(request: Request) -> object:
+    (bucket, origin), named = _attached(request), {request["prefix"] or ""}
+    bucket.origin = origin._replace(pins=origin.pins - named if request["is_pinned"] is False else origin.pins | named)
+    return status(request)
+
+
+@rule("admin:WarmCache")
+def warm(request: Request) -> Document:
+    """Objects under SSE-C are skipped. The response is the sum of all steps."""
+    objects = request.state.cloud[_attached(request)[1].url].objects
+    found = {key: own[0] for key, own in objects.items() if key.startswith(request["prefix"] or "")}
+    skipped = {key: ANY for key, version in found.items() if "SSECustomerKeyMD5" in version.encryption}
+    sizes = [len(version.body) for key, version in found.items() if key not in skipped]
+    return {"objects": len(sizes), "size_bytes": sum(sizes), "skipped": skipped}
+
+
+@rule("admin:InvalidateCache", "admin:EvictCache")
+def drop(request: Request) -> Document:
+    bucket, origin = _attached(request)
+    _forget(request.state, bucket.name, request["prefix"] or "", *origin.pins if "Evict" in request.step.name else ())
+    return {"size_bytes": ANY, "silent": ANY if request.state.nodes[1:] else None}
+
+
+@rule("admin:FlushOrigin")
+def flush(request: Request) -> Document:
+    """A shared bucket has nothing that its origin lacks."""
+    _attached(request)
+    return {"objects": 0, "size_bytes": 0}
+
+
+@rule("operator:AwaitTtl")
+def await_ttl(request: Request) -> None:
+    """SHORT_TTL_S pass."""
+    origins = {name: each.origin for name, each in request.state.buckets.items() if each.origin}
+    for name, origin in request.require(origins, "no bucket has an origin").items():
+        if origin.settings["ttl_s"] <= SHORT_TTL_S:
+            _forget(request.state, name)
+
+
+def check_may_be_shared(request: Request, bucket: Bucket, error: str = CONFLICT) -> None:
+    """A shared bucket has no feature that would miss what others write."""
+    request.check(not bucket.versioning and not any(map(bucket.settings.get, _OF_ONE_WRITER)), error)
+
+
+def _attached(request: Request) -> tuple[Bucket, Attachment]:
+    authorize_admin(request)
+    bucket = administered_bucket(request)
+    return bucket, request.require(bucket.origin, CONFLICT)
+
+
+def _edited(request: Request, origin: Attachment) -> Attachment:
+    if request["url"] not in (None, origin.url):
+        origin = origin._replace(id=request.chosen("OriginId"), url=request["url"])
+        _forget(request.state, request["bucket"])
+    request.require(origin.url in request.state.cloud and request.given(*ORIGIN_KEY) in ({}, ORIGIN_KEY), INVALID)
+    if request["access_key_id"] or request["credentials"]:
+        origin = origin._replace(key=request["access_key_id"] and request.chosen("KeyName"))
+    return origin._replace(settings={**origin.settings, **request.given(*_DEFAULTS)})
+
+
+def _forget(state: State, bucket: str, prefix: str = "", *pins: str) -> None:
+    for name, key in state.outdated:
+        if name == bucket and key.startswith(prefix) and not key.startswith(pins):
+            state.outdated[name, key] = ()
+
+
+def _shown(name: str, origin: Attachment) -> Document:
+    """Without the secret. Settings that have their defaults may be left out."""
+    bucket, _, prefix = origin.url.removeprefix("s3://").partition("/")
+    stored = {"access_key_id": ORIGIN_KEY["access_key_id"], "name": origin.key}
+    fields = {
+        "id": origin.id,
+        "location": {"bucket": bucket, "prefix": prefix, "region": OneOf((None, REGION))},
+        "credentials": stored if origin.key else OneOf((None, "environment")),
+        "pins": sorted(origin.pins),
+        "attached_ms": ANY,
+        **{
+            each: OneOf((None, value)) if value == _DEFAULTS[each] else value for each, value in origin.settings.items()
+        },
+    }
+    return {"bucket": name, "origin": fields}
+
+
+def read_back(state: State) -> Iterator[Step]:
+    """All attachments."""
+    if "origins" in state.features:
+        yield read("admin:ListOrigins")

@@ -1,0 +1,162 @@
+"""The objects of shared buckets (docs/operate/cache.md).
+
+`shared:X` is S3's operation X through the cluster. Its rule is that of `s3:X`, on the origin's objects. `cloud:X` is
+the same from somebody else, directly at the origin; its Bucket is one of LOCATIONS.
+
+What others replace becomes `outdated`. A cached read is predicted by the oldest such state of its key. If the response
+does not fit, that state is gone for good, and the next one is tried. So no read is older than an earlier one.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any, Final
+
+from tracegen.systems.amberio.model import access
+from tracegen.systems.amberio.model.patterns import ANY, OneOf
+from tracegen.systems.amberio.model.principals import DENIED
+from tracegen.systems.amberio.model.request import INVALID, Request, is_read, read, rule
+from tracegen.systems.amberio.model.rules.objects import customer_key
+from tracegen.systems.amberio.model.rules.origins import check_may_be_shared
+from tracegen.systems.amberio.model.state import Attachment, Bucket, State
+from tracegen.systems.amberio.model.steps import ROOT, Document, Step
+
+NO_CACHE: Final = {"cache-control": "no-cache"}
+_BAD_STATE: Final = "409 InvalidBucketState"
+
+
+def with_origins(state: State) -> State:
+    """A view in which each shared bucket has the objects and uploads of its origin. Changes of these go through."""
+    views = {name: (each, state.cloud[each.origin.url]) for name, each in state.buckets.items() if each.origin}
+    shared = {name: replace(each, objects=at.objects, uploads=at.uploads) for name, (each, at) in views.items()}
+    return replace(state, buckets=state.buckets | shared)
+
+
+def is_offered(key: str) -> bool:
+    """An origin might resolve the segments `.` and `..`."""
+    return {".", ".."}.isdisjoint(key.split("/"))
+
+
+@rule("cloud:PutObject", "cloud:DeleteObject", "cloud:PutObjectTagging", "cloud:GetObject", "cloud:GetObjectTagging")
+def at_origin(request: Request) -> Any:
+    request.step = Step(request.step.number, ROOT, request.step.operation, **request.step.arguments)
+    with _outdating(request.state, request["Bucket"]):
+        return _by_s3(request, State(frozenset(), (), day=request.state.day, buckets=request.state.cloud))
+
+
+@rule("shared:GetObject", "shared:HeadObject")
+def get_object(request: Request) -> Document:
+    origin, view, path = _origin(request), with_origins(request.state), (request["Bucket"], request["Key"])
+    outdated = () if request.given("PartNumber", "SSECustomerKey") else request.state.outdated.get(path, ())
+    if outdated and (request["Extra"] == NO_CACHE or not origin.settings["ttl_s"]):
+        request.state = replace(request.state, outdated=request.state.outdated | {path: ()})
+    elif outdated:
+        view.buckets[request["Bucket"]].objects = {request["Key"]: outdated[0]}
+        request.otherwise = replace(request.state, outdated=request.state.outdated | {path: outdated[1:]})
+    response = {**_by_s3(request, view), "LastModified": ANY}
+    optional = [name for name in response if name.startswith("Checksum") and request.step.name == "GetObject"]
+    return response | {name: OneOf((response[name], None)) for name in optional}
+
+
+@rule("shared:ListObjects", "shared:ListObjectsV2")
+def list_objects(request: Request) -> Any:
+    """No read contradicts the ETags that a list has shown."""
+    page, outdated = passed_on(request), dict(request.state.outdated)
+    for entry in page["Contents"]:
+        if (path := (request["Bucket"], entry["Key"])) in outdated:
+            outdated[path] = tuple(each for each in outdated[path] if each and each[0].etag == entry["ETag"])
+    request.state = replace(request.state, outdated=outdated)
+    return page
+
+
+@rule("shared:GetObjectTagging", "shared:GetObjectAttributes", "shared:ListObjectVersions")
+@rule("shared:UploadPart", "shared:AbortMultipartUpload", "shared:ListParts", "shared:ListMultipartUploads")
+def passed_on(request: Request) -> Any:
+    _origin(request)
+    return _by_s3(request, with_origins(request.state))
+
+
+@rule("shared:CreateMultipartUpload")
+def create_upload(request: Request) -> Any:
+    response = passed_on(request)
+    upload = request.state.cloud[_origin(request).url].uploads[response["UploadId"]]
+    upload.initiator, upload.condition_keys = "", {}
+    return response
+
+
+@rule("shared:PutObject", "shared:PostObject", "shared:CompleteMultipartUpload", "shared:DeleteObject")
+@rule("shared:DeleteObjects", "shared:PutObjectTagging", "shared:DeleteObjectTagging")
+def write(request: Request) -> Any:
+    with _outdating(request.state, _origin(request).url, request["Bucket"]):
+        return passed_on(request)
+
+
+@rule("shared:CopyObject", "shared:UploadPartCopy")
+def copy(request: Request) -> Any:
+    """The source is in the same bucket, or in one without an origin. Then a node sends its bytes and headers."""
+    source, view = request["CopySource"], with_origins(request.state)
+    if source["Bucket"] == request["Bucket"]:
+        request.check(is_offered(source["Key"]), INVALID)
+        return write(request)
+    if found := view.buckets.get(source["Bucket"]):
+        plain = tuple(replace(each, checksum=None) for each in found.objects.get(source["Key"], ()))
+        view.buckets[found.name] = replace(found, objects={source["Key"]: plain})
+    with _outdating(request.state, _origin(request).url, request["Bucket"]):
+        response = _by_s3(request, view)
+    return {name: each | {"LastModified": ANY} if name.endswith("Result") else each for name, each in response.items()}
+
+
+@rule("shared:PutBucketPolicy", "shared:PutBucketVersioning", "shared:PutBucketEncryption", "shared:DeleteBucket")
+def configure(request: Request) -> None:
+    bucket = access.bucket_of(request)
+    _by_s3(request, request.state)
+    if bucket.origin:
+        request.check(bucket.name in request.state.buckets, _BAD_STATE)
+        check_may_be_shared(request, bucket, _BAD_STATE)
+
+
+def _origin(request: Request) -> Attachment:
+    """The origin of the request's bucket, if it offers what the request asks for."""
+    origin = request.require(access.bucket_of(request).origin, "the bucket is not shared")
+    request.check(is_offered(request["Key"] or (request["Prefix"] or "").rpartition("/")[0]), INVALID)
+    request.check(is_read(request.step.name) or not origin.settings["is_read_only"], DENIED)
+    has_acl = request.given(*access.GRANT_HEADERS) or access.CANNED.get(request["ACL"])
+    request.check(not has_acl, "400 AccessControlListNotSupported")
+    request.check(request["IfMatchSize"] is None, "501 NotImplemented")
+    return origin
+
+
+def _by_s3(request: Request, view: State) -> Any:
+    inner = request.inner(f"s3:{request.step.name}", **request.step.arguments)
+    inner.state = view
+    return inner.apply()
+
+
+@contextmanager
+def _outdating(state: State, url: str, writer: str = "") -> Iterator[None]:
+    """What changes at an origin in this context is seen at once only through the bucket `writer`."""
+    before = dict(after := state.cloud[url].objects)
+    yield
+    for key in (key for key in before | after if before.get(key) is not after.get(key)):
+        for name in (name for name, each in state.buckets.items() if each.origin and each.origin.url == url):
+            earlier = (*state.outdated.get((name, key), ()), before.get(key, ()))
+            state.outdated[name, key] = () if name == writer else earlier
+
+
+def _read_object(api: str, bucket: Bucket, key: str) -> Step:
+    needed = customer_key(version) if (version := bucket.current(key)) else None
+    return read(f"{api}:GetObject", Bucket=bucket.name, Key=key, SSECustomerKey=needed)
+
+
+def read_back(state: State) -> Iterator[Step]:
+    """All objects at the origins, and through each shared bucket. Lists come last, as they invalidate entries."""
+    for bucket in state.cloud.values():
+        for key, (version,) in bucket.objects.items():
+            yield _read_object("cloud", bucket, key)
+            if version.tags:
+                yield read("cloud:GetObjectTagging", Bucket=bucket.name, Key=key)
+    for bucket in (each for each in with_origins(state).buckets.values() if each.origin):
+        for key in sorted({*bucket.objects, *(key for name, key in state.outdated if name == bucket.name)}):
+            yield _read_object("shared", bucket, key)
+        yield read("shared:ListObjectsV2", Bucket=bucket.name, EncodingType="url")
+        yield read("shared:ListMultipartUploads", Bucket=bucket.name, EncodingType="url")

@@ -1,0 +1,112 @@
+"""Origins, and the objects of shared buckets. These take what they can of S3's draws."""
+
+from dataclasses import replace
+from functools import partial
+from itertools import repeat
+from typing import Any, Final
+
+from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY, SHORT_TTL_S
+from tracegen.systems.amberio.model.rules.shared import NO_CACHE, is_offered, with_origins
+from tracegen.systems.amberio.model.state import LOCATIONS, Bucket
+from tracegen.systems.amberio.model.steps import ACCOUNTS, Document
+from tracegen.systems.amberio.sequences.draws import objects
+from tracegen.systems.amberio.sequences.draws.draw import DRAWS, Draw, Prerequisite, draws
+
+NAMES: Final = ("edge-1", "edge-2", "edge-3")
+"""No other draw names them while they are shared."""
+_WEIGHTS: Final = {
+    "GetObject": 20,
+    "PutObject": 8,
+    **dict.fromkeys(("HeadObject", "DeleteObject", "CopyObject"), 3),
+    **dict.fromkeys(("PostObject", "DeleteObjects", "PutObjectTagging", "PutBucketPolicy"), 1),
+    **dict.fromkeys(("ListObjects", "ListObjectsV2", "UploadPart", "UploadPartCopy", "CompleteMultipartUpload"), 1),
+    **dict.fromkeys(("GetObjectTagging", "DeleteObjectTagging", "GetObjectAttributes", "ListObjectVersions"), 0.5),
+    **dict.fromkeys(("CreateMultipartUpload", "AbortMultipartUpload", "ListParts", "ListMultipartUploads"), 0.4),
+    **dict.fromkeys(("PutBucketVersioning", "PutBucketEncryption", "DeleteBucket"), 0.3),
+}
+
+
+def _settings(draw: Draw) -> dict[str, Any]:
+    return {
+        "ttl_s": draw.sometimes(0, SHORT_TTL_S, SHORT_TTL_S, 3600, share=0.7),
+        "is_read_only": draw.sometimes(True, False, False, False, share=0.5),
+        "serves_stale": draw.sometimes(True, False),
+        "upload_bytes_per_s": draw.sometimes(0, 10**6),
+        "download_bytes_per_s": draw.sometimes(0, 10**6),
+        **draw.pick({}, {"credentials": "environment"}, *4 * [ORIGIN_KEY], ORIGIN_KEY | {"secret_access_key": "wrong"}),
+    }
+
+
+@draws("admin:AttachOrigin", weight=0.7, feature="origins")
+def attach(draw: Draw) -> Document:
+    name = draw.existing(NAMES, f"edge-{len(draw.state.buckets)}")  # detached buckets may have got objects
+    return {"bucket": name, "url": draw.existing(LOCATIONS, "s3://absent/", "cloud"), **_settings(draw)}
+
+
+@draws("admin:DetachOrigin", "admin:FlushOrigin", "admin:GetCacheStatus", weight=0.4, feature="origins")
+def any_attached(draw: Draw) -> dict[str, Any]:
+    return {"bucket": draw.existing([_shared_bucket(draw).name], *NAMES)}
+
+
+@draws("admin:ChangeOrigin", weight=1.5, feature="origins")
+def change(draw: Draw) -> Document:
+    return any_attached(draw) | _settings(draw) | {"url": draw.sometimes(*LOCATIONS, "s3://absent/")}
+
+
+@draws("admin:WarmCache", "admin:EvictCache", "admin:InvalidateCache", weight=1.5, feature="origins")
+def any_prefix(draw: Draw) -> dict[str, Any]:
+    return any_attached(draw) | {"prefix": draw.sometimes("a", "a/", "b", share=0.6)}
+
+
+draws("admin:PinCache", feature="origins")(lambda draw: any_prefix(draw) | {"is_pinned": draw.sometimes(False)})
+draws("admin:ListOrigins", "operator:AwaitTtl", weight=0.7, feature="origins")(lambda draw: {})
+
+
+def _shared_bucket(draw: Draw) -> Bucket:
+    """With its origin's objects. The first gets most steps, so that they meet what it has cached."""
+    shared = [each for each in with_origins(draw.state).buckets.values() if each.origin]
+    if not shared:
+        raise Prerequisite("admin:AttachOrigin")
+    rivals = [each for each in shared if each.name == draw.rival.get("Bucket")]
+    return draw.pick(*rivals or (*2 * shared[:1], *shared))
+
+
+def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
+    """S3's draw in this bucket. The origin has no versions, and the cache knows no exact dates."""
+    state, draw.state = draw.state, replace(draw.state, buckets={bucket.name: replace(bucket, origin=None)})
+    try:
+        drawn = next(
+            each for each in map(DRAWS[f"s3:{name}"].parameters, repeat(draw)) if each["Bucket"] == bucket.name
+        )
+    except Prerequisite as first:
+        raise Prerequisite(str(first).replace("s3:", "shared:")) from None
+    finally:
+        draw.state = state
+    return {field: value for field, value in drawn.items() if not field.endswith(("VersionId", "Since"))}
+
+
+def _through_cache(name: str, draw: Draw) -> Document:
+    bucket = _shared_bucket(draw)
+    drawn = _of_s3(draw, name, bucket)
+    if name in ("GetObject", "HeadObject"):
+        drawn["Extra"] = draw.sometimes(NO_CACHE, share=0.15)
+    elif name == "DeleteObjects":
+        offered = [each for each in drawn["Delete"]["Objects"] if is_offered(each["Key"])]
+        drawn["Delete"]["Objects"] = offered or [{"Key": "a"}]
+    elif "Copy" in name and draw.maybe():
+        drawn |= objects.copy_source(draw)[0]
+    draw.account = draw.pick(bucket.owner, *ACCOUNTS) if "policy" in bucket.settings and draw.maybe() else bucket.owner
+    return drawn
+
+
+def _at_origin(name: str, draw: Draw) -> Document:
+    origin = _shared_bucket(draw).origin
+    assert origin is not None
+    drawn = _of_s3(draw, name, draw.state.cloud[origin.url])
+    return {field: value for field, value in drawn.items() if not field.startswith(("ACL", "Grant"))}
+
+
+for _name, _weight in _WEIGHTS.items():
+    draws(f"shared:{_name}", weight=_weight, feature="origins")(partial(_through_cache, _name))
+for _name, _weight in {"PutObject": 8, "DeleteObject": 2, "PutObjectTagging": 1}.items():
+    draws(f"cloud:{_name}", weight=_weight, feature="origins")(partial(_at_origin, _name))

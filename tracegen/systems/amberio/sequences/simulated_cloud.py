@@ -1,0 +1,72 @@
+"""The origin of shared buckets in the simulator: a node of its own without faults, which checks signatures."""
+
+import asyncio
+import contextvars
+import random
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+from urllib.parse import urlsplit
+
+from impl.access.credentials import Credential, Credentials, Identity
+from impl.origin.transport import HttpRequest
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY
+from tracegen.systems.amberio.model.state import LOCATIONS
+from tracegen.systems.amberio.model.steps import ROOT
+from tracegen.systems.amberio.scripting import send_once
+from tracegen.systems.amberio.sim.archive import SimBucket
+from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.origin import SimTransport
+
+NODE: Final = "n1"
+SECTIONS: Final = {"s3": {"domains": ["s3.us-east-1.amazonaws.com"]}}
+TIMEOUT_S: Final = 20.0
+_SECRETS: Final = {ORIGIN_KEY["access_key_id"]: ORIGIN_KEY["secret_access_key"], "simulated": "simulated"}
+"""The second is what nodes find in their environment."""
+_PLAIN_KEY: Final = {"x-access-key": ORIGIN_KEY["access_key_id"], "x-secret-key": ORIGIN_KEY["secret_access_key"]}
+
+
+class SimCloud:
+    """`cluster` has one node with SECTIONS. The first request starts it."""
+
+    def __init__(self, cluster: SimCluster) -> None:
+        self.cluster = cluster
+        self._started: asyncio.Future[None] | None = None
+        keys = (Credential(Identity(key, ROOT, True), secret, None) for key, secret in _SECRETS.items())
+        cluster.sim_node(NODE).access_keys = Credentials(keys)
+
+    def connect(self, edge: SimCluster, rng: random.Random) -> None:
+        """Be the origin of this cluster, over routes that the faults of its archive do not hit."""
+        routes = SimBucket(edge.loop, rng, edge.nodes)
+        for node in edge.nodes:
+            transport = edge.transports[node] = SimTransport(routes, node, rng)
+            transport.serve = partial(self._serve, edge)
+            edge.sim_node(node).open_transport = transport.open
+
+    async def send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
+        """A request of another client."""
+        await self._until_started()
+        return await self._send(method, target, {**headers, **_PLAIN_KEY}, body)
+
+    async def _serve(self, edge: SimCluster, request: HttpRequest, body: bytes) -> Response:
+        await self._until_started()
+        response = await self._send(request.method, "/" + request.url.split("/", 3)[3], request.headers, body)
+        if response.status == 200:
+            edge.passed_on.add(body)
+        return response
+
+    async def _until_started(self) -> None:
+        self._started = self._started or asyncio.create_task(self._start(), context=contextvars.Context())
+        await asyncio.shield(self._started)
+
+    async def _start(self) -> None:
+        await self.cluster.start()
+        for url in LOCATIONS:
+            await self._send("PUT", f"/{urlsplit(url).netloc}", _PLAIN_KEY, b"")
+
+    async def _send(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> Response:
+        content = body if method in ("PUT", "POST") else None
+        response = await send_once(self.cluster, NODE, method, target, content, headers, TIMEOUT_S)
+        assert response is not None, "the origin has no faults"
+        return response
