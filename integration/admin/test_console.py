@@ -16,11 +16,14 @@ from urllib.parse import quote
 import boto3
 import pytest
 
-from integration.support import presets
+from impl.server.command_line import commands
+from integration.support import moto_server, presets
+from integration.support.attached import ORIGIN_SECRET, Attached, refusal, unattached
 from integration.support.browser import PLAIN_HOST, Console, chromium
 from integration.support.clients import AWKWARD
 from integration.support.cluster import Nodes, running
 from integration.support.load import repeating
+from integration.support.moto_server import Moto
 from integration.support.packages import ROOT, need
 
 pytestmark = pytest.mark.clients
@@ -51,6 +54,12 @@ def s3(nodes: Nodes) -> Any:
 def tab() -> Iterator[Any]:
     with chromium() as browser:
         yield browser.new_page()
+
+
+@pytest.fixture
+def moto() -> Iterator[Moto]:
+    with moto_server.running() as server:
+        yield server
 
 
 @pytest.fixture
@@ -103,6 +112,67 @@ def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, n
     console.sees("price")
     console.sees("0 data files")
     console.inspect("tables")
+
+
+def test_a_bucket_is_attached_warmed_steered_and_detached(console: Console, nodes: Nodes, moto: Moto) -> None:
+    bucket = unattached(nodes, moto)
+    for key in ("hot/k", *(f"cold/{number}" for number in range(70))):
+        bucket.origin.put(key, bytes(1024))
+    console.sign_in("cache")
+    console.sees("No bucket has an origin")
+    console.press("Attach bucket")
+    console.front.get_by_label("Credentials").select_option(label="An access key")
+    console.front.get_by_label("Secret key").fill(ORIGIN_SECRET)
+    assert ORIGIN_SECRET not in console.page.content()
+    console.inspect("cache-attach")
+    console.press("Cancel")
+    attach(console, bucket)
+    console.submit("Pin", Prefix="hot/")
+    console.submit("Warm")
+    console.sees("71 objects, 71 KiB")
+    console.submit("Evict")
+    console.submit("Change", TTL="7200")
+    console.sees("TTL 2 h")
+    bucket.origin.put("hot/k", b"new")
+    assert all(bucket.clients[0].get("hot/k") == bytes(1024) for _ in range(142))
+    console.sees("50%")
+    console.submit("Invalidate", Prefix="hot/")
+    assert bucket.clients[0].get("hot/k") == b"new"
+    moto.trouble = lambda _: "fail"
+    assert refusal(bucket.clients[0].get, "cold/1")[0] == 503
+    console.sees("it answers 500")
+    console.inspect("cache")
+    console.submit(f"Remove the pin {bucket.name}/hot/")
+    assert not bucket.admin("GET cache")["origin"].get("pins")
+    console.submit("Detach")
+    console.sees("No bucket has an origin")
+    console.press("Commands")
+    assert ORIGIN_SECRET not in console.page.content()
+    for line in console.front.get_by_text(re.compile("^amberio ")).all_inner_texts():
+        _, group, verb, *rest = shlex.split(line)
+        commands(group).commands[group].commands[verb].make_context(verb, rest)  # type: ignore[attr-defined]
+
+
+def test_the_lag_of_write_back_is_shown_and_flushed(console: Console, nodes: Nodes, moto: Moto) -> None:
+    bucket = unattached(nodes, moto)
+    console.sign_in("cache")
+    attach(console, bucket, Mode="Write-back: only this cluster writes", ignores="Risk losing a newer object")
+    console.sees("Up to date")
+    moto.trouble = lambda request: "fail" if request["REQUEST_METHOD"] == "PUT" else None
+    bucket.clients[0].put("k", b"dirty")
+    console.sees("behind")
+    console.inspect("cache-write-back")
+    moto.reset()
+    console.submit("Flush")
+    assert bucket.origin.get("k") == b"dirty"
+    console.submit("Detach")
+    console.sees("No bucket has an origin")
+
+
+def attach(console: Console, bucket: Attached, **more: str) -> None:
+    place = {"Bucket": bucket.name, "Origin": bucket.settings()["url"], "Endpoint": bucket.settings()["endpoint_url"]}
+    key = {"Credentials": "An access key", "Access key ID": "key", "Secret key": ORIGIN_SECRET}
+    console.submit("Attach bucket", **place, **key, **more)
 
 
 def test_files_are_uploaded_previewed_shared_deleted_and_restored(

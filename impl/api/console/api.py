@@ -20,6 +20,7 @@ PAGES: Final = {
     "cluster": "Cluster",
     "buckets": "Buckets",
     "objects": "Objects",
+    "cache": "Cache",
     "tables": "Tables",
     "shares": "Shares",
     "users": "Users",

@@ -10,6 +10,7 @@ import { credentials, signIn, signOut } from "./signing.js";
 /** Links are hidden from keys without these actions. That is for tidiness: the server decides each request. */
 const NEEDS = {
   cluster: "admin:GetCluster",
+  cache: "admin:ListOrigins",
   users: "iam:ListUsers",
   policies: "iam:ListPolicies",
   roles: "iam:ListRoles",

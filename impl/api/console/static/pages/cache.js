@@ -1,0 +1,133 @@
+// A card for each bucket that has an origin: what the cache has saved, and the state of each node.
+
+import { attach, change, endpointOf, isShared, urlOf } from "../cache/settings.js";
+import { actionsOf, unpinButton } from "../cache/steering.js";
+import { $, badge, button, h, patch, rowList } from "../dom.js";
+import { counted, duration, number, size } from "../format.js";
+import { linkTo } from "../objects/listing.js";
+import { admin, ifRefused, inParallel, send, sleep } from "../requests.js";
+
+const REFRESH_MS = 3000;
+const STATUS_CONCURRENCY = 3;
+const TRANSFERS = { attach: "Shipping its objects", move: "Moving its objects" };
+const COLUMNS = { Node: "", Cached: "number", "All buckets": "number wide", Reads: "number wide", State: "" };
+
+let refreshes = 0;
+
+const percent = (ratio) => `${number(100 * ratio)}%`;
+const statusOf = (bucket) => send(admin("GET", `/buckets/${bucket}/cache`, {}, ["origin", "status", bucket]));
+
+export async function start() {
+  $("attach").onclick = () => attach(refresh);
+  await refresh();
+  watch();
+}
+
+async function watch() {
+  const report = (error) => patch($("outdated"), `This page is out of date. ${error.message}`);
+  for (;;) {
+    await sleep(REFRESH_MS);
+    if (!document.hidden) await refresh().catch(report);
+  }
+}
+
+async function refresh() {
+  const own = ++refreshes;
+  const attachments = await send(admin("GET", "/origins", {}, ["origin", "list"]));
+  await inParallel(attachments, STATUS_CONCURRENCY, async (each) => {
+    each.status = await statusOf(each.bucket).catch(ifRefused([404, 409], null)); // it has just been detached
+  });
+  if (own !== refreshes) return;
+  const cards = attachments.flatMap(({ status }) => (status ? card(status) : []));
+  const none = h("p.card.hint", "No bucket has an origin. Attach one to serve a cloud bucket through this cluster.");
+  patch($("origins"), cards.length ? cards : none);
+  patch($("outdated"));
+}
+
+function card(status) {
+  const { bucket, origin } = status;
+  const actions = Object.entries({ Change: change, ...actionsOf(origin) });
+  const pins = (origin.pins ?? []).map((pin) => [`Pinned: ${bucket}/${pin}`, unpinButton(bucket, pin, refresh)]);
+  return h(
+    "section.card.stack.origin",
+    { "aria-label": bucket },
+    h(
+      "div.title",
+      h("div", h("h2", h("a", { href: linkTo(bucket) }, bucket)), h("p.hint", `${urlOf(origin)} at ${endpointOf(origin)}`)),
+      h(
+        "span.buttons",
+        actions.map(([label, act]) => button(label, () => act(status, refresh), "small")),
+      ),
+    ),
+    h("div.buttons", settings(origin)),
+    h(
+      "ul.notice.warn",
+      notices(status).map((text) => h("li", text)),
+    ),
+    h("dl.tiles", figures(status)),
+    nodeTable(status),
+    rowList(pins),
+  );
+}
+
+function settings(origin) {
+  const texts = [
+    (origin.mode ?? "shared").replace("_", "-"),
+    origin.is_read_only && "read-only",
+    isShared(origin) && `TTL ${duration(origin.ttl_s ?? 60)}`,
+    isShared(origin) && origin.serves_stale && "stale reads in outages",
+    origin.download_bytes_per_s && `${size(origin.download_bytes_per_s)}/s down`,
+    origin.upload_bytes_per_s && `${size(origin.upload_bytes_per_s)}/s up`,
+  ];
+  return texts.filter(Boolean).map((text) => badge(text));
+}
+
+function notices({ origin, transfer }) {
+  const done = `${counted(transfer?.objects ?? 0, "object")}, ${size(transfer?.size_bytes ?? 0)} so far`;
+  return [
+    origin.transfer && `${TRANSFERS[origin.transfer] ?? "Detaching"}: ${done}. ${transfer?.trouble ?? ""}`,
+    ...Object.entries(transfer?.failed ?? {}).map((pair) => pair.join(": ")),
+    origin.ignored_conditions?.length && `The origin does not check ${origin.ignored_conditions.join(", ")}.`,
+  ].filter(Boolean);
+}
+
+function figures(status) {
+  const tile = (name, figure, hint) => h("div", h("dt", name), h("dd.figure", figure), h("dd.hint", hint));
+  const reports = Object.values(status.nodes);
+  const most = (field) => Math.max(0, ...reports.map(({ lag }) => lag?.[field] ?? 0));
+  const lag = most("pending")
+    ? [`${duration(most("oldest_s"))} behind`, `up to ${counted(most("pending"), "change")}, ${size(most("pending_bytes"))} on a node`]
+    : ["Up to date", "no change is waiting"];
+  return [
+    status.hit_ratio == null
+      ? tile("Hit ratio", "–", "no reads yet")
+      : tile("Hit ratio", percent(status.hit_ratio), `${percent(status.byte_hit_ratio ?? 0)} of bytes`),
+    tile("Saved", size(status.saved_bytes), `and ${counted(status.saved_requests, "request")}`),
+    tile("Cached", size(status.cached_bytes), `${size(status.pinned_bytes)} pinned`),
+    isShared(status.origin) ? tile("Lag", "None", "writes go to the origin first") : tile("Lag", ...lag),
+  ];
+}
+
+function nodeTable({ bucket, nodes, silent }) {
+  const rows = Object.entries(nodes).map(([node, its]) => [
+    node,
+    size(its.usage.cached_bytes),
+    `${size(its.used_bytes)} of ${size(its.limit_bytes)}`,
+    number(its.traffic.reads),
+    state({ origin: its.traffic.trouble, disk: its.disk_trouble }),
+  ]);
+  rows.push(...Object.entries(silent).map(([node, reason]) => [node, "–", "–", "–", state({ "no answer": reason })]));
+  const classes = Object.values(COLUMNS);
+  const row = (tag, cells) => h("tr", ...cells.map((cell, at) => h(tag, { class: classes[at] }, cell)));
+  return h(
+    "table",
+    { "aria-label": `Nodes that cache ${bucket}` },
+    h("thead", row("th", Object.keys(COLUMNS))),
+    h("tbody", ...rows.map((cells) => row("td", cells))),
+  );
+}
+
+function state(troubles) {
+  const found = Object.entries(troubles).filter(([, reason]) => reason);
+  return found.length ? found.map(([what, reason]) => h("p", badge(what, "bad"), ` ${reason}`)) : badge("ok", "good");
+}
