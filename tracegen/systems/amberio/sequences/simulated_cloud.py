@@ -33,7 +33,7 @@ class SimCloud:
     def __init__(self, cluster: SimCluster) -> None:
         self.cluster = cluster
         self._started: asyncio.Future[None] | None = None
-        keys = (Credential(Identity(key, ROOT, True), secret, None) for key, secret in _SECRETS.items())
+        keys = (Credential(Identity(key, ROOT, True), secret) for key, secret in _SECRETS.items())
         cluster.sim_node(NODE).access_keys = Credentials(keys)
 
     def connect(self, edge: SimCluster, rng: random.Random) -> None:

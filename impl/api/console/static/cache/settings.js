@@ -25,7 +25,7 @@ const MEANINGS = {
     source,
   ],
   mode: (mode) => [{ mode }, "--mode", mode],
-  ignored: (verb) => [{ accepts_ignored_conditions: verb === "accept" }, `--${verb}-ignored-conditions`],
+  ignored: () => [{ accepts_ignored_conditions: true }, "--accept-ignored-conditions"],
   access: (flag) => [{ is_read_only: flag === "--read-only" }, flag],
   ttl: (seconds) => [{ ttl_s: Number(seconds) }, "--ttl", seconds],
   stale: (flag) => [{ serves_stale: flag === "--serve-stale" }, flag],
@@ -69,11 +69,12 @@ function askWithSecret({ request, ...dialog }) {
   };
   ask({ ...dialog, request: shown, run });
   const form = dialog.fields[0].form;
+  const hasAccepted = form.elements.ignored.value === "accept";
   form.onchange = () => {
     const { credentials, mode, ignored, key, secret, ttl, stale } = form.elements;
     for (const each of [key, secret]) each.parentNode.hidden = !(each.required = credentials.value === "-");
     for (const each of [ttl, stale]) each.parentNode.hidden = mode.value !== "shared";
-    ignored.parentNode.hidden = mode.value === "shared";
+    ignored.parentNode.hidden = mode.value === "shared" || hasAccepted;
   };
   form.onchange();
 }
@@ -90,7 +91,7 @@ const valuesOf = (origin) => ({
   region: origin.location.region ?? "us-east-1",
   credentials: "kept",
   mode: origin.mode ?? "shared",
-  ignored: origin.accepts_ignored_conditions ? "accept" : "no-accept",
+  ignored: origin.accepts_ignored_conditions ? "accept" : "refuse",
   access: origin.is_read_only ? "--read-only" : "--read-write",
   ttl: origin.ttl_s ?? 60,
   stale: origin.serves_stale ? "--serve-stale" : "--no-serve-stale",
@@ -110,7 +111,7 @@ function controls(initial, modes, credentials) {
     typed("Access key ID", "key"),
     typed("Secret key", "secret", { type: "password", autocomplete: "new-password" }),
     choice("Mode", "mode", modes, initial.mode),
-    chosen("If it ignores conditions", "ignored", { "no-accept": "Refuse it", accept: "Risk losing a newer object" }),
+    chosen("If it ignores conditions", "ignored", { refuse: "Refuse it", accept: "Risk losing a newer object" }),
     chosen("Writes", "access", { "--read-write": "Allowed", "--read-only": "Refused" }),
     typed("TTL in seconds", "ttl", { ...amount, required: true }),
     chosen("Expired objects in an outage", "stale", { "--no-serve-stale": "Refused", "--serve-stale": "Served" }),

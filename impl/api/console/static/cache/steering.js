@@ -3,9 +3,10 @@
 import { ask, choice, input, removalButton } from "../dialogs.js";
 import { fill, h, toast } from "../dom.js";
 import { counted, size } from "../format.js";
-import { admin, send } from "../requests.js";
+import { admin, send, sleep } from "../requests.js";
 import { isShared } from "./settings.js";
 
+const RETRY_MS = 2000;
 const DETACHMENTS = [
   ["fetch", "Fetch them all, and keep them here too"],
   ["leave", "Ship all changes, and keep them only there"],
@@ -81,13 +82,24 @@ function aboutKeys(verb, bucket) {
 /** Repeats the request with each step's cursor, until the last step or until the dialog is closed. */
 function askForJob({ fields = [], ...dialog }) {
   const progress = h("p.hint", { role: "status" });
+  const sendUntilAnswered = async (request) => {
+    for (;;) {
+      try {
+        return await send(request);
+      } catch (error) {
+        if (error.status !== 503 || !progress.isConnected) throw error;
+        fill(progress, `Waiting: ${error.message}`);
+        await sleep(RETRY_MS);
+      }
+    }
+  };
   const run = async (values) => {
     const total = { objects: 0, bytes: 0, failures: 0 };
     let step, firstFailure;
     fill(progress, "Starting …");
     do {
       const request = dialog.request({ ...values, cursor: step?.next_cursor });
-      step = await send(step ? { ...request, amberio: undefined } : request); // Commands lists only the first
+      step = await sendUntilAnswered(step ? { ...request, amberio: undefined } : request); // Commands lists only the first
       const failures = Object.entries(step.skipped ?? step.failed);
       total.objects += step.objects;
       total.bytes += step.size_bytes;

@@ -68,7 +68,7 @@ def _shared_bucket(draw: Draw) -> Bucket:
     if not shared:
         raise Prerequisite("admin:AttachOrigin")
     rivals = [each for each in shared if each.name == draw.rival.get("Bucket")]
-    return draw.pick(*rivals or (*2 * shared[:1], *shared))
+    return draw.rng.choice(rivals or 2 * shared[:1] + shared)
 
 
 def _of_s3(draw: Draw, name: str, bucket: Bucket) -> dict[str, Any]:
