@@ -139,7 +139,7 @@ class NodeRuntime(JobGroup):
         requests = RequestHandlers(coordinator, reader, lister, uploads, self._leases)
         self.tiering = tiering = _build_tiering(context, resolver, fetcher, requests, on_bucket, self.cache)
         self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
-        self.transferrer = Transferrer(context, requests, tiering, self.node)
+        self.transferrer = Transferrer(context, tiering, self.node, reader, lister, coordinator)
         self.cache.lag_of = tiering.lag_of
         self.cache.evict_below = tiering.limit.evict_below
 

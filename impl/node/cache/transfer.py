@@ -25,7 +25,10 @@ from impl.node.cache.resolver import Route
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.coordinator import locks
-from impl.node.node import Node, RequestHandlers
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.lister import Lister
+from impl.node.coordinator.reader import Reader
+from impl.node.interface import ObjectNode
 from impl.node.replica.records import ArchiveRecords
 from impl.protocol.change import Change, Condition
 from impl.protocol.retention import NO_LOCK, Clearance, lock_of
@@ -46,9 +49,19 @@ class Step(msgspec.Struct, frozen=True):
 class Transferrer:
     """The steps of transfers and flushes on one node."""
 
-    def __init__(self, context: NodeContext, requests: RequestHandlers, tiering: Tiering, node: Node) -> None:
+    def __init__(
+        self,
+        context: NodeContext,
+        tiering: Tiering,
+        node: ObjectNode,
+        reader: Reader,
+        lister: Lister,
+        coordinator: Coordinator,
+    ) -> None:
         self._context = context
-        self._requests = requests
+        self._reader = reader
+        self._lister = lister
+        self._coordinator = coordinator
         self._tiering = tiering
         self.resolver = tiering.resolver
         self._node = node
@@ -56,7 +69,7 @@ class Transferrer:
 
     async def has_registers(self, bucket: str) -> bool:
         """Whether a bucket has an object or a tombstone in the cluster. Raises NoQuorum."""
-        return bool((await self._requests.lister.page(f"{bucket}/", 1, None, include_deleted=True)).items)
+        return bool((await self._lister.page(f"{bucket}/", 1, None, include_deleted=True)).items)
 
     async def is_in_default_origin(self, bucket: str) -> bool:
         """Whether lookups in the default origin would find objects of this bucket. Raises ArchiveError."""
@@ -73,7 +86,7 @@ class Transferrer:
         rows, page = settings.advanced.job_page_rows, None
         if not is_flush and (await self.resolver.route(prefix)).former is not None:
             page = await self._tiering.overlay.page(prefix, rows, after, True, False, is_abridged=True)
-        page = page or await self._requests.lister.page(prefix, rows, after, include_deleted=True)
+        page = page or await self._lister.page(prefix, rows, after, include_deleted=True)
         items = [(path, head) for path, head in page.items if bucket or await self._is_misplaced(path, head)]
         work, failed = self._flush if is_flush else self._transfer, {}
         for first in range(0, len(items), settings.archive.ship_concurrency):
@@ -94,12 +107,12 @@ class Transferrer:
         )
 
     async def _flush(self, path: str) -> None:
-        if (head := await self._requests.reader.head(path)) is None:
+        if (head := await self._reader.head(path)) is None:
             return
         route = await self.resolver.route(path)
         if route.target and route.target.bucket and head.origin != route.target.id:
             await self._tiering.assigner.assign(path)
-            head = await self._requests.reader.head(path) or head
+            head = await self._reader.head(path) or head
         await self._ship(path, head)
 
     async def _transfer(self, path: str) -> None:
@@ -159,5 +172,5 @@ class Transferrer:
             clearance=Clearance(self._node.quorum_time().earliest_ms),
             reassigns=head.generation,
         )
-        if (result := (await self._requests.coordinator.run(path, change)).result).is_forbidden:
+        if (result := (await self._coordinator.run(path, change)).result).is_forbidden:
             raise locks.refusal(path, change, result.lock)
