@@ -358,13 +358,14 @@ class AmberioScenario(Scenario):
         load = _without_defaults(self.workload, LoadShape(), "deadline_s")
         if {"keys", "hot_keys", "hot_share"} & load.keys():  # their defaults depend on each other
             load |= {name: getattr(self.workload, name) for name in ("keys", "hot_keys", "hot_share")}
+        applying = OF_SHARED if self.origin else OF_LISTED if self.operations else load
         return {
             "prefix": self.prefix,
             "operations": list(_operation_tables(self.operations)),
             "cluster": asdict(self.cluster),
             "archive": _without_defaults(self.archive, NO_ARCHIVE, "mode") if self.archive.is_there else {},
             "origin": asdict(self.origin) if self.origin else {},
-            "workload": {name: value for name, value in load.items() if name in OF_LISTED or not self.operations},
+            "workload": {name: value for name, value in load.items() if name in applying},
         }
 
     def unsupported_on(self, backend: str) -> Iterator[str]:

@@ -1,1 +1,1 @@
-"""The S3 server that Amberio archives to during a run, and the checks of what it holds."""
+"""The S3 server that Amberio archives to or caches during a run, and the checks against what it holds."""

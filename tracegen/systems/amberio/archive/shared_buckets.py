@@ -123,6 +123,8 @@ class SharedBucketClients(Workload):
             await asyncio.sleep(self._origin.ttl_s)
             for key in self._load.key_names:
                 await self._insist("get", SITES[0], key, (403,))
+        for node in self._cluster.nodes:  # a node waits longer for a lost response than the audit of leaks does
+            archive.end_hanging_requests(node)
         return []
 
     async def tear_down(self) -> None:

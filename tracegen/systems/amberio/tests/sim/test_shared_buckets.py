@@ -9,8 +9,8 @@ from checker.tests.support import refusals_of
 from checker.verify import Options, verify
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
-from tracegen.search.mutants import simulated_cases
-from tracegen.search.seeds import run_case
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.table import TARGETS
 
@@ -70,9 +70,10 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
     ],
 )
 def test_tlc_refuses_the_trace_of_a_mutant(mutant: str, action: str, tmp_path: Path) -> None:
-    cases = simulated_cases("cache", catalogue.find(mutant).targets["cache"])
-    results = (run_case(case, tmp_path, [mutant]) for case in cases)
-    assert action in refused_actions(Path(next(result.kept for result in results if result.found)))
+    """In the first run, whether or not a client has noticed."""
+    scenario = scenarios.find(catalogue.find(mutant).targets["cache"])
+    simulate(scenario, 1, RunPaths(tmp_path), mutants=[mutant])
+    assert action in refused_actions(tmp_path)
 
 
 def refused_actions(root: Path) -> set[str]:
