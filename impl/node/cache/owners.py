@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from impl.environment import Clock, Random
-from impl.errors import DiskFull, NotReady, OutcomeUnknown, PeerError
+from impl.errors import NotReady, OutcomeUnknown, PeerError
 from impl.model import CONTROL_START, Stored
 from impl.node.cache.calls import CacheCall, CacheCalls, Invalidate, Key
 from impl.node.cache.origins import Registers
@@ -29,7 +29,7 @@ T = TypeVar("T")
 
 
 class Owners:
-    """All methods raise NoQuorum, and NotReady if no owner can be reached or appointed."""
+    """All methods raise NoQuorum, DiskFull, and NotReady if no owner can be reached or appointed."""
 
     def __init__(
         self, registers: Registers, calls: CacheCalls, clock: Clock, random: Random, trace: CacheTrace
@@ -127,7 +127,7 @@ class Owners:
                     write_id=None,
                     content_type="",
                 )
-            except (OutcomeUnknown, DiskFull) as error:  # not the outcome of the client's request
+            except OutcomeUnknown as error:  # not the outcome of the client's request
                 raise NotReady(f"no owner of cache entries can be appointed: {error}") from error
 
 

@@ -37,7 +37,8 @@ STAMP: Final = f"x-amz-meta-{GENERATION}"
 """The origin logs this header of each version."""
 MIX: Final = {"get": 8, "range": 3, "head": 2, "revalidate": 2, "bypass": 2, "list": 2}
 WRITE_MIX: Final = {"put": 3, "swap": 3, "copy": 1, "delete": 1}
-_EXPLAINED_BY: Final = {403: "archive_refuse", 500: "disk_error"}
+_EXPLAINED_BY: Final = {403: ("archive_refuse",), 500: ("disk_error",), 507: ("disk_full", "glitches")}
+"""As in any bucket, a read may have to write a register first."""
 
 
 @dataclass
@@ -232,7 +233,7 @@ class SharedBucketClients(Workload):
         if status in (404, 412) and "expected" in request.argument:
             return "failed", ""
         is_usual = status == 503 or (status, request.function) in ((404, "copy"), (416, "read"))
-        if not is_usual and _EXPLAINED_BY.get(status) not in self._nemeses:
+        if not is_usual and self._nemeses.isdisjoint(_EXPLAINED_BY.get(status, ())):
             self._problems.append(f"a {request.function} of {request.key} gets {status}: {response.body[:300]!r}")
         is_unknown = status == 500 or response.headers.get(b"x-amberio-outcome") == b"unknown"
         return "unknown" if is_unknown else "failed", str(status)
