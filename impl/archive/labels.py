@@ -40,6 +40,7 @@ from impl.model import (
     attribute,
     with_attribute,
 )
+from impl.origin.definition import UNPACKING
 from impl.protocol.tiering import Seen, write_of
 
 ENCRYPTED: Final = "amberio-encrypted"
@@ -150,7 +151,7 @@ def label(head: Head, cluster_id: str, ship: str, with_checksum: bool = False) -
             except InvalidArgument:
                 _add(metadata, kept_as, quote(value, safe=" ", errors="replace").strip())
     for name, value in head.attributes:
-        if name.startswith(USER) and name.removeprefix(USER) not in OURS:
+        if name.startswith(USER) and name.removeprefix(USER) not in OURS and name != UNPACKING:
             _add(metadata, name.removeprefix(USER), _encoded(value))
     for name, value in head.attributes if with_checksum and not trailer(head) else ():
         if _CHECKSUM.fullmatch(checksum := f"{name.removeprefix(_CHECKSUM_START)} {value}"):

@@ -16,6 +16,8 @@ DECODED_MAX: Final = 1024
 KEYS_START: Final = CONTROL_START + "origin-keys/"
 SEALED_KEY: Final = "sealed"
 """The attribute of a register below KEYS_START: an `AccessKey` as JSON, sealed."""
+UNPACKING: Final = "x-amz-meta-snowball-auto-extract"
+"""With this metadata, MinIO unpacks a body into objects anywhere in its bucket. It is never sent."""
 
 OriginMode = Literal["shared", "write_through", "write_back"]
 """In `shared`, the origin decides the order of writes. The other two are exclusive: this cluster's registers decide."""
@@ -88,7 +90,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     ignored_conditions: tuple[str, ...] = ()
     """Conditions that the origin accepts without checking them, such as `DeleteObject If-Match`. They are refused."""
     merges_slashes: bool = False
-    """Whether the origin may take `a//b` for `a/b`. Such keys are then refused, as they would evade policies."""
+    """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it."""
     upload_bytes_per_s: int = 0
     download_bytes_per_s: int = 0
     """The bandwidth of each node to and from the origin; 0 is unlimited."""
@@ -109,6 +111,15 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     def is_shared(self) -> bool:
         """Whether the origin decides, and others may write there."""
         return self.mode == "shared"
+
+    def may_mistake(self, key: str) -> bool:
+        """Whether it might take this key for another. Such keys are refused, as they would evade policies."""
+        return has_dot_segment(key) or (self.merges_slashes and ("//" in f"/{key}" or "\\" in key))
+
+
+def has_dot_segment(name: str) -> bool:
+    """Whether a key or an id leads elsewhere in a store that makes a path of it."""
+    return not {".", ".."}.isdisjoint(name.replace("\\", "/").split("/"))
 
 
 def encode(origin: Origin) -> str:

@@ -2,11 +2,15 @@
 
 import io
 import random
+import tarfile
 from collections.abc import Iterator
+from contextlib import suppress
+from functools import partial
 from typing import Any
 
 import pytest
 from botocore.credentials import Credentials
+from botocore.exceptions import ClientError
 
 from impl.config.schema import MIB
 from integration.support.attached import ORIGIN_SECRET, Attached, BucketClient, refusal
@@ -75,3 +79,23 @@ def test_no_failed_condition_changes_an_object(bucket: Attached) -> None:
     )
     assert client.delete_objects(Delete={"Objects": [{"Key": "guarded", "ETag": '"0"'}]})["Errors"]
     client.put("guarded", b"next", IfMatch=etag)
+
+
+def test_no_request_reaches_an_object_that_it_does_not_name(bucket: Attached) -> None:
+    """MinIO unpacks archives on request, and SeaweedFS makes paths of ids and keys."""
+    client, others = bucket.clients[0], ("outside/k", "p/private/k")
+    for key in others:
+        bucket.origin.put(key, b"secret")
+    with tarfile.open(fileobj=(archive := io.BytesIO()), mode="w") as packing:
+        packing.addfile(tarfile.TarInfo("outside/k"))
+    upload = client.create_multipart_upload(Key="k")["UploadId"]
+    for attack in (
+        partial(client.put, "k", archive.getvalue(), Metadata={"snowball-auto-extract": "true"}),
+        partial(client.abort_multipart_upload, Key="k", UploadId=f"{upload}/../../outside"),
+        partial(client.put, "private\\k"),
+        partial(client.put, "..\\outside\\k"),
+        partial(client.copy_object, Key="stolen", CopySource=f"{bucket.name}/private/k/"),
+    ):
+        with suppress(ClientError):
+            attack()
+    assert [bucket.origin.get(key) for key in (*others, "p/stolen")] == [b"secret", b"secret", None]

@@ -12,7 +12,7 @@ from impl.errors import KeyTooLong
 from impl.model import Attributes, Head
 from impl.node.cache.calls import Found
 from impl.node.cache.shared import SharedBucket
-from impl.origin.definition import Origin
+from impl.origin.definition import Origin, has_dot_segment
 from impl.origin.requests import OriginRequest, parse
 from impl.protocol.cache import Description
 from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OriginRefusal
@@ -34,11 +34,16 @@ def check_key(origin: Origin, key: str) -> None:
     """Raises KeyTooLong; or InvalidArgument if the origin might take it for a key that policies have not seen."""
     if (excess := len((origin.location.prefix + key).encode()) - KEY_BYTES_MAX) > 0:
         raise KeyTooLong(f"with the prefix of the bucket's origin, the key is too long by {excess} bytes")
-    segments = key.replace("\\", "/").split("/")
-    if "." in segments or ".." in segments or (origin.merges_slashes and "" in segments[:-1]):
+    if origin.may_mistake(key):
         raise InvalidArgument(
-            f"The origin could take {key[:200]!r} for another key; use one without empty, '.' or '..' segments."
+            f"The origin could take {key[:200]!r} for another key; avoid backslashes, and empty, '.' or '..' segments."
         )
+
+
+def check_id(name: str, value: str | None) -> None:
+    """Raises InvalidArgument for the id of an upload or a version that an origin might ignore, or take for a path."""
+    if value is not None and (not value.strip() or has_dot_segment(value)):
+        raise InvalidArgument(f"{name} is {value[:200]!r}; use one that this bucket has returned.", ArgumentName=name)
 
 
 def head_of(description: Description, attributes: Attributes = ()) -> Head:

@@ -50,7 +50,7 @@ class ArchiveTier:
     def escapes(self, path: str) -> bool:
         """Could an S3 store that normalises URLs take this path's key for another, even outside its bucket?"""
         key = path.partition("/")[2]
-        if self.origin and self.origin.merges_slashes and "//" in f"/{key}":
+        if self.origin and self.origin.merges_slashes and self.origin.may_mistake(key):
             return True
         return (self.settings.kind == "s3" and ".." in key and not stays_in_bucket(key)) or not self.key_of(path)
 
@@ -65,7 +65,7 @@ class ArchiveTier:
     def no_key(self, path: str) -> str:
         """The error message for a path that the origin cannot hold."""
         if self.escapes(path):
-            return "this path goes to an S3 origin, where '..' or '//' could lead to another object: use another key"
+            return "this path goes to an S3 origin, where '..', '//' or '\\' could lead elsewhere: use another key"
         return (
             f"this path goes to an origin, whose keys have at most {KEY_BYTES_MAX} bytes; with its prefix, the key has "
             f"{len(self.key_of(path).encode())}: shorten the key by {self.excess_bytes(path)} bytes"

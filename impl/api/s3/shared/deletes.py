@@ -69,6 +69,7 @@ def _unsupported(call: S3Call, target: DeleteTarget) -> NotDeleted | None:
     origin = shared_bucket(call).origin
     try:
         cached.check_key(origin, target.key)
+        cached.check_id("VersionId", target.version_id)
         if target.etag is not None:
             require_checked(origin, "DeleteObjects If-Match")
         if target.size_bytes is not None or target.modified_at_s is not None:

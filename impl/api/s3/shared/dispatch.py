@@ -6,6 +6,8 @@ Operations without a row here concern the bucket's own configuration, such as it
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
+
 from impl.access.acl import PRIVATE
 from impl.api.http.exchange import Response
 from impl.api.s3 import cached
@@ -15,6 +17,7 @@ from impl.api.s3.object import object_keys, objects, select
 from impl.api.s3.shared import deletes, lists, reads, writes
 from impl.api.s3.shared.forwarding import headers_of, passed_on, query_of, require_checked
 from impl.api.s3.wire import acls, sse
+from impl.api.s3.wire.requests import RestoreRequest
 from impl.origin.requests import OriginRequest, content_md5
 from impl.s3_errors import AccessControlListNotSupported, AccessDenied, NotImplementedByS3
 
@@ -68,6 +71,13 @@ async def _amend(sub_resource: str, call: S3Call) -> Response:
     return passed_on(call, await shared_bucket(call).change([call.key], request))
 
 
+async def _restore(call: S3Call) -> Response:
+    """Reading the document refuses an OutputLocation, to which the origin would write."""
+    call = replace(call, read_ahead=await call.document())
+    await call.read(RestoreRequest)
+    return await _amend("restore", call)
+
+
 async def _select(call: S3Call) -> Response:
     content = await cached.content_of(call, call.found, call.key, call.arguments.get("versionId"))
     return await select.query(call, await select.read_request(call), content)
@@ -109,7 +119,7 @@ HANDLERS: Final[dict[str, Handle]] = {
     "PutObjectRetention": partial(_amend, "retention"),
     "GetObjectLegalHold": partial(_show, "legal-hold"),
     "PutObjectLegalHold": partial(_amend, "legal-hold"),
-    "RestoreObject": partial(_amend, "restore"),
+    "RestoreObject": _restore,
     "GetObjectAcl": _get_acl,
     "PutObjectAcl": _put_acl,
     "GetBucketVersioning": partial(_pass_on, "versioning"),

@@ -10,6 +10,7 @@ from xml.etree.ElementTree import Element, SubElement, tostring
 
 from impl.access.names import action_on
 from impl.api.http.exchange import HeaderPairs, Response
+from impl.api.s3.cached import check_id
 from impl.api.s3.call import S3Call, number_argument, owner_of, xml_response
 from impl.api.s3.input_policy import EVERYWHERE
 from impl.api.s3.object.objects import titled
@@ -18,7 +19,7 @@ from impl.api.s3.wire.chunked import stored_encoding
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.node.cache.misses import object_headers
 from impl.origin.client import OriginResponse
-from impl.origin.definition import Origin
+from impl.origin.definition import UNPACKING, Origin
 from impl.origin.requests import parse
 from impl.s3_errors import InvalidArgument, NotImplementedByS3
 
@@ -40,8 +41,7 @@ def query_of(call: S3Call, sub_resource: str = "") -> dict[str, str]:
     honoured = (name for name in call.arguments if f"?{name}" in call.inputs.honoured)
     query = {name: call.arguments[name] for name in honoured if not name.startswith("response-")}
     for name in ("uploadId", "versionId"):
-        if name in query and not query[name].strip():
-            raise InvalidArgument(f"{name} cannot be empty.", ArgumentName=name)
+        check_id(name, query.get(name))
     if "partNumber" in query:
         number_argument(call, "partNumber", 1, PARTS_MAX)
     elif "uploadId" in query and call.request.method == "PUT":
@@ -69,10 +69,13 @@ def require_checked(origin: Origin, condition: str) -> None:
 
 
 def as_text(headers: Iterable[tuple[str, str]]) -> dict[str, str]:
-    """Headers with one character for each byte, as the transport takes them: it sends UTF-8."""
-    return {
+    """Headers with one character for each byte, as the transport takes them: it sends UTF-8. Raises InvalidArgument."""
+    sent = {
         name: metadata.http_value(name, value).encode("latin-1").decode(errors="replace") for name, value in headers
     }
+    if UNPACKING in sent:
+        raise InvalidArgument(f"With {UNPACKING}, the origin could write other keys; upload the files one by one.")
+    return sent
 
 
 def shown(call: S3Call, headers: Iterable[tuple[str, str]]) -> dict[str, str]:

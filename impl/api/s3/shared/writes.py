@@ -25,7 +25,6 @@ from impl.origin.client import OriginResponse
 from impl.origin.definition import Origin, StoredKey
 from impl.origin.requests import OriginRequest
 from impl.protocol.cache import Description
-from impl.s3_errors import InvalidArgument
 from impl.services.objects.spool import spooled
 
 _SOURCE: Final = "x-amz-copy-source"
@@ -138,7 +137,10 @@ def _source_at_origin(call: S3Call) -> tuple[SharedBucket, CopySource] | None:
     source = shared_bucket(call, call.source.bucket)
     if _account_of(source.origin) != _account_of(shared_bucket(call).origin):
         return None
-    return source, copy_source(call.headers[_SOURCE])
+    named = copy_source(call.headers[_SOURCE])
+    if source.origin.merges_slashes and named.key.endswith("/"):  # SeaweedFS would copy the key without the slash
+        return None
+    return source, named
 
 
 def _account_of(origin: Origin) -> object:
@@ -148,8 +150,7 @@ def _account_of(origin: Origin) -> object:
 
 def _named(bucket: SharedBucket, source: CopySource) -> str:
     cached.check_key(bucket.origin, source.key)
-    if source.version_id is not None and not source.version_id.strip():
-        raise InvalidArgument("The version id of the source cannot be empty.", ArgumentName=_SOURCE)
+    cached.check_id("versionId", source.version_id)
     location = bucket.origin.location
     version = "" if source.version_id is None else f"?versionId={quote(source.version_id, safe='')}"
     return quote(f"{location.bucket}/{location.prefix}{source.key}") + version
