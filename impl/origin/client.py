@@ -3,8 +3,8 @@
 Reads are retried. Writes never are: that is up to the client, which learns that the outcome is unknown.
 """
 
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
+from contextlib import aclosing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -14,14 +14,20 @@ import structlog
 from impl.environment import Clock
 from impl.errors import AmberioError, OriginUnavailable
 from impl.origin.definition import AccessKey, Origin
-from impl.origin.requests import OriginRequest, error_of, failure_of, signed, text_of
+from impl.origin.requests import OriginRequest, error_of, failure_of, root_of, signed, text_of
 from impl.origin.transport import HttpResponse, Transport, TransportError
 
 RETRY_DELAYS_S: Final = (0.0, 0.1)
+SILENT_AFTER_S: Final = 5.0
+"""After this long without an answer, a read is not retried."""
+UNANSWERED_MAX: Final = 16
+PROBE_EVERY_S: Final = 1.0
 DOCUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """More than a page of a list with the longest keys."""
 BURST_S: Final = 0.1
 PIECE_BYTES: Final = 64 * 1024
+OBJECT_BYTES_MAX: Final = 2**60
+_SUCCESSES: Final = (200, 201, 202, 204, 206)
 _LATE_STATUSES: Final = {"PreconditionFailed": 412, "ConditionalRequestConflict": 409, "InvalidPart": 400}
 
 log = structlog.get_logger(__name__)
@@ -56,12 +62,38 @@ class Bandwidth:
             await self._clock.sleep(max(self._free_at_s - now_s, 0))
 
 
+class Breaker:
+    """A circuit breaker, so that reads which wait for a silent origin do not take all of the node's request slots."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._waiting = 0
+        self._silent_since_s = self._sent_s = 0.0
+
+    @contextmanager
+    def waiting(self) -> Iterator[None]:
+        """Surrounds the wait for a response. Raises TransportError while many wait in vain, except for a few probes."""
+        now_s = self._clock.monotonic_s()
+        if not self._waiting:
+            self._silent_since_s = now_s
+        is_open = self._waiting >= UNANSWERED_MAX and now_s - self._silent_since_s > SILENT_AFTER_S
+        if is_open and now_s - self._sent_s < PROBE_EVERY_S:
+            raise TransportError(f"it has answered none of {self._waiting} reads", was_sent=False)
+        self._waiting, self._sent_s = self._waiting + 1, now_s
+        try:
+            yield
+            self._silent_since_s = self._clock.monotonic_s()
+        finally:
+            self._waiting -= 1
+
+
 class OriginLink:
     """What all requests of a node to the origin of one bucket share."""
 
     def __init__(self, clock: Clock) -> None:
         self.traffic = Traffic()
         self.up, self.down = Bandwidth(clock), Bandwidth(clock)
+        self.breaker = Breaker(clock)
 
 
 @dataclass(frozen=True)
@@ -79,10 +111,13 @@ class OriginClient:
 
         Raises OriginRefusal, OriginUnavailable, OutcomeUnknown (only for writes), and what reading the body raises.
         """
+        began_s = self.clock.monotonic_s()
         for delay_s in RETRY_DELAYS_S if request.is_read and self.link.traffic.trouble is None else ():
             try:
                 return await self._attempt(request)
             except OriginUnavailable:
+                if self.clock.monotonic_s() - began_s > SILENT_AFTER_S:
+                    raise
                 await self.clock.sleep(delay_s)
         return await self._attempt(request)
 
@@ -90,14 +125,15 @@ class OriginClient:
         """The same for a response with an XML document or nothing, and that document."""
         response = await self.open(request)
         document = await response.read_all()
-        if b"<Error>" in document and b"<DeleteResult" not in document:  # S3 sends 200 before a long copy has ended
+        if (root := root_of(document)) == "Error":  # S3 sends 200 before a long copy has ended
             raise error_of(request, _LATE_STATUSES.get(text_of("Code", document), 500), {}, document)
+        if root.lower() == "html" or (request.creates_etag and not (response.etag or text_of("ETag", document))):
+            self.link.traffic.trouble = "its answers are not those of S3; is there a proxy in between?"
+            raise failure_of(request, "the origin's response is not one of S3", was_sent=True)
         return response, document
 
     async def _attempt(self, request: OriginRequest) -> "OriginResponse":
         traffic = self.link.traffic
-        traffic.requests += 1
-        traffic.fetches += request.is_read and request.key is not None
         sent = signed(request, self.origin.location, self.key, self.clock.now_ms())
         body_errors: list[AmberioError] = []
         if isinstance(sent.body, bytes) and len(sent.body) <= PIECE_BYTES:
@@ -105,12 +141,15 @@ class OriginClient:
         else:
             sent = msgspec.structs.replace(sent, body=self._metered(sent.body, body_errors))
         try:
-            response = OriginResponse(self, request, await self.transport.send(sent))
+            with self.link.breaker.waiting() if request.is_read else nullcontext():
+                traffic.requests += 1
+                traffic.fetches += request.is_read and request.key is not None
+                response = OriginResponse(self, request, await self.transport.send(sent))
         except TransportError as error:
             raise (body_errors[0] if body_errors else self.failed(request, error)) from None
         has_failed = response.status >= 500 and response.status != 501
         traffic.trouble = f"it answers {response.status}" if has_failed else None
-        if response.status >= 300 and response.status != 304:
+        if response.status not in _SUCCESSES and not (response.status == 304 and request.is_read):
             raise error_of(request, response.status, response.headers, await response.read_all())
         return response
 
@@ -124,8 +163,9 @@ class OriginClient:
     async def _metered(self, body: bytes | AsyncIterator[bytes], errors: list[AmberioError]) -> AsyncIterator[bytes]:
         try:
             async for piece in _in_pieces(body) if isinstance(body, bytes) else body:
-                await self._before_sending(piece)
-                yield piece
+                for burst in _bursts(piece, self.origin.upload_bytes_per_s):
+                    await self._before_sending(burst)
+                    yield burst
         except AmberioError as error:
             errors.append(error)
             raise
@@ -154,26 +194,34 @@ class OriginResponse:
 
     def extent(self) -> tuple[range, int]:
         """The bytes of the object that the response has, and the object's size. Raises OriginUnavailable."""
-        try:
+        with suppress(KeyError, ValueError):
             if self.status != 206:
-                return range(size_bytes := int(self.headers["content-length"])), size_bytes
-            span, size = self.headers["content-range"].removeprefix("bytes ").split("/")
-            first, last = span.split("-", 1)
-            return range(int(first), int(last) + 1), int(size)
-        except (KeyError, ValueError):
-            self.close()
-            raise OriginUnavailable("the origin's response states no valid size") from None
+                span = range(size_bytes := int(self.headers["content-length"]))
+            else:
+                bounds, size = self.headers["content-range"].removeprefix("bytes ").split("/")
+                first, last = bounds.split("-", 1)
+                span, size_bytes = range(int(first), int(last) + 1), int(size)
+            if span.start <= span.stop <= size_bytes <= OBJECT_BYTES_MAX:
+                return span, size_bytes
+        self.close()
+        raise OriginUnavailable("the origin's response states no valid size")
 
     async def pieces(self) -> AsyncGenerator[bytes, None]:
         """The body. Raises OriginUnavailable, or for a write OutcomeUnknown, if it breaks off."""
         link = self._client.link
         is_object = self._request.is_read and self._request.key is not None and self.status < 300
+        bytes_per_s = self._client.origin.download_bytes_per_s if self._request.is_read else 0
+        left_bytes = len(self.extent()[0]) if self.status == 206 and self._request.method == "GET" else None
         try:
             while piece := await self._response.read():
-                if is_object:
-                    link.traffic.fetched_bytes += len(piece)
-                    await link.down.spend(len(piece), self._client.origin.download_bytes_per_s)
-                yield piece
+                if left_bytes is not None and (left_bytes := left_bytes - len(piece)) < 0:
+                    break
+                link.traffic.fetched_bytes += len(piece) if is_object else 0
+                for burst in _bursts(piece, bytes_per_s):
+                    await link.down.spend(len(burst), bytes_per_s)
+                    yield burst
+            if left_bytes:
+                raise TransportError("a body does not have the size of its Content-Range", was_sent=True)
         except TransportError as error:
             raise self._client.failed(self._request, error) from None
         finally:
@@ -188,6 +236,12 @@ class OriginResponse:
                 if len(body) > DOCUMENT_BYTES_MAX:
                     raise failure_of(self._request, "the origin's response is too large", was_sent=True)
         return bytes(body)
+
+
+def _bursts(piece: bytes, bytes_per_s: int) -> list[bytes]:
+    """Under a cap, transfers take turns in small steps: an origin closes a connection that is idle for long."""
+    step_bytes = int(bytes_per_s * BURST_S)
+    return [piece[at : at + step_bytes] for at in range(0, len(piece), step_bytes)] if step_bytes else [piece]
 
 
 async def _in_pieces(body: bytes) -> AsyncIterator[bytes]:

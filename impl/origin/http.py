@@ -21,6 +21,10 @@ from impl.origin.transport import HttpRequest, HttpResponse, TransportError
 CONNECT_S: Final = 5.0
 SILENCE_S: Final = 60.0
 """How long an origin may neither take nor send a byte."""
+READ_ANSWER_S: Final = 30.0
+"""How long it may take to begin its answer to a read. Clients give up after 60 s, and should get a 503 before."""
+HEADERS_MAX: Final = 1200
+"""S3's 2 KiB of metadata can be about a thousand headers."""
 KEEP_ALIVE_S: Final = 4.0
 """Less than servers keep an idle connection: a write that meets its closing has an unknown outcome."""
 BUFFER_BYTES: Final = 256 * 1024
@@ -43,7 +47,7 @@ class HttpTransport:
     async def send(self, request: HttpRequest) -> HttpResponse:
         url = URL(request.url, encoded=True)
         try:
-            async with asyncio.timeout(SILENCE_S) as silence:
+            async with asyncio.timeout(READ_ANSWER_S if request.method in ("GET", "HEAD") else SILENCE_S) as silence:
                 body = request.body if isinstance(request.body, bytes) else _watched(request.body, silence)
                 response = await self._opened().request(
                     request.method,
@@ -84,6 +88,7 @@ class HttpTransport:
                 skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
                 auto_decompress=False,
                 read_bufsize=BUFFER_BYTES,
+                max_headers=HEADERS_MAX,
                 response_class=_ClosingAfterRefusal,
                 middlewares=(_without_retry,),
             )

@@ -6,6 +6,7 @@ from base64 import b64encode
 from collections.abc import AsyncIterator, Mapping
 from datetime import UTC, datetime
 from html import unescape
+from http import HTTPStatus
 from typing import Final
 from urllib.parse import quote, urlsplit
 from xml.etree.ElementTree import Element, ParseError
@@ -24,6 +25,9 @@ _ABOUT_OUR_KEY: Final = frozenset(
 )
 _CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
 """For responses without a body."""
+_STATUSES: Final = frozenset(HTTPStatus)
+_TOO_DEEP: Final = "/".join("*" * 16)
+_ROOT: Final = re.compile(rb"<(\w+)")
 _OF_ERRORS: Final = ("x-amz-delete-marker", "x-amz-version-id", "x-amz-bucket-region", "content-range", "retry-after")
 
 
@@ -43,6 +47,11 @@ class OriginRequest(msgspec.Struct, frozen=True):
     def is_read(self) -> bool:
         """Whether it has no effect, and so may be repeated."""
         return self.method in ("GET", "HEAD")
+
+    @property
+    def creates_etag(self) -> bool:
+        """Whether it writes an object or a part, so that only a response with an ETag confirms it."""
+        return self.method in ("PUT", "POST") and self.key is not None and (not self.query or "uploadId" in self.query)
 
 
 def signed(request: OriginRequest, location: Location, key: AccessKey | None, now_ms: int) -> HttpRequest:
@@ -72,11 +81,12 @@ def error_of(request: OriginRequest, status: int, headers: Mapping[str, str], bo
     shown = tuple((name, headers[name]) for name in _OF_ERRORS if name in headers)
     if code == "SlowDown" or status == 429:
         return OriginRefusal(503, "SlowDown", "The origin asks to reduce the request rate.", shown)
-    if status in (401, 403) or status < 400 or code in _ABOUT_OUR_KEY:
+    if status in (301, 307, 401, 403) or code in _ABOUT_OUR_KEY:
         ours = code if code == "InvalidObjectState" else "AccessDenied"
         return OriginRefusal(403, ours, f"The origin refuses this request of the cache: {code}.", shown)
-    if status < 500 or status == 501:
-        return OriginRefusal(status, code, text_of("Message", body) or f"The origin answers {status}.", shown)
+    if 400 <= status < 500 or status == 501:
+        text = text_of("Message", body) or f"The origin answers {status}."
+        return OriginRefusal(status if status in _STATUSES else 400, code, text, shown)
     return failure_of(request, f"the origin answers {status} {code}", was_sent=True)
 
 
@@ -91,11 +101,18 @@ def parse(document: bytes) -> Element:
     """A document of the origin, without namespaces. Raises OriginUnavailable."""
     try:
         root = fromstring(document.strip())
-    except (ParseError, ValueError) as error:
+    except (ParseError, ValueError, LookupError) as error:
         raise OriginUnavailable(f"the origin's response is no valid XML: {error}") from None
+    if root.find(_TOO_DEEP) is not None:
+        raise OriginUnavailable("the origin's response is nested more deeply than any of S3")
     for element in root.iter():
         element.tag = element.tag.rpartition("}")[2]
     return root
+
+
+def root_of(document: bytes) -> str:
+    """The name of the first element; "" if there is none."""
+    return found[1].decode() if (found := _ROOT.search(document)) else ""
 
 
 def text_of(name: str, document: bytes) -> str:

@@ -1,0 +1,125 @@
+"""One node's requests to an origin, in virtual time: bandwidth caps, and an origin that is silent."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable
+from dataclasses import dataclass
+from itertools import pairwise
+from typing import Any, cast
+
+import pytest
+
+from impl.config.schema import KIB, MIB
+from impl.environment import RealClock
+from impl.errors import OriginUnavailable
+from impl.origin.client import OriginClient, OriginLink
+from impl.origin.definition import Location, Origin
+from impl.origin.requests import OriginRequest
+from impl.origin.transport import HttpRequest, Transport, TransportError
+from tracegen.backends.sim.loop import SimLoop
+
+PIECE = bytes(256 * KIB)
+TIMEOUT_S = 30
+READ = OriginRequest("GET", "k")
+
+
+class Clock(RealClock):
+    def monotonic_s(self) -> float:
+        return asyncio.get_running_loop().time()
+
+
+async def mebibyte() -> AsyncIterator[bytes]:
+    for _ in range(MIB // len(PIECE)):
+        yield PIECE
+
+
+@dataclass
+class Reply:
+    body: AsyncIterator[bytes]
+    headers: dict[str, str]
+    status: int = 200
+
+    async def read(self) -> bytes:
+        return await anext(self.body, b"")
+
+    def close(self) -> None:
+        pass
+
+
+class Wire:
+    """An infinitely fast origin. `transfers` has the time and size of each piece, for each body."""
+
+    def __init__(self, **caps: Any) -> None:
+        self.clock, self.is_silent, self.requests = Clock(), False, 0
+        self.transfers: list[list[tuple[float, int]]] = []
+        origin = Origin("id", Location("bucket"), **caps)
+        self.client = OriginClient(origin, None, OriginLink(self.clock), cast(Transport, self), self.clock)
+
+    async def send(self, request: HttpRequest) -> Reply:
+        self.requests += 1
+        if self.is_silent:
+            await asyncio.sleep(TIMEOUT_S)
+            raise TransportError("it did not answer in time", was_sent=True)
+        if not isinstance(request.body, bytes):
+            await self._record(request.body)
+        return Reply(mebibyte(), {"content-length": str(MIB)})
+
+    async def upload(self) -> None:
+        await self.client.open(OriginRequest("PUT", "k", body=mebibyte()))
+
+    async def download(self) -> None:
+        await self._record((await self.client.open(READ)).pieces())
+
+    async def _record(self, body: AsyncIterator[bytes]) -> None:
+        self.transfers.append([(self.clock.monotonic_s(), len(piece)) async for piece in body])
+
+
+def run(main: Callable[[], Awaitable[None]]) -> None:
+    loop = SimLoop()
+    try:
+        loop.run_until_complete(main())
+    finally:
+        loop.let_go()
+
+
+@pytest.mark.parametrize("direction", ["upload", "download"])
+@pytest.mark.parametrize("bytes_per_s", [64 * KIB, 4 * MIB])
+def test_transfers_share_a_cap_and_none_is_idle_for_long(direction: str, bytes_per_s: int) -> None:
+    """S3 ends an upload that has been idle for 20 seconds."""
+    wire, idle_s = Wire(**{f"{direction}_bytes_per_s": bytes_per_s}), 100
+
+    async def main() -> None:
+        await asyncio.sleep(idle_s)  # this earns no credit
+        await asyncio.gather(*(getattr(wire, direction)() for _ in range(32)))
+
+    run(main)
+    total_bytes = 0
+    for at_s, size_bytes in sorted(piece for transfer in wire.transfers for piece in transfer):
+        total_bytes += size_bytes
+        assert total_bytes / bytes_per_s == pytest.approx(at_s - idle_s, abs=0.2)
+    assert total_bytes == 32 * MIB
+    assert max(after[0] - before[0] for each in wire.transfers for before, after in pairwise(each)) < 5
+
+
+def test_a_read_that_has_timed_out_is_not_repeated() -> None:
+    wire = Wire()
+    wire.is_silent = True
+    with pytest.raises(OriginUnavailable):
+        run(wire.download)
+    assert wire.requests == 1
+
+
+def test_reads_do_not_pile_up_at_a_silent_origin_and_its_return_is_noticed() -> None:
+    async def main() -> None:
+        wire, reads = Wire(), []
+        wire.is_silent = True
+        for _ in range(20 * 2 * TIMEOUT_S):
+            reads.append(asyncio.ensure_future(wire.download()))
+            await asyncio.sleep(1 / 20)
+        assert sum(not read.done() for read in reads) <= TIMEOUT_S + 1
+        wire.is_silent = False
+        await asyncio.sleep(1)
+        await wire.download()
+        await asyncio.gather(wire.download(), wire.download())
+        await asyncio.gather(*reads, return_exceptions=True)
+
+    run(main)
