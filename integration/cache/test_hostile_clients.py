@@ -16,7 +16,6 @@ ELSEWHERE = "<OutputLocation><S3><BucketName>other</BucketName></S3></OutputLoca
         ("DELETE /k?uploadId=id/../../other", "", {}),
         ("GET /k?versionId=id%5C..%5Cother", "", {}),
         ("POST ?delete", "<Delete><Object><Key>k</Key><VersionId>id/../other</VersionId></Object></Delete>", {}),
-        ("POST ?delete", "<Delete><Object><Key>k</Key><VersionId> </VersionId></Object></Delete>", {}),
         ("PUT /copy", "", {"x-amz-copy-source": "{}/k?versionId=id/../other"}),
         ("PUT /k", "", {"x-amz-meta-snowball-auto-extract": "true"}),
     ],

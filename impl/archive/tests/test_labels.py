@@ -68,3 +68,8 @@ def test_an_acl_and_tags_that_no_client_could_set_are_not_taken_over(name: str, 
 def test_clients_cannot_pass_our_labels_off_as_metadata() -> None:
     metadata = labels.label(head(1, "e", (("x-amz-meta-amberio-generation", "99"),)), "c1", "").metadata
     assert metadata["amberio-generation"] == "1"
+
+
+def test_clients_cannot_have_minio_unpack_a_body_into_other_keys() -> None:
+    metadata = labels.label(head(1, "e", (("x-amz-meta-snowball-auto-extract", "true"),)), "c1", "").metadata
+    assert "snowball-auto-extract" not in metadata

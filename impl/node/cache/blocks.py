@@ -22,6 +22,7 @@ from impl.storage.cache_store import CacheStore
 FETCHES_MAX: Final = 32
 """Concurrent fetches from one origin. Each holds up to a block in memory."""
 PENDING_PAGES_MAX: Final = 65_536
+PROMPT_S: Final = 0.1
 
 Pieces = AsyncGenerator[bytes, None]
 FetchRange = Callable[[Body, int, int], Pieces]
@@ -69,6 +70,8 @@ class Blocks:
                 raise Overloaded("too many reads wait for an origin; slow down")
             self._begin(call.body, run, None)
         pending |= {name: self._pending[name] for name in missing}
+        if call.is_prompt and pending and (await asyncio.wait(pending.values(), timeout=PROMPT_S))[1]:
+            return b""
         for name, page in reversed(pending.items()):  # the last one first, to wake up only once
             if isinstance(result := await asyncio.shield(page), AmberioError):
                 raise result
@@ -96,14 +99,14 @@ class Blocks:
                 pages[name] = call.content[start:stop]
         await self._store.put_behind(pages)
 
-    def adopt(self, body: Body, span: range, pieces: Pieces) -> None:
+    def adopt(self, body: Body, span: range, pieces: Pieces) -> asyncio.Task[None]:
         """Take over a response with whole pages of one block, as if it were a fetch of ours."""
-        self._begin(body, self._names(body, span.start, span.stop), pieces)
+        return self._begin(body, self._names(body, span.start, span.stop), pieces)
 
-    def _begin(self, body: Body, names: Sequence[Name], pieces: Pieces | None) -> None:
+    def _begin(self, body: Body, names: Sequence[Name], pieces: Pieces | None) -> asyncio.Task[None]:
         pending: dict[Name, _Pending] = {name: asyncio.get_running_loop().create_future() for name in names}
         self._pending |= pending
-        self._calls.spawn(self._fill(body, pending, pieces))
+        return self._calls.spawn(self._fill(body, pending, pieces))
 
     async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
         received: dict[Name, bytes] = {}

@@ -122,12 +122,16 @@ class Invalidate(_Call, frozen=True):
 
 
 class ReadPages(_Call, frozen=True):
-    """Returns the bytes [start, stop), which are in one block. A prefetch returns none."""
+    """Returns the bytes [start, stop), which are in one block. A prefetch returns none.
+
+    Nor does a call that `is_prompt`, if the origin keeps it waiting; the fetch goes on.
+    """
 
     body: Body
     start: int
     stop: int
     is_prefetch: bool = False
+    is_prompt: bool = False
 
 
 class PutPages(_Call, frozen=True):

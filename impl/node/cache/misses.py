@@ -13,6 +13,8 @@ from impl.protocol.cache import Description
 from impl.s3_errors import OriginRefusal
 
 CHECKSUM_START: Final = "x-amz-checksum-"
+ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024
+"""The size of all responses that misses receive at once. Beyond it, readers fetch their pages in turn."""
 _OF_OBJECTS: Final = (
     *("cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"),
     *("last-modified", "x-amz-meta-", "x-amz-version-id", "x-amz-delete-marker", "x-amz-storage-class"),
@@ -39,6 +41,7 @@ class Misses:
         self._node_id = node_id
         self._blocks = blocks
         self._pages = pages
+        self._arriving: dict[OriginResponse, int] = {}
 
     async def ask(self, client: OriginClient, key: Key, wanted: Wanted | None, hint: Description | None) -> Found:
         """What the origin has under a key now. `hint` is what it had. Raises OriginUnavailable, OriginRefusal.
@@ -76,18 +79,22 @@ class Misses:
     async def _keep(self, body: Body, response: OriginResponse) -> bytes | None:
         """Cache the bytes of a response. Returns them if they are the whole of a small object."""
         span, page_bytes, block_bytes = response.extent()[0], self._pages.page_bytes, self._pages.block_bytes
-        if len(span) > block_bytes + page_bytes:  # the origin ignores ranges
+        ignores_ranges = len(span) > block_bytes + page_bytes
+        if ignores_ranges or (len(span) > page_bytes and sum(self._arriving.values()) >= ARRIVING_BYTES_MAX):
             response.close()
             return None
+        self._arriving[response] = len(span)
         is_ours = span.stop <= block_bytes and self._pages.nodes_for(body, 0)[0] == self._node_id
         if is_ours and len(span) > page_bytes and span.start % page_bytes == 0:
-            self._blocks.adopt(body, span, response.pieces())
+            self._blocks.adopt(body, span, response.pieces()).add_done_callback(lambda _: self._arriving.pop(response))
             return None
         try:
             content = await response.read_all()
+            await self._pages.put(body, span.start, content)
         except OriginUnavailable:
             return None  # the reader fetches its pages
-        await self._pages.put(body, span.start, content)
+        finally:
+            del self._arriving[response]
         return content if len(content) == body.size_bytes <= page_bytes else None
 
 

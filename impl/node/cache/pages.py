@@ -6,13 +6,13 @@ down, the next one fetches it. Nodes may disagree about this: that costs a fetch
 
 import asyncio
 from collections import OrderedDict, deque
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
 from contextlib import suppress
-from functools import partial
 from itertools import chain, islice
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from impl.budget import Budget
 from impl.errors import AmberioError, PeerError
@@ -37,6 +37,48 @@ class _Sequence(msgspec.Struct):
     prefetched_to: int = 0
 
 
+class _LentBlock(LentPart):
+    """While it waits for the origin, others may have its memory: a slow origin must not hold up warm reads.
+
+    Its reader then waits without memory until the block is cached, and asks for both again.
+    """
+
+    def __init__(self, budget: Budget, call: ReadPages, ask: Callable[[ReadPages], Awaitable[bytes]]) -> None:
+        super().__init__(budget, range(call.start, call.stop), self._fetch_unless_recalled)
+        self._call = call
+        self._ask = ask
+        self._waiting: asyncio.Timeout | None = None
+        self._was_recalled = False
+
+    async def piece(self, start: int, end: int, wait_s: float) -> bytes:
+        with suppress(TimeoutError):
+            return await super().piece(start, end, wait_s)
+        self.close()
+        await self._ask(replace(self._call, is_prefetch=True))
+        return await super().piece(start, end, wait_s)
+
+    async def _fetch_unless_recalled(self) -> bytes:
+        """Raises TimeoutError if it is recalled. That happens only once, as the cache may have no space."""
+        if content := await self._ask(replace(self._call, is_prompt=not self._was_recalled)):
+            return content
+        try:
+            async with asyncio.timeout(None) as self._waiting:
+                return await self._ask(self._call)
+        except TimeoutError:
+            self._was_recalled = True
+        finally:
+            self._waiting = None
+        self._loan.give_back()
+        raise TimeoutError  # a new one: the traceback of the other holds on to the pages
+
+    def _drop(self) -> bool:
+        waiting, self._waiting = self._waiting, None
+        if waiting is None:
+            return super()._drop()
+        waiting.reschedule(0)
+        return True
+
+
 class Pages:
     """The reading side. Blocks in memory count against `budget`."""
 
@@ -44,7 +86,7 @@ class Pages:
         self._advanced = advanced = context.settings.advanced
         self._request_s = context.timing.request_s
         self._calls = calls
-        self._budget = budget
+        self.budget = budget
         self._sequences: OrderedDict[Body, _Sequence] = OrderedDict()
         self._putting = asyncio.Semaphore(advanced.part_concurrency)
         self.page_bytes = advanced.cache_page_bytes
@@ -56,7 +98,7 @@ class Pages:
         first_bytes = FIRST_PAGES * self.page_bytes
         split = start - start % self.page_bytes + first_bytes if stop - start > 4 * first_bytes else start
         spans = chain(self._by_block(start, split), self._by_block(split, stop))
-        window: deque[tuple[range, LentPart]] = deque()
+        window: deque[tuple[range, _LentBlock]] = deque()
         wait_s, piece_bytes, blocks_max = (
             self._request_s,
             self._advanced.piece_bytes,
@@ -66,8 +108,8 @@ class Pages:
         try:
             while True:
                 for span in islice(spans, width - len(window)):
-                    ask = partial(self._ask, ReadPages(body, span.start, span.stop))
-                    window.append((span, part := LentPart(self._budget, span, ask)))
+                    part = _LentBlock(self.budget, ReadPages(body, span.start, span.stop), self._ask)
+                    window.append((span, part))
                     part.read_ahead()
                 if not window:
                     return

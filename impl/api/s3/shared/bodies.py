@@ -5,13 +5,15 @@ has not. A checksum that the client sends in a trailer, or wants for a copy, goe
 """
 
 from base64 import b64encode
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import contextmanager
 from typing import Final
 
 from msgspec.structs import replace
 
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Digests
+from impl.budget import Budget
 from impl.node.interface import BodySource
 from impl.origin.requests import PAYLOAD_HASH, OriginRequest
 from impl.request_scope import reserve
@@ -21,18 +23,35 @@ CHUNK_BYTES: Final = 256 * 1024
 
 
 class OutgoingBody:
-    """`kept` is the start of what was sent, up to `kept_bytes_max`. A body of unknown size needs a `spool` of it."""
+    """`kept` is the start of what was sent, within `keeping`. A body of unknown size needs a `spool` of it."""
 
-    def __init__(self, body: CheckedBody, kept_bytes_max: int = 0, spool: BodySource | None = None) -> None:
+    def __init__(self, body: CheckedBody, spool: BodySource | None = None) -> None:
         self._body = body
         self._source = spool or body
         self.size_bytes = self._source.size_bytes or 0
-        self._kept_bytes_max = min(kept_bytes_max, self.size_bytes)
+        self._kept_bytes_max = 0
         self.kept = bytearray()
+
+    @contextmanager
+    def keeping(self, bytes_max: int, budget: Budget) -> Iterator[None]:
+        """Keep up to this many bytes; more than a chunk only while no reader needs the memory."""
+
+        def release() -> bool:
+            self.kept, self._kept_bytes_max = bytearray(), 0
+            loan.give_back()
+            return True
+
+        loan, size_bytes = budget.loan(release), min(bytes_max, self.size_bytes)
+        if size_bytes <= CHUNK_BYTES or loan.take_now(size_bytes):
+            self._kept_bytes_max = size_bytes
+        try:
+            yield
+        finally:
+            release()
 
     async def attached_to(self, request: OriginRequest) -> OriginRequest:
         """The request with this body. Raises Overloaded, and what reading the body does."""
-        await reserve("body", self._kept_bytes_max + 2 * min(CHUNK_BYTES, self.size_bytes))
+        await reserve("body", 2 * min(CHUNK_BYTES, self.size_bytes))
         if self.size_bytes <= CHUNK_BYTES:
             whole = b"".join([chunk async for chunk in self._chunks()])
             return replace(request, headers={**request.headers, **self._digests()}, body=whole)

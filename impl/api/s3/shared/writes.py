@@ -99,17 +99,17 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
     shared, spool = shared_bucket(call), None
     if body.size_bytes is None:
         spool = await spooled(body, call.buckets.quotas.spool_directory, lambda _: call.recheck_bucket())
-    is_cached = call.headers.keys().isdisjoint(sse.CUSTOMER)
-    outgoing = OutgoingBody(body, shared.pages.block_bytes if is_cached else 0, spool)
+    outgoing = OutgoingBody(body, spool)
     headers = {"content-type": metadata.CONTENT_TYPE_DEFAULT} | headers
     if tags := metadata.tags_of_header(headers.get("x-amz-tagging", "")):
         described = headers | {metadata.TAGGING_COUNT: str(len(tags))}
     else:
         described = headers
-    request = await outgoing.attached_to(OriginRequest("PUT", call.key, {}, headers))
-    if not is_cached:
-        return (await shared.change([call.key], request))[0]
-    return await shared.write(request, partial(_written, call, described, outgoing))
+    request = OriginRequest("PUT", call.key, {}, headers)
+    if not call.headers.keys().isdisjoint(sse.CUSTOMER):  # it is never cached
+        return (await shared.change([call.key], await outgoing.attached_to(request)))[0]
+    with outgoing.keeping(shared.pages.block_bytes, shared.pages.budget):
+        return await shared.write(await outgoing.attached_to(request), partial(_written, call, described, outgoing))
 
 
 async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:

@@ -1,0 +1,104 @@
+"""Shared buckets whose origin sends garbage, or nothing."""
+
+import threading
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from impl.config.schema import MIB
+from integration.support.attached import attached
+from integration.support.cluster import WAIT_S, Nodes, running, wait_until
+from integration.support.moto_server import Fault, Moto
+from integration.support.presets import ADMINISTERED
+
+PARTIAL = '206 Partial Content\r\nETag: "e"\r\nContent-Range: bytes '
+PORTAL = "<html><body>Please log in</body></html>"
+NESTED = f"<ListBucketResult>{'<a>' * 5000}{'</a>' * 5000}</ListBucketResult>"
+
+
+def answer_with(moto: Moto, head: str, body: str) -> None:
+    def answer(request: dict[str, Any]) -> Fault:
+        request["wsgi.input"].read(int(request.get("CONTENT_LENGTH") or 0))
+        with suppress(OSError):
+            request["werkzeug.socket"].sendall(f"HTTP/1.1 {head}\r\nConnection: close\r\n\r\n{body}".encode())
+        return "cut"
+
+    moto.trouble = answer
+
+
+@contextmanager
+def stalled(moto: Moto) -> Iterator[None]:
+    """The origin answers only after the block."""
+    ended = threading.Event()
+    moto.reset()
+    moto.trouble = lambda _: None if ended.wait(2 * WAIT_S) else "cut"
+    try:
+        yield
+    finally:
+        ended.set()
+
+
+@pytest.mark.parametrize(
+    ("line", "head", "body", "status"),
+    [
+        ("GET /k", "499 Client Closed Request", "", 400),
+        ("GET /k?tagging", "299 Fine", "<Tagging/>", 503),
+        ("GET /k", f"{PARTIAL}0-{2**70}/{2**71}", "x", 503),
+        ("GET /k", f"{PARTIAL}0-0/-5", "x", 503),
+        ("GET /k", f"{PARTIAL}0-2/3", "too long", 503),
+        ("GET /k?partNumber=1", f"{PARTIAL}0-2/3", "too long", 503),
+        ("GET /k?partNumber=1", f"{PARTIAL}0-2/3", "", 503),
+        ("GET /", "200 OK", PORTAL, 503),
+        ("GET /", "200 OK", '<?xml version="1.0" encoding="unknown"?><ListBucketResult/>', 503),
+        pytest.param("GET /", "200 OK", NESTED, 503, id="nested"),
+        ("PUT /k", "200 OK", "", 503),
+        ("PUT /k", '304 Not Modified\r\nETag: "e"', "", 503),
+        ("DELETE /k", "200 OK", PORTAL, 503),
+        ("POST /k?uploadId=u", "200 OK", "  ", 503),
+        ("POST /k?uploadId=u", "200 OK", '<Error xmlns="s3"><Code>InternalError</Code></Error>', 503),
+    ],
+)
+def test_garbage_is_neither_a_success_nor_a_500(
+    nodes: Nodes, moto: Moto, line: str, head: str, body: str, status: int
+) -> None:
+    name = attached(nodes, moto).name
+    answer_with(moto, head, body)
+    reply = nodes.request(line.replace(" ", f" /{name}"), b"body" if line.startswith("P") else None)
+    assert reply.status == status
+    assert line.startswith("GET") or reply.headers["x-amberio-outcome"] == "unknown"
+
+
+def test_an_object_with_as_much_metadata_as_s3_allows_is_read(nodes: Nodes, moto: Moto) -> None:
+    name = attached(nodes, moto).name
+    metadata = "".join(f"\r\nx-amz-meta-{number:x}: v" for number in range(500))
+    answer_with(moto, f"{PARTIAL}0-3/4{metadata}", "body")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("http.client._MAXHEADERS", 1000)
+        assert nodes.request(f"GET /{name}/k").body == b"body"
+
+
+def test_readers_that_wait_for_the_origin_leave_the_memory_to_others(moto: Moto, tmp_path: Path) -> None:
+    body = bytes(16 * MIB)
+    with running(Nodes(tmp_path, 1, preset=ADMINISTERED, limits={"downloads_bytes_max": 8 * MIB})) as node:
+        bucket = attached(node, moto)
+        client = bucket.clients[0]
+        client.put("warm", body[:MIB])
+        bucket.origin.put("cold", body)
+        client.head_object(Key="cold")
+        with ThreadPoolExecutor() as pool, stalled(moto):
+            cold = pool.submit(client.get, "cold")
+            wait_until(lambda: len(moto.seen) >= 3)
+            assert client.get("warm") == body[:MIB]
+        assert cold.result() == body and moto.sent_bytes == len(body)
+
+
+def test_many_uploads_of_one_client_wait_for_the_origin_at_once(nodes: Nodes, moto: Moto) -> None:
+    name = attached(nodes, moto).name
+    with ThreadPoolExecutor(16) as pool, stalled(moto):
+        puts = [pool.submit(nodes.request, f"PUT /{name}/{number}", bytes(4 * MIB)) for number in range(16)]
+        wait_until(lambda: len(moto.seen) == 16 or any(put.done() for put in puts))
+    assert [put.result().status for put in puts] == [200] * 16
