@@ -70,7 +70,9 @@ def test_every_spec_mutant_changes_exactly_one_line() -> None:
 
 
 def test_every_model_of_tiering_checks_every_invariant() -> None:
-    assert len({bounded.invariants for bounded in SUITES["tiering"].models if bounded.module.stem == "TieringMC"}) == 1
+    """Except for the one with another writer, who may destroy the only copy of a body."""
+    models = [each for each in SUITES["tiering"].models if each.module.stem == "TieringMC" and each.name != "foreign"]
+    assert len({bounded.invariants for bounded in models}) == 1
 
 
 def test_every_model_of_the_register_checks_every_invariant() -> None:

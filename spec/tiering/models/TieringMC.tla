@@ -388,6 +388,11 @@ THEOREM PartsOfAnUploadAreKeptUntilItEnds == MCSpec => []CopiedIsKept
 
 THEOREM WhatOthersWroteIsNeverSilentlyDestroyed == ForeignSpec => []ForeignIsKept
 
+THEOREM NoPromiseNeedsAProbeBeforeAPut ==
+    PresumingSpec => [](/\ NothingLost /\ NothingUndone /\ AcknowledgedIsArchived
+                        /\ FinalizedStays /\ EvictedOnlyFinalized /\ ForgottenIsFinal
+                        /\ CopiedIsKept /\ ConvergesWhenQuiet)
+
 THEOREM TheArchiveCatchesUp == MCSpec => []ConvergesWhenQuiet
 
 -----------------------------------------------------------------------------
