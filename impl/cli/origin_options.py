@@ -47,7 +47,11 @@ ReadOnly = Annotated[
 ]
 AcceptIgnored = Annotated[
     bool | None,
-    typer.Option("--accept-ignored-conditions", help="Allow an exclusive mode at an origin that ignores conditions."),
+    typer.Option(
+        "--accept-ignored-conditions",
+        rich_help_panel=SWITCHES,
+        help="Allow an exclusive mode at an origin that ignores conditions.",
+    ),
 ]
 Ttl = Annotated[
     int | None,

@@ -36,7 +36,12 @@ OriginEndpoint = Annotated[str | None, typer.Option(metavar="URL", help="The ori
 Credentials = Annotated[
     str | None, typer.Option(metavar="SOURCE", help=f"Where the origin's key is: {options.SOURCES}.")
 ]
-Wait = Annotated[bool, typer.Option(help="Wait until the objects of an exclusive bucket are transferred.")]
+Wait = Annotated[
+    bool,
+    typer.Option(
+        rich_help_panel=options.SWITCHES, help="Wait until the objects of an exclusive bucket are transferred."
+    ),
+]
 POLL_S: Final = 1.0
 
 app = group("Attach buckets to cloud buckets, and steer their cache.")

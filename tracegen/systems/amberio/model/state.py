@@ -240,6 +240,8 @@ class State(Mutable):
     access_keys: dict[Chosen, AccessKey] = field(default_factory=dict)
     sessions: dict[Caller, Session] = field(default_factory=dict)
     buckets: dict[str, Bucket] = field(default_factory=dict)
+    is_rebuilt: bool = False
+    """Whether the cluster was started on its archive, where it looks keys up."""
     outside: dict[str, Bucket] = field(default_factory=dict)
     """The blobs outside buckets, by the first segment of their paths."""
     are_targets_up: bool = True

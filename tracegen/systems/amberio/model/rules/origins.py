@@ -105,6 +105,17 @@ def await_ttl(request: Request) -> None:
             _forget(request.state, name)
 
 
+@rule("operator:CycleOrigin")
+def cycle_origin(request: Request) -> None:
+    """A bucket is attached to an exclusive origin, moved, and detached. Nothing changes but its generations."""
+    state, name = request.state, request["bucket"]
+    bucket = request.require(state.buckets.get(name), "there is no such bucket")
+    request.require(not bucket.origin and not state.is_logged(name), "it cannot be attached")
+    request.require(not state.is_rebuilt, "the archive may have objects of it")
+    request.require(all(len(key.encode()) < 900 and ".." not in key for key in bucket.objects), "a key does not fit")
+    bucket.generations.clear()
+
+
 def check_may_be_shared(request: Request, bucket: Bucket, error: str = CONFLICT) -> None:
     """A shared bucket has no feature that would miss what others write."""
     request.check(not bucket.versioning and not any(map(bucket.settings.get, _OF_ONE_WRITER)), error)

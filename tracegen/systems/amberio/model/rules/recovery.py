@@ -65,7 +65,9 @@ def import_configuration(request: Request) -> object:
 def _restore(request: Request, state: State, saved: Bucket, saved_day: int) -> str:
     found, wanted = state.buckets.get(saved.name), replace(saved.copy(), generations={})
     if found is None:
-        state.buckets[saved.name] = replace(wanted, objects={}, uploads={}, creation=request.now())
+        blobs = None if saved.origin else state.outside.pop(saved.name, None)
+        objects = blobs.objects if blobs else {}
+        state.buckets[saved.name] = replace(wanted, objects=objects, uploads={}, creation=request.now())
         return "created"
     if found.origin != saved.origin:
         return "different"
@@ -101,7 +103,7 @@ def rebuild(request: Request) -> None:
     lost = request.state
     request.require(lost.archive_mode != "none" and lost.backups and not (lost.hidden or lost.outbox), "not prepared")
     kept = {name: getattr(lost, name) for name in _OUTSIDE_THE_DISKS}
-    request.state = State(nodes=lost.founders, factor=min(len(lost.founders), 3), **kept)
+    request.state = State(nodes=lost.founders, factor=min(len(lost.founders), 3), is_rebuilt=True, **kept)
     for name, bucket in (lost.outside | lost.buckets).items():
         if lost.is_logged(name):
             request.state.buckets[name] = bucket

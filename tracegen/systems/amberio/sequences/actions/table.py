@@ -14,6 +14,7 @@ from tracegen.systems.amberio.sequences.actions import (
     limits,
     master_keys,
     nodes,
+    origins,
     recovery,
 )
 from tracegen.systems.amberio.sequences.actions.operator import Operator
@@ -21,6 +22,7 @@ from tracegen.systems.amberio.sequences.actions.operator import Operator
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_archive,
     "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
+    "CycleOrigin": origins.cycle_origin,
     "PutDuringOutage": recovery.put_during_outage,
     "Rebuild": recovery.rebuild,
     "SetLoggedBuckets": recovery.set_logged_buckets,

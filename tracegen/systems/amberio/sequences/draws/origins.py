@@ -62,6 +62,13 @@ draws("admin:PinCache", feature="origins")(lambda draw: any_prefix(draw) | {"is_
 draws("admin:ListOrigins", "operator:AwaitTtl", weight=0.7, feature="origins")(lambda draw: {})
 
 
+@draws("operator:CycleOrigin", weight=15, feature="origins")
+def cycle_origin(draw: Draw) -> Document:
+    draw.needs((bucket := draw.bucket()).objects, "s3:PutObject")
+    modes = [draw.pick("write_through", "write_back") for _ in range(draw.pick(1, 2))]
+    return {"bucket": bucket.name, "prefix": f"cycle-{draw.rng.getrandbits(32)}", "modes": modes}
+
+
 def _shared_bucket(draw: Draw) -> Bucket:
     """With its origin's objects. The first gets most steps, so that they meet what it has cached."""
     shared = [each for each in with_origins(draw.state).buckets.values() if each.origin]
