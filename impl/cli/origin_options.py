@@ -48,7 +48,7 @@ ReadOnly = Annotated[
 AcceptIgnored = Annotated[
     bool | None,
     typer.Option(
-        "--accept-ignored-conditions",
+        "--allow-unsafe",
         rich_help_panel=SWITCHES,
         help="Allow an exclusive mode at an origin that ignores conditions.",
     ),

@@ -251,7 +251,7 @@ def _check_mode(origin: Origin) -> None:
     if ignored and not origin.is_shared and not origin.accepts_ignored_conditions:
         raise InvalidArgument(
             f"mode is {origin.mode}, but {origin.location.url} ignores {', '.join(ignored)}, so a late request could "
-            "destroy a newer object; use shared, or take that risk with --accept-ignored-conditions"
+            "destroy a newer object; use shared, or take that risk with --allow-unsafe"
         )
 
 

@@ -25,7 +25,7 @@ const MEANINGS = {
     source,
   ],
   mode: (mode) => [{ mode }, "--mode", mode],
-  ignored: () => [{ accepts_ignored_conditions: true }, "--accept-ignored-conditions"],
+  ignored: () => [{ accepts_ignored_conditions: true }, "--allow-unsafe"],
   access: (flag) => [{ is_read_only: flag === "--read-only" }, flag],
   ttl: (seconds) => [{ ttl_s: Number(seconds) }, "--ttl", seconds],
   stale: (flag) => [{ serves_stale: flag === "--serve-stale" }, flag],

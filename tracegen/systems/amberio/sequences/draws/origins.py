@@ -62,7 +62,7 @@ draws("admin:PinCache", feature="origins")(lambda draw: any_prefix(draw) | {"is_
 draws("admin:ListOrigins", "operator:AwaitTtl", weight=0.7, feature="origins")(lambda draw: {})
 
 
-@draws("operator:CycleOrigin", weight=15, feature="origins")
+@draws("operator:CycleOrigin", weight=1.5, feature="origins")
 def cycle_origin(draw: Draw) -> Document:
     draw.needs((bucket := draw.bucket()).objects, "s3:PutObject")
     modes = [draw.pick("write_through", "write_back") for _ in range(draw.pick(1, 2))]
