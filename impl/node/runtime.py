@@ -116,11 +116,13 @@ class NodeRuntime(JobGroup):
         self.cache = Cache(
             context, lambda: self.node, unseal, uploads.read_budget, lambda *asked: fetcher.fetch_range(*asked)
         )
-        resolver = Resolver(context, archive, lambda path: self.node.leased(path), self.cache.origins.client)
+        self._leases = ReadLeases(clock, context.settings.advanced)
+        resolver = Resolver(
+            context, archive, lambda path: self.node.leased(path), self.cache.origins.client, self._leases.holds
+        )
         fetcher: Fetcher = Fetcher(resolver)
 
         # The replica
-        self._leases = ReadLeases(clock, context.settings.advanced)
         pinning, replica = self._build_replica(stripes, fetcher)
         progress = MoveProgress()
         calls = MoveCalls(context.topology.node_id, context.peers, Inventory(context, replica, progress).respond)

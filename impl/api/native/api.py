@@ -259,10 +259,11 @@ class NativeApi:
 
     async def get(self, request: Request) -> Response:
         """Read an object or a range of it. Also serves HEAD."""
-        _require_not_shared(request)
         path = arguments.object_path(request.path[len(BLOBS) :])
         query = arguments.query_arguments(request.query)
         head = await self._node.head(path)
+        if head is None or head.deleted:
+            await self._require_not_shared(path)
         if head is not None and request.bucket is not None and request.bucket.inherited(head):
             head = None
         named = arguments.version_id(query.get("version"))
@@ -318,7 +319,6 @@ class NativeApi:
 
     async def list(self, request: Request) -> Response:
         """A page of the objects whose path begins with a prefix."""
-        _require_not_shared(request)
         query = arguments.query_arguments(request.query)
         await reserve("listing", LISTING_BYTES)
         prefix = arguments.blobs_prefix(query)
@@ -330,7 +330,15 @@ class NativeApi:
 
         after, limit = arguments.decode_cursor(query.get("cursor")), arguments.list_limit(query.get("limit"))
         items, after = await visible_page(read_page, request.bucket, after, limit, self._node.advanced.list_page_paths)
+        if not items:
+            await self._require_not_shared(prefix)
         return json_response(200, ListResponse(items, None if after is None else arguments.encode_cursor(after)))
+
+    async def _require_not_shared(self, path: str) -> None:
+        """A shared bucket has no registers, and must not pass for empty."""
+        name, slash, _ = path.partition("/")
+        if slash and (bucket := await self._buckets.find(name)) is not None and bucket.is_shared:
+            raise AttachmentConflict(f"the bucket {name} is shared with an origin; read it through S3")
 
     # -- the cluster, as a client may see it
 
@@ -376,11 +384,6 @@ class NativeApi:
         return json_response(
             200, SlotResponse(path, slot, tuple(self._node.by_preference(replicas.nodes)), replicas.write_quorum)
         )
-
-
-def _require_not_shared(request: Request) -> None:
-    if request.bucket is not None and request.bucket.is_shared:
-        raise AttachmentConflict(f"the bucket {request.bucket.name} is shared with an origin; read it through S3")
 
 
 def _write_id(request: Request) -> str | None:

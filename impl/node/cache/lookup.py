@@ -68,6 +68,8 @@ class Lookup:
 
     async def head(self, path: str) -> Head | None:
         """The head of a path. For a GET, a small body comes with it. Raises NoQuorum, ArchiveError."""
+        if not self._resolver.is_in_memory(path) and (head := await self._reader.head(path)) and head.version_ids:
+            return head  # it does not depend on the slot of its bucket
         arrival = ARRIVAL.get()
         return (await self._find(path, with_body=arrival is not None and arrival.is_get))[0]
 

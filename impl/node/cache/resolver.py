@@ -82,6 +82,7 @@ class Resolver:
         default: ArchiveTier | None,
         read_bucket: Callable[[str], Awaitable[Head | None]],
         connect: Callable[[str, Origin], Awaitable[OriginClient]],
+        is_leased: Callable[[str], bool] = lambda path: True,
     ) -> None:
         self._context = context
         self._read_bucket = read_bucket
@@ -92,13 +93,13 @@ class Resolver:
         self.on_attached: Callable[[str], None] = lambda bucket: None
         self._clients: dict[object, _Client] = {}
         self._connect = connect
+        self._is_leased = is_leased
 
     async def route(self, path: str) -> Route:
         """Where a path belongs now. Raises NoQuorum."""
         if path.startswith(SYSTEM_START):
             return NO_ROUTE
-        bucket, slash, _ = path.partition("/")
-        if not slash or len(bucket) not in BUCKET_CHARS or not self._context.settings.s3.enabled:
+        if not (bucket := self._bucket_of(path)):
             return self._default_route
         origin = origin_of(await self._read_bucket(BUCKETS_START + bucket))
         if origin is None or origin.is_shared:
@@ -109,6 +110,10 @@ class Resolver:
             known = self.attached[bucket] = origin, self._route_of(bucket, origin)
             self.on_attached(bucket)
         return known[1]
+
+    def is_in_memory(self, path: str) -> bool:
+        """Whether `route` needs no other node now."""
+        return not (bucket := self._bucket_of(path)) or self._is_leased(BUCKETS_START + bucket)
 
     async def find(self, path: str, head: Head) -> ArchiveTier | None:
         """The origin of a head; None if it has none, or one that was detached. Raises NoQuorum.
@@ -171,6 +176,10 @@ class Resolver:
                 await asyncio.gather(*(archive.close() for archive in archives))
         except TimeoutError:
             log.warning("the archive does not respond; abandoning requests in progress", waited_s=CLOSE_S)
+
+    def _bucket_of(self, path: str) -> str:
+        bucket, slash, _ = path.partition("/")
+        return bucket if slash and len(bucket) in BUCKET_CHARS and self._context.settings.s3.enabled else ""
 
     def _route_of(self, bucket: str, origin: Origin) -> Route:
         if origin.transfer == "abandon":

@@ -294,9 +294,9 @@ class Coordinator:
         sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
-        # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
         if outcome == "applied" and buries_import(operation.change, proposal.found):
             raise Overloaded(f"{operation.path!r} was evicted while a new version was written; try again")
+        # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
         is_absent = proposal.found is None or proposal.found.is_vacant or proposal.found.is_dropped
         if is_absent and self._clock.monotonic_s() >= operation.absent_until_s:
             raise LookupExpired(f"{operation.path!r} must be looked up at its origin again")

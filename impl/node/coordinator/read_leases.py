@@ -58,6 +58,10 @@ class ReadLeases(Job):
             task.add_done_callback(self._renewals.pop)
         return lease.known.head
 
+    def holds(self, path: str) -> bool:
+        """Whether `head` would answer from memory now."""
+        return path in self._held and self._age_s(self._held[path]) < LEASE_S
+
     def release(self, path: str) -> None:
         """Give up the lease of a path, and any grant that is still on its way (spec: Release)."""
         self._held.pop(path, None)
