@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from impl.errors import AmberioError
 from impl.origin.client import OriginClient
 from impl.origin.definition import Origin
-from impl.origin.requests import OriginRequest, content_md5, text_of
+from impl.origin.requests import OriginRequest, check_host, content_md5, text_of
 from impl.s3_errors import OriginRefusal
 
 KEY_START: Final = ".amberio-probe-"
@@ -22,7 +22,11 @@ _FAILING: Final = {"If-Match": _OTHER_ETAG, "If-None-Match": "*"}
 
 
 async def region_of(client: OriginClient) -> str:
-    """The region that the origin names for its bucket, or else the configured one. Raises OriginUnavailable."""
+    """The region that the origin names for its bucket, or else the configured one.
+
+    Raises InvalidArgument, OriginUnavailable.
+    """
+    check_host(client.origin.location)
     try:
         headers = (await client.call(OriginRequest("HEAD")))[0].headers
     except OriginRefusal as refusal:

@@ -4,6 +4,7 @@ import hashlib
 import re
 from base64 import b64encode
 from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from html import unescape
 from http import HTTPStatus
@@ -14,7 +15,7 @@ from xml.etree.ElementTree import Element, ParseError
 import msgspec
 from defusedxml.ElementTree import fromstring
 
-from impl.errors import AmberioError, OriginUnavailable, OutcomeUnknown
+from impl.errors import AmberioError, InvalidArgument, OriginUnavailable, OutcomeUnknown
 from impl.origin.definition import AccessKey, Location
 from impl.origin.transport import HttpRequest
 from impl.s3_errors import OriginRefusal
@@ -68,6 +69,15 @@ def signed(request: OriginRequest, location: Location, key: AccessKey | None, no
         headers |= {"x-amz-security-token": key.session_token} if key.session_token else {}
         headers["authorization"] = _authorization(request.method, url, headers, key, location.region)
     return HttpRequest(request.method, url, headers, request.body)
+
+
+def check_host(location: Location) -> None:
+    """Raises InvalidArgument unless the endpoint, with the bucket if it is addressed so, is a name or an address."""
+    url = _bucket_url(location)
+    with suppress(ValueError):
+        if ".[" not in url and (urlsplit(url).hostname or "").encode("idna"):
+            return
+    raise InvalidArgument(f"{url} has no valid host; check the endpoint, or use the addressing `path`")
 
 
 def content_md5(body: bytes) -> dict[str, str]:

@@ -129,12 +129,14 @@ class CacheFile:
             for name, value in values.items():
                 self._put(name, value)
             evicted = self._evict(limit_bytes)
-            if self._value("pragma page_count") * FILE_PAGE_BYTES > limit_bytes + LOG_BYTES:
+            if shrinks := self._value("pragma page_count") * FILE_PAGE_BYTES > limit_bytes + LOG_BYTES:
                 self._execute("pragma incremental_vacuum").fetchall()
             if is_durable:  # an empty transaction would not sync an earlier eviction of the same item
                 self._execute("pragma user_version = 1")
         if is_durable:
             self._connection.pragma("synchronous", "normal")
+        if shrinks:  # only this shortens the files
+            self._execute("pragma wal_checkpoint(truncate)").fetchall()
         return evicted
 
     def drop(self, origin: str, prefix: bytes, start: bytes, with_pages: bool, limit: int) -> tuple[int, bytes | None]:

@@ -52,7 +52,7 @@ class CacheStore:
         self._thread = ThreadPoolExecutor(1, "cache")
         self._connection: apsw.Connection | None = None
         self._file: CacheFile | None = None
-        self._is_used = self._is_closed = False
+        self._is_used = self._is_shrinking = self._is_closed = False
         self._pins: dict[str, tuple[bytes, ...]] = {}
         self._recent: OrderedDict[Name, bytes] = OrderedDict()
         self._recent_bytes = self._puts = 0
@@ -82,7 +82,9 @@ class CacheStore:
 
         def change(file: CacheFile) -> list[Name]:
             wanted_bytes = self.limit_bytes - self.reserved_bytes if self._has_space() else 0
-            return file.change(values, hits, max(wanted_bytes, file.used_bytes() - SHRINK_BYTES), is_durable)
+            step_bytes = max(wanted_bytes, file.used_bytes() - SHRINK_BYTES)
+            self._is_shrinking = step_bytes > wanted_bytes
+            return file.change(values, hits, step_bytes, is_durable)
 
         changed = self._run(change, list[Name]())
         changed.add_done_callback(self._changed)
@@ -151,7 +153,9 @@ class CacheStore:
 
     def _changed(self, evicted: asyncio.Future[list[Name]]) -> None:
         self._puts -= 1
-        self._forget([] if evicted.cancelled() else evicted.result())
+        self._forget(names := [] if evicted.cancelled() else evicted.result())
+        if names and self._is_shrinking and not self._puts:
+            self.put({})
 
     def _forget(self, names: Sequence[Name]) -> None:
         for name in names:

@@ -1,13 +1,15 @@
 """Attaching, changing and detaching a shared origin, and steering its cache, by the admin API."""
 
+from pathlib import Path
 from typing import Any
 
 import pytest
 
 from impl.config.schema import MIB
 from integration.support.attached import ORIGIN_SECRET, attached, refusal, unattached
-from integration.support.cluster import Nodes, read_files
+from integration.support.cluster import Nodes, read_files, running, wait_until
 from integration.support.moto_server import Moto
+from integration.support.presets import ADMINISTERED
 
 
 def test_only_operators_attach_and_nothing_shows_the_secret(nodes: Nodes, moto: Moto) -> None:
@@ -31,6 +33,9 @@ def test_only_operators_attach_and_nothing_shows_the_secret(nodes: Nodes, moto: 
         ({"url": "s3://photos/../other"}, 400, "s3://BUCKET"),
         ({"endpoint_url": "http://127.0.0.1:1"}, 503, "cannot be reached"),
         ({"endpoint_url": "localhost"}, 400, "use a URL"),
+        ({"endpoint_url": "http://[:::]:1"}, 400, "no valid host"),
+        ({"endpoint_url": "http://[::1]:1", "addressing": "virtual"}, 400, "no valid host"),
+        ({"url": "s3://a..b", "addressing": "virtual"}, 400, "no valid host"),
         ({"secret_access_key": None}, 400, "secret_access_key"),
         ({"ttl_s": -1}, 400, "ttl_s"),
     ],
@@ -106,3 +111,16 @@ def test_what_is_warmed_is_read_without_a_request_until_it_is_evicted_unless_pin
     assert bucket.admin("POST cache/evict")["size_bytes"] > 65 * MIB
     assert bucket.clients[1].get("w/z") and moto.seen == []
     assert bucket.clients[1].get("w/01 +") and len(moto.seen) == 1
+
+
+@pytest.mark.gate
+def test_the_file_shrinks_to_a_lower_limit_without_further_traffic(moto: Moto, tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as node:
+        client = attached(node, moto).clients[0]
+        for number in range(18):
+            client.put(str(number), bytes(4 * MIB))
+        node.stop("n1")
+        node.more = {"cache": {"size_bytes": MIB}}
+        node.start()
+        client.head_object(Key="0")
+        wait_until(lambda: sum(file.stat().st_size for file in node.disk("n1").glob("cache-*")) <= 25 * MIB)
