@@ -124,3 +124,9 @@ def test_the_file_shrinks_to_a_lower_limit_without_further_traffic(moto: Moto, t
         node.start()
         client.head_object(Key="0")
         wait_until(lambda: sum(file.stat().st_size for file in node.disk("n1").glob("cache-*")) <= 25 * MIB)
+
+
+def test_access_logs_are_not_sent_where_they_cannot_be_stored(nodes: Nodes, moto: Moto) -> None:
+    client = attached(nodes, moto).clients[0]
+    logging = {"LoggingEnabled": {"TargetBucket": client.bucket, "TargetPrefix": "logs/"}}
+    assert refusal(client.put_bucket_logging, BucketLoggingStatus=logging) == (400, "InvalidTargetBucketForLogging")

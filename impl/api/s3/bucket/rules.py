@@ -101,7 +101,7 @@ async def _check_log_bucket(call: S3Call, to: LoggingEnabled) -> None:
     """It must have the same owner, and the caller must itself be allowed to write there."""
     bucket = await call.buckets.find(to.target_bucket)
     lock = bucket.documents.object_lock if bucket else None
-    if bucket is None or bucket.owner != call.found.owner or (lock and lock.rule):
+    if bucket is None or bucket.owner != call.found.owner or (lock and lock.rule) or bucket.is_shared:
         raise s3_errors.InvalidTargetBucketForLogging(TargetBucket=to.target_bucket)
     authorizer = Authorizer(call.verified.identity, bucket, call.properties, _may_all(call))
     authorizer.require("s3:PutObject", f"{to.target_prefix}*")
