@@ -235,7 +235,7 @@ class InvalidTag(S3Error, status=400):
 
 
 class InvalidTargetBucketForLogging(S3Error, status=400):
-    message = "The target bucket for logging does not exist, has another owner, or has a default retention."
+    message = "The bucket for logging does not exist, or has another owner, a default retention or a shared origin."
     remedy = "Create a bucket for the logs, with the same account."
 
 
