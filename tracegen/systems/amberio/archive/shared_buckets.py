@@ -124,8 +124,11 @@ class SharedBucketClients(Workload):
             await asyncio.sleep(self._origin.ttl_s)
             for key in self._load.key_names:
                 await self._insist("get", SITES[0], key, (403,))
-        for node in self._cluster.nodes:  # a node waits longer for a lost response than the audit of leaks does
+        # a node waits longer for a response that was silently dropped than the audit of leaks does
+        for node in self._cluster.nodes:
             archive.end_hanging_requests(node)
+        for link in itertools.permutations(self._cluster.nodes, 2) if "mangle" in self._nemeses else ():
+            self._cluster.wire(*link).drop_connections()
         return []
 
     async def tear_down(self) -> None:
