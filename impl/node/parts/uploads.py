@@ -405,7 +405,11 @@ class LentPart:
         self._reading.add_done_callback(lambda reading: reading.cancelled() or reading.exception())
 
     async def _read(self) -> bytes:
-        self._part = part = await self._fetch()
+        try:
+            self._part = part = await self._fetch()
+        except AmberioError:
+            self._loan.give_back()  # nobody could recall it, and the reader may need it for an earlier part
+            raise
         self._reading = None
         self._idle_since_s = asyncio.get_running_loop().time()
         return part

@@ -3,7 +3,7 @@
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from hypothesis import given, settings
@@ -15,7 +15,7 @@ from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import Overloaded
 from impl.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
 from impl.node.limits import MemoryLimits, Timing
-from impl.node.parts.uploads import Uploads
+from impl.node.parts.uploads import LentPart, Uploads
 from impl.node.tests.rig import context_of, seen_by
 from impl.tests.waiting import run_in_idle_time
 
@@ -223,3 +223,13 @@ def test_a_client_that_waits_too_long_must_slow_down_and_takes_nothing() -> None
         assert budget.held_bytes == 0 and other.take_now(10)
 
     run(scenario)
+
+
+def test_a_read_ahead_that_fails_releases_its_memory() -> None:
+    async def main() -> None:
+        budget = Budget(10, "bytes")
+        LentPart(budget, range(5), AsyncMock(side_effect=Overloaded("the replica is busy"))).read_ahead()
+        earlier = LentPart(budget, range(10), AsyncMock(return_value=bytes(10)))
+        assert await earlier.piece(0, 10, wait_s=1) == bytes(10)
+
+    asyncio.run(main())
