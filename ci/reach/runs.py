@@ -33,9 +33,11 @@ OUTPUT: Final = Path("build/reach").absolute()
 SEEDS: Final = {"model": 10, "cluster": 3, "erasure": 4, "store": 5, "log-tier": 1, "volumes": 1}
 """How many seeds of each target come first."""
 OTHER_APIS: Final = [
-    Setup.named(seed, 1, features) for features in ("sharing,users,sessions", "administration") for seed in (1, 2, 3)
+    Setup.named(seed, 1, features)
+    for features in ("sharing,users,sessions", "administration", "origins,large_bodies")
+    for seed in (1, 2, 3)
 ]
-"""Iceberg, Delta Sharing and the internal API have no goals. These runs are directed at all their operations."""
+"""Iceberg, Delta Sharing, the internal API and shared buckets have no goals. These runs try all their operations."""
 ON_PROCESSES: Final[Mapping[str, tuple[Callable[[Path], Any], Mapping[str, str]]]] = {
     "etcd": (etcd_server, {"nodes": "3", "features": "log_tier,grpc,notifications,administration", "steps": "150"}),
     "redis": (redis_server, {"nodes": "1", "features": "select,disk_backups,restarts,key_rotation", "steps": "200"}),

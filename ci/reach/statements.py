@@ -33,7 +33,8 @@ def measuring(directory: Path) -> Iterator[None]:
         "disable_warnings = no-data-collected\n"
     )
     shutil.copy(Path(__file__).with_name("sitecustomize.py"), directory)
-    with patch.dict(os.environ, COVERAGE_PROCESS_START=str(settings), PYTHONPATH=str(directory)):
+    path = os.pathsep.join(filter(None, (str(directory), os.environ.get("PYTHONPATH"))))
+    with patch.dict(os.environ, COVERAGE_PROCESS_START=str(settings), PYTHONPATH=path):
         yield
 
 

@@ -14,7 +14,7 @@ from botocore.config import Config
 
 from integration.support.attached import ORIGIN_SECRET, BucketClient, refusal
 from integration.support.clients import installed
-from integration.support.cluster import PROGRAM, server
+from integration.support.cluster import PROGRAM, server, wait_until
 from integration.support.moto_server import Moto
 from tracegen.backends.spawning import free_ports
 
@@ -80,6 +80,20 @@ def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
         assert refusal(client.put, "new")[0] == 403
     monkeypatch.setenv("AWS_ENDPOINT_URL", client.s3.meta.endpoint_url)
     assert "the cache's own" in mistake(tmp_path, f"s3://{cloud.bucket}")
+
+
+def test_write_back_goes_on_after_a_restart_in_an_outage_and_never_moves_by_accident(
+    cloud: BucketClient, moto: Moto, tmp_path: Path
+) -> None:
+    with cache(tmp_path, cloud, "--mode write_back --allow-unsafe") as (client, _):
+        assert client.get("2026/cat.jpg") == b"cat"
+    assert "is attached to" in mistake(tmp_path, f"s3://{cloud.bucket}/other")
+    moto.trouble = lambda _: "cut"
+    with cache(tmp_path, cloud) as (client, _):
+        client.put("dog.jpg", b"dog")
+        assert client.get("2026/cat.jpg") == b"cat"
+        moto.reset()
+        wait_until(lambda: cloud.get("dog.jpg") == b"dog")
 
 
 def test_a_mistake_is_one_line_and_does_not_hinder_the_next_start(

@@ -52,6 +52,7 @@ class Request:
 
     def inner(self, operation: str, /, **parameters: Any) -> "Request":
         """A request that the server makes for the same caller. Its errors are those of this one."""
+        parameters["is_concurrent"] = self.step.is_concurrent
         inner = Request(self.state, Step(self.step.number, self.step.caller, operation, **parameters), self.attempt)
         inner.errors, inner.optional_errors = self.errors, self.optional_errors
         return inner

@@ -117,7 +117,8 @@ def configure(request: Request) -> None:
 
 def _origin(request: Request) -> Attachment:
     """The origin of the request's bucket, if it offers what the request asks for."""
-    origin = request.require(access.bucket_of(request).origin, "the bucket is not shared")
+    bucket = request.require(request.state.buckets.get(request["Bucket"]), "404 NoSuchBucket")
+    origin = request.require(bucket.origin, "the bucket is not shared")
     request.check(is_offered(request["Key"] or (request["Prefix"] or "").rpartition("/")[0]), INVALID)
     request.check(is_read(request.step.name) or not origin.settings["is_read_only"], DENIED)
     has_acl = request.given(*access.GRANT_HEADERS) or access.CANNED.get(request["ACL"])

@@ -1,6 +1,6 @@
 """Bugs around the archive, the log and backups that generated sequences have found."""
 
-from tracegen.systems.amberio.model.steps import Chosen, Document, Step
+from tracegen.systems.amberio.model.steps import Chosen, Content, Document, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
@@ -59,4 +59,15 @@ def test_a_grpc_client_can_make_a_follower_catch_up() -> None:
         Setup.named(1, 3, "grpc,log_follower"),
         Step(1, "alice", "s3:CreateBucket", Bucket="ledger"),
         *(Step(number, "alice", operation, Bucket="ledger", Key="a") for number, operation in operations),
+    )
+
+
+def test_a_streamed_copy_into_a_shared_bucket_gets_the_requested_checksum() -> None:
+    source = {"Bucket": "photos", "Key": "a"}
+    replay(
+        Setup(seed=1, nodes=1, features=("origins",)),
+        Step(1, "root", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 300_000)),
+        Step(3, "root", "admin:AttachOrigin", bucket="edge-1", url="s3://cloud/"),
+        Step(4, "root", "shared:CopyObject", Bucket="edge-1", Key="a", CopySource=source, ChecksumAlgorithm="SHA256"),
     )
