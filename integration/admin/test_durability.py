@@ -138,6 +138,8 @@ class Case(NamedTuple):
 ROWS, PARTS, SHARDS = "disks/*/files/records/**/*", "disks/*/slots/*/parts/*", "disks/*/slots/*/shards/*.[01]"
 ARCHIVE = "archive/**/*"
 CASES = (
+    # rows first: once the cache is over its limit, eviction reads them, and so has corrupt ones written again
+    Case({"system"}, tagged, "plain", ROWS, 3, zeros),
     Case({"objects"}, small, "plain/inline", ROWS, 3, zeros),
     Case({"objects"}, large, "plain/zeroed", PARTS, 3, zeros),
     Case({"objects"}, older, "versioned/older", PARTS, 3, half),
@@ -149,7 +151,6 @@ CASES = (
     Case({"uploads"}, uploading, "plain/upload", PARTS, 3, zeros),
     Case({"shards"}, uploading, "plain/coded-upload", SHARDS, 2, zeros),
     Case({"volumes"}, volume, "disk", PARTS, 3, zeros),
-    Case({"system"}, tagged, "plain", ROWS, 3, zeros),
     Case({"log"}, small, "logged/hot", "log/*", 1, None),
     Case({"log"}, shipped, "logged/cold", ARCHIVE, 1, half),
 )

@@ -63,7 +63,9 @@ def test_every_seed_passes_and_all_of_the_spec_is_reached(tmp_path: Path) -> Non
     outcomes = list(SeedSearch(tmp_path, keep_every=TLC_EVERY).results(cases_of("cluster", (), SEEDS)))
     assert {outcome.seed: outcome.found for outcome in outcomes if outcome.found} == {}
     assert [outcome.seed for outcome in outcomes] == list(SEEDS)
-    assert [describe(branch) for branch in never_reached({each for one in outcomes for each in one.reached})] == []
+    lookups = run_case(Case(1, scenario=scenarios.find("import-beside-writes")), tmp_path)  # drawn archives are empty
+    reached = {each for one in (*outcomes, lookups) for each in one.reached}
+    assert [describe(branch) for branch in never_reached(reached)] == []
     kept = [Path(outcome.kept) for outcome in outcomes if outcome.kept]
     # a run in which a fault had no effect is no evidence: the next one takes its place, if its share has another
     assert len(kept) >= len(SEEDS) // TLC_EVERY // 2
