@@ -6,7 +6,7 @@ bandwidth and counters.
 
 import dataclasses
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import cache
 from typing import Any
 from urllib.parse import parse_qsl, quote, unquote_plus
@@ -18,13 +18,24 @@ from botocore.parsers import ResponseParserError, create_parser
 from botocore.serialize import create_serializer
 from msgspec.structs import replace
 
+from impl.archive.byte_order import page_in_byte_order
 from impl.archive.failures import as_archive_error
-from impl.archive.interface import ArchivedObject
+from impl.archive.interface import ArchivedObject, ArchivePage
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import ArchiveLimits
 from impl.archive.s3 import Response, S3Operations, archived_object
 from impl.environment import Clock, Random
-from impl.errors import ArchiveUnavailable, KeyUnavailable, OriginUnavailable, OutcomeUnknown
+from impl.errors import (
+    ArchiveDenied,
+    ArchiveRefused,
+    ArchiveUnavailable,
+    KeyUnavailable,
+    NotInArchive,
+    ObjectRefused,
+    OriginUnavailable,
+    OutcomeUnknown,
+    RangeNotSatisfiable,
+)
 from impl.origin.client import OriginClient
 from impl.origin.definition import Origin
 from impl.origin.requests import OriginRequest, content_md5
@@ -40,15 +51,31 @@ def open_origin(origin: Origin, connect: Connect, clock: Clock, random: Random) 
     if rates := [rate for rate in (origin.upload_bytes_per_s, origin.download_bytes_per_s) if rate]:
         capped_s = limits.in_flight_max * limits.part_bytes / min(rates)
         limits = dataclasses.replace(limits, attempt_s=limits.attempt_s + capped_s)
-    return RemoteArchive(OriginBucket(origin.location.bucket, connect, clock), limits, clock, random)
+    return RemoteArchive(OriginBucket(origin, connect, clock), limits, clock, random)
 
 
 class OriginBucket(S3Operations):
     """See `ArchiveBucket`."""
 
-    def __init__(self, name: str, connect: Connect, clock: Clock) -> None:
-        super().__init__(name, clock)
+    def __init__(self, origin: Origin, connect: Connect, clock: Clock) -> None:
+        super().__init__(origin.location.bucket, clock)
         self._connect = connect
+        self._may_be_tree = origin.merges_slashes
+
+    async def head_object(self, key: str) -> ArchivedObject:
+        try:
+            return await super().head_object(key)
+        except ArchiveDenied:
+            raise
+        except ArchiveRefused:  # only the response to a GET says whether the key is the reason
+            with suppress(RangeNotSatisfiable):
+                await self._read(key, 0, 1, None)
+            raise
+
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+        if self._may_be_tree:
+            return await page_in_byte_order(super().list_objects, prefix, after or "", limit)
+        return await super().list_objects(prefix, after, limit)
 
     async def close(self) -> None:
         """The connections are shared by all origins of the node."""
@@ -58,7 +85,10 @@ class OriginBucket(S3Operations):
 
     async def _read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
         given = {"Key": key, "Range": f"bytes={start}-{stop - 1}"} | ({"IfMatch": f'"{if_match}"'} if if_match else {})
-        response = await self._send("get_object", given, body_bytes_max=stop - start)
+        try:
+            response = await self._send("get_object", given, body_bytes_max=stop - start)
+        except ObjectRefused as error:
+            raise NotInArchive(f"the origin can have no object with this key: {error}") from error
         about, body = archived_object(key, response), response["Body"]
         if len(body) != min(stop, about.size_bytes) - start:
             raise ArchiveUnavailable(f"get_object {key}: {len(body)} bytes received out of {given['Range']}")

@@ -99,3 +99,20 @@ def test_no_request_reaches_an_object_that_it_does_not_name(bucket: Attached) ->
         with suppress(ClientError):
             attack()
     assert [bucket.origin.get(key) for key in (*others, "p/stolen")] == [b"secret", b"secret", None]
+
+
+def test_pages_of_any_size_have_all_keys(bucket: Attached) -> None:
+    """SeaweedFS lists a folder before the names that continue its own."""
+    keys = {f"paged/{key}" for key in ("a/1", "a/2", "a/3", "a-1", "a.txt", "a0", "b/c/1", "b/c/2", "b/c.x", "b.x")}
+    for key in keys:
+        bucket.origin.put(f"p/{key}")
+    for size in (1, 2, 3):
+        assert set(bucket.clients[0].listed(Prefix="paged/", MaxKeys=size)) == keys
+
+
+@pytest.mark.parametrize("key", ["a//b", "a/./b", "x" * 300], ids=["slashes", "dot", "long"])
+def test_a_deleted_key_that_the_origin_cannot_have_holds_nothing_up(bucket: Attached, key: str) -> None:
+    for call in (bucket.clients[0].put_object, bucket.clients[0].delete_object):
+        with suppress(ClientError):
+            call(Key=key)
+    assert f"{bucket.name}/{key}" not in bucket.admin("POST origin/flush")["failed"]
