@@ -382,7 +382,7 @@ class Node:
 
     async def _restore_body(self, path: str, head: Head) -> None:
         if head.is_imported and self._tiering is not None:  # ranges are not checked against the archive's checksum
-            await self._tiering.verify(path, head.generation)
+            await self._tiering.verify_import(path, head)
         source = None if self._tiering is None else self._tiering.source(path, head)
         for ref in head.parts:
             await self._uploads.spread_again(*self._locate(path), ref, source)

@@ -53,7 +53,7 @@ class Change(msgspec.Struct, frozen=True):
     again as it is, and so removes nothing. A read with `parts` puts them in the place of those with the same bytes: it
     changes how a body is coded, and nothing that a client can see. `attempt` is set if a client may repeat the write.
 
-    `origin` becomes that of a head which has none (`_with_origin`). A read or an amend that `reassigns` the generation
+    `origin` becomes that of a head which has none (`_with_origin`). A change that `reassigns` the generation
     that it finds replaces the head's origin.
 
     `origin_etag` replaces that of the head; a read sets it, too, if its condition holds. A write that could not look

@@ -140,6 +140,53 @@ def test_detaching_keeps_each_object_on_the_side_that_was_asked_for(nodes: Nodes
         assert contents(client) == ours | theirs
 
 
+def test_a_first_write_while_the_origin_is_tested_is_shipped(nodes: Nodes, moto: Moto) -> None:
+    def write(request: dict[str, Any]) -> None:
+        if f"{bucket.origin.bucket}/" in request["PATH_INFO"]:
+            moto.reset()
+            client.put("k", b"ours")
+
+    bucket = unattached(nodes, moto)
+    (client := bucket.clients[0]).create_bucket()
+    moto.trouble = write
+    bucket.admin("PUT origin", **bucket.settings(), mode="write_through")
+    wait_until(lambda: not transfer(bucket))
+    assert contents(bucket.origin) == {"k": b"ours"}
+
+
+def test_changes_after_the_start_of_a_detach_do_not_reach_the_origin(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    before = fill(client := bucket.clients[0], "ours")
+    moto.trouble = lambda request: "refuse" if "list-type" in request["QUERY_STRING"] else None
+    bucket.admin("DELETE origin")
+    client.delete_object(Key="ours/large")
+    client.put("ours/empty", b"later")
+    moto.reset()
+    wait_until(lambda: not transfer(bucket))
+    assert contents(bucket.origin) == before
+    assert (client.get("ours/large"), client.get("ours/empty")) == (None, b"later")
+
+
+def test_a_replaced_object_is_a_conflict_for_tagging_and_flushing(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", LARGE)
+    (client := bucket.clients[0]).head_object(Key="k")
+    bucket.origin.put("k", b"replaced")
+    tags = {"TagSet": [{"Key": "a", "Value": "b"}]}
+    assert refusal(client.put_object_tagging, Key="k", Tagging=tags) == (409, "OriginConflict")
+    assert list(bucket.admin("POST origin/flush")["failed"]) == [f"{bucket.name}/k"]
+    bucket.origin.put("k", LARGE)
+    assert bucket.admin("POST origin/flush")["failed"] == {}
+
+
+@pytest.mark.parametrize("tags", ["%FF=1", "a=1&a=2", "a=%3C", "aws%3Aown=1"])
+def test_an_object_with_tags_that_no_client_could_set_is_readable(nodes: Nodes, moto: Moto, tags: str) -> None:
+    bucket = attached(nodes, moto, mode="write_through", is_read_only=True)
+    bucket.origin.put("k", b"theirs", Metadata={"amberio-tags": tags})
+    assert bucket.clients[0].get("k") == b"theirs"
+    assert bucket.clients[0].get_object_tagging(Key="k")
+
+
 def test_the_outage_and_backlog_of_one_origin_do_not_stop_another(nodes: Nodes, moto: Moto) -> None:
     down, up = (attached(nodes, moto, mode="write_back") for _ in range(2))
     take_down(moto, down)

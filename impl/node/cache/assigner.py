@@ -6,6 +6,8 @@ archived, and which a replica accepts only with the whole body on its disk (impl
 
 from typing import Final
 
+from msgspec.structs import replace
+
 from impl.errors import Overloaded
 from impl.model import Head
 from impl.node.cache.fetcher import Fetcher
@@ -52,6 +54,16 @@ class Assigner:
             else:
                 await self._coordinator.run(path, Change("read", origin=origin, reassigns=head.generation))
         raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def detached(self, path: str, change: Change) -> Change:
+        """The change, so that it is not shipped to an origin that is being detached. Raises NoQuorum.
+
+        An amended head may still need the body there, and the successor of an imported one inherits no origin.
+        """
+        head = await self._reader.head(path)
+        if head is None or head.is_imported or change.operation == "amend":
+            return change
+        return replace(change, reassigns=head.generation)
 
     async def admit(self, path: str, etag: str) -> None:
         """Let shipments of a path replace the origin's object with this etag. Raises what a write does."""

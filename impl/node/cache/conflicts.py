@@ -74,11 +74,11 @@ class Conflicts:
                     yield piece
         except (ArchiveChanged, NotInArchive, RangeNotSatisfiable, ReplacedMeanwhile) as error:
             if head.is_imported:
-                await self._report(path, head)
+                await self.report(path, head)
             raise _replaced(path) from error
         except ChecksumMismatch:
             if head.version == NULL_VERSION and await self._resolver.find(path, head) is not None:
-                await self._report(path, head)
+                await self.report(path, head)
             raise
 
     async def keep_ours(self, path: str) -> int:
@@ -131,7 +131,7 @@ class Conflicts:
             change = replace(change, body=stored.body, parts=stored.parts)
         return await self._run(path, head, change)
 
-    async def _report(self, path: str, head: Head) -> None:
+    async def report(self, path: str, head: Head) -> None:
         """If a body is missing because of another writer, quarantine its head, and raise what the reader gets."""
         was_shipped = await self._was_shipped(path, head)
         seen = await self._shipper.seen(path, head)

@@ -150,7 +150,10 @@ class Tiering(Job):
 
     async def run(self, path: str, change: Change) -> Chosen:
         """Make a change, and queue it for the path's origin. Raises what `Lookup.run` does."""
-        origin = _writable(await self.resolver.route(path)).origin_for(path)
+        route = _writable(await self.resolver.route(path))
+        if route.transfer in ("fetch", "leave"):
+            change = await self.assigner.detached(path, change)
+        origin = route.origin_for(path)
         return await self.lookup.run(path, replace(change, origin=origin) if origin else change)
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
@@ -249,6 +252,14 @@ class Tiering(Job):
                 return False
             raise ChecksumMismatch(f"the archive has no intact copy: {error}") from error
         return True
+
+    async def verify_import(self, path: str, head: Head) -> None:
+        """As `verify`, but another writer's change is reported as by `Conflicts.watching`."""
+        try:
+            await self.verify(path, head.generation)
+        except ChecksumMismatch:
+            await self.conflicts.report(path, head)
+            raise
 
     async def envelope(self, path: str) -> str:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""

@@ -18,6 +18,7 @@ from impl.errors import (
     ChecksumMismatch,
     NeverWritten,
     NoQuorum,
+    OriginConflict,
     Overloaded,
 )
 from impl.model import NULL_VERSION, WHOLE_OBJECT, Head
@@ -114,6 +115,9 @@ class Transferrer:
             await self._tiering.assigner.assign(path)
             head = await self._reader.head(path) or head
         await self._ship(path, head)
+        why = (await self._context.store.registers.read(path)).quarantined
+        if why is not None and why.is_conflict and not await self._tiering.is_held(path, head):  # a read has found it
+            raise OriginConflict(why.reason)
 
     async def _transfer(self, path: str) -> None:
         for _ in range(ATTEMPTS_MAX):

@@ -61,7 +61,8 @@ class Attachments:
         if await self._transferrer.is_in_default_origin(name):
             raise AttachmentConflict(f"the archive has objects of {name}, which an origin would hide; use another name")
         await self._require_unused(wanted, name)
-        if not wanted.is_shared and await self._transferrer.has_registers(name):
+        may_fill = found is not None and not wanted.is_read_only  # clients write while the origin is tested
+        if not wanted.is_shared and (may_fill or await self._transferrer.has_registers(name)):
             wanted = replace(wanted, transfer="attach")
         origin = await self._tested(self._renamed(wanted), credentials)
         try:

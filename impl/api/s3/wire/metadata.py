@@ -8,7 +8,7 @@ import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 from typing import Final
-from urllib.parse import quote, unquote_to_bytes
+from urllib.parse import parse_qsl, quote, unquote_to_bytes
 
 from impl.access.acl import OBJECT_ACL, PRIVATE, Acl, decode_acl, encode_acl
 from impl.access.authorizer import StoredObject
@@ -69,8 +69,9 @@ def with_acl(attributes: Attributes, acl: Acl) -> Attributes:
 
 
 def tags_of(attributes: Attributes) -> tuple[Tag, ...]:
-    """An object's tags."""
-    return tags_of_header(dict(attributes).get(_TAGGING, ""))
+    """An object's tags. They are not checked: those from an origin may be such as no client could set here."""
+    encoded = dict(attributes).get(_TAGGING)
+    return tuple(Tag(*pair) for pair in parse_qsl(encoded, keep_blank_values=True)) if encoded else ()
 
 
 def takes_tags(headers: Mapping[str, str]) -> bool:
