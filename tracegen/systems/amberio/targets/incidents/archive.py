@@ -277,6 +277,16 @@ async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
     await asking
 
 
+async def first_replica_is_behind(site: IncidentSite) -> None:
+    """A head is shipped although the replica that should ship it has missed it, and nothing heals."""
+    first = site.running("n1").node.locate("a")[1].nodes[0]
+    site.archive.faults.outage = "refuses"
+    await site.stop(first)
+    await site.put("a", size_bytes=1)
+    await site.start(first, wait_s=A_WHILE_S)
+    site.archive.faults.outage = None
+
+
 async def shipment_takes_too_long(site: IncidentSite) -> None:
     """A write-through to an archive that is too slow may be tried again. It is not quarantined as refused."""
     await site.put("a", size_bytes=1)
@@ -344,6 +354,7 @@ INCIDENTS: Final = {
     "lookup-is-overtaken": Incident(lookup_is_overtaken, THREE, IMPORTING, EXISTING),
     "lookup-comes-late": Incident(lookup_comes_late, FORGETTING, IMPORTING, EXISTING),
     "deletion-is-not-shipped": Incident(deletion_is_not_shipped, FORGETTING, replace(IMPORTING, mode="none"), EXISTING),
+    "first-replica-is-behind": Incident(first_replica_is_behind, replace(THREE, heal_every_s=0), BACK),
     "archive-asks-for-time": Incident(archive_asks_for_time, ONE, BACK),
     "shipment-takes-too-long": Incident(shipment_takes_too_long, ONE, replace(THROUGH, request_lifetime_s=0.5)),
     "index-has-gaps": Incident(index_has_gaps, ONE, BACK),
