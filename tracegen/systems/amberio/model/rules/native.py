@@ -43,6 +43,8 @@ def delete_blob(request: Request) -> Document:
         request, "s3:DeleteObject", reveals=request["IfGeneration"] or request["IfMatch"] not in (None, "*")
     )
     version = bucket.find(key, named := request["VersionId"])
+    if not (named or request["Versioned"] or bucket.name in request.state.buckets):
+        version = bucket.find(key, NULL)  # a condition is about the version that is removed
     _begin_write(request, bucket, key, None if version and version.is_marker else version)
     if key not in bucket.objects and (named or not bucket.versioning):  # it may have a tombstone, or not
         request.may_fail(versions.absence(request, bucket, key, NOT_FOUND))
@@ -53,7 +55,6 @@ def delete_blob(request: Request) -> Document:
     elif bucket.versioning or bucket.name in request.state.buckets:
         version = versions.delete_current(request, bucket, key) or version
     else:
-        version = bucket.find(key, NULL)
         bucket.remove(key, NULL)
     if version and (version.is_marker or _has_query(request)):
         return _written(bucket, key) | {"version": version.id, "delete_marker": version.is_marker or None}
