@@ -239,6 +239,8 @@ class WriteBackScheduler:
             generation = register.generation
             if not await self._has_origin_in_lane(path, register):
                 return
+            if 0 < generation <= register.archived:
+                return  # it was shipped while the queue was read
             # the node that should ship may not have this head, if it was down when it was written
             shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left)
             if shipped is not None and shipped.generation < generation:
