@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -185,6 +186,20 @@ def test_an_object_with_tags_that_no_client_could_set_is_readable(nodes: Nodes, 
     bucket.origin.put("k", b"theirs", Metadata={"amberio-tags": tags})
     assert bucket.clients[0].get("k") == b"theirs"
     assert bucket.clients[0].get_object_tagging(Key="k")
+
+
+def test_a_bucket_restored_over_its_tombstones_is_detached_whole(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    client, theirs = bucket.clients[0], fill(bucket.origin, "theirs")
+    assert nodes.amberio("backup", "config", tmp_path / "config").code == 0
+    nodes.json("origin", "detach", bucket.name)
+    for key in theirs:
+        client.delete_object(Key=key)
+    client.delete_bucket()
+    assert nodes.amberio("restore", "config", tmp_path / "config").code == 0
+    wait_until(lambda: not transfer(bucket))
+    nodes.json("origin", "detach", bucket.name)
+    assert contents(client) == theirs
 
 
 def test_the_outage_and_backlog_of_one_origin_do_not_stop_another(nodes: Nodes, moto: Moto) -> None:

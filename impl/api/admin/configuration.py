@@ -23,7 +23,7 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.model import BUCKETS_START, Attributes, Head, WholeBody
 from impl.node.interface import ObjectNode
-from impl.origin.definition import KEYS_START
+from impl.origin.definition import KEYS_START, Origin
 from impl.protocol.change import Condition
 from impl.s3_errors import AccessDenied
 from impl.services.buckets.service import write_bucket
@@ -170,12 +170,15 @@ class ConfigurationAdmin:
         token = self._random.token()
         if head is None:
             wanted = replace(wanted, creation_id=token)  # a request to the deleted bucket must not reach this one
+            wanted = replace(wanted, origin=_attaching(wanted.origin))
         else:
             found = buckets.of_head(wanted.name, head)
             if found.owner not in ("", wanted.owner) and not found.is_same(wanted):
                 return "different"  # another account has taken the name, and the objects are its own
             created_ms = wanted.created_ms if found.is_placeholder and wanted.owner else found.created_ms
             wanted = replace(wanted, etag=found.etag, creation_id=found.creation_id, created_ms=created_ms)
+            if _attaching(wanted.origin) == _attaching(found.origin):
+                wanted = replace(wanted, origin=found.origin)
             if wanted == found:
                 return "same"
             if wanted.origin != found.origin:
@@ -222,6 +225,11 @@ class ConfigurationAdmin:
 
 def _result(found: Head | None) -> RestoreResult:
     return "created" if found is None else "replaced"
+
+
+def _attaching(origin: Origin | None) -> Origin | None:
+    """An exclusive origin begins with a transfer, as the cluster may have registers under its bucket's name."""
+    return origin if origin is None or origin.is_shared or origin.transfer else replace(origin, transfer="attach")
 
 
 def _loses_protection(found: buckets.Bucket, wanted: buckets.Bucket) -> bool:
