@@ -64,6 +64,7 @@ MAY_DIFFER = {
         volumes.tls: certificate_file key_file ca_file
         peer_tls: certificate_file key_file ca_file
         log: directory
+        cache: directory
         storage.wal: sync segment_bytes compression
     """,
     "what the node records about itself": """
@@ -73,6 +74,7 @@ MAY_DIFFER = {
         audit: events_max objects directory
         volumes: trace_file
         log: trace_file
+        cache: trace_file
     """,
     "which requests this node admits, and how it answers them; no other node relies on that": """
         limits: read_leases
@@ -112,7 +114,8 @@ MAY_DIFFER = {
         advanced: accept_queue_max commit_queue_max read_queue_max replica_lag_bytes_max leases_max lease_bytes_max
         advanced: read_leases_max read_repairs_max hints_max shipment_timers_max grace_timers_max shard_timers_max
         advanced: recent_parts_max checksum_block_bytes checksum_parts_max shard_lookups_max eviction_failures_max
-        advanced: receiver_wait_s scrub_checkpoint_s
+        advanced: receiver_wait_s scrub_checkpoint_s cache_read_ahead_blocks cache_memory_bytes cache_generations_max
+        cache: size_bytes
     """,
 }
 """The settings that nodes need not agree on, by reason. Each line has a section, and keys in it."""

@@ -111,12 +111,14 @@ RIGHT = {
     ),
 }
 
+EXISTING = replace(put("import-e", 0, 0, 1), outcome="unknown", return_us=None, generation=None)
+"""An object from before the run, which nobody has looked up."""
 WRONG = {
     "an object from before the run that a condition misses": Records(
-        [put("import-e", 0, 0, 1), replace(W1, condition="absent")], write(1, "w1", 1, condition="absent")
+        [EXISTING, replace(W1, condition="absent")], write(1, "w1", 1, condition="absent")
     ),
     "an object from before the run that is not found": Records(
-        [put("import-e", 0, 0, 1), operation("r", 20, 30, kind="get", generation=0, status=404, node="n1")], [read(0)]
+        [EXISTING, operation("r", 20, 30, kind="get", generation=0, status=404, node="n1")], [read(0)]
     ),
     # writes
     "a write that was never acknowledged": Records([W1], T1[:1]),
