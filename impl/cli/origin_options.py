@@ -88,6 +88,7 @@ def settings_of(origin: Origin) -> str:
     """How an origin is used, for people."""
     applies = {
         origin.mode: True,
+        "unsafe: the origin ignores conditions": bool(origin.unsafe_conditions),
         "read-only": origin.is_read_only,
         f"TTL {duration(origin.ttl_s)}": origin.is_shared,
         "stale reads in outages": origin.is_shared and origin.serves_stale,
@@ -100,7 +101,7 @@ def settings_of(origin: Origin) -> str:
 def warn_of_ignored_conditions(origin: Origin) -> None:
     """Name the conditional requests that clients cannot use, if there are any."""
     if origin.is_shared and origin.ignored_conditions:
-        warn(f"the origin does not check these conditions, so they get 501: {', '.join(origin.ignored_conditions)}")
+        warn(f"note: the origin ignores these conditions, so they get 501: {', '.join(origin.ignored_conditions)}")
 
 
 def configured_endpoint(aws: botocore.session.Session, environment: Mapping[str, str]) -> str | None:

@@ -42,6 +42,7 @@ Wait = Annotated[
         rich_help_panel=options.SWITCHES, help="Wait until the objects of an exclusive bucket are transferred."
     ),
 ]
+RESOLVING = "to resolve a conflict: amberio archive keep-ours PATH, or amberio archive take-theirs PATH"
 POLL_S: Final = 1.0
 
 app = group("Attach buckets to cloud buckets, and steer their cache.")
@@ -176,7 +177,9 @@ def flush(
             shown.update(f"flushing {bucket}: {objects:,} objects, {size(size_bytes)}")
             if (cursor := step.next_cursor) is None:
                 break
-    if wait and not failed:
+    if failed:
+        warn(RESOLVING)
+    elif wait:
         _await_transfer(session, bucket)
     session.show(
         {"objects": objects, "size_bytes": size_bytes, "failed": failed},
@@ -196,14 +199,15 @@ def list_origins(session: Session) -> None:
 
 @command(app, "origin status photos")
 def status(session: Session, bucket: Bucket) -> None:
-    """Show what is cached of a bucket, and what that has saved. Exits with 1 if a node is silent or in trouble.
+    """Show what is cached of a bucket, and what that has saved. Exits with 1 if anything is wrong.
 
     Each node counts since its start. Saved is what clients have read less what was fetched, warming included.
     """
-    result = session.admin("GET", f"/buckets/{bucket}/cache")
+    result = session.admin("GET", f"/buckets/{bucket}/cache", probe=True)
     found = msgspec.convert(result, CacheStatus)
     session.show(result, *(f"{name:<11} {value}" for name, value in _summary(found)), "", _nodes_table(found))
-    raise typer.Exit(1 if found.silent or any(map(_trouble, found.nodes.values())) else 0)
+    is_blocked = _quarantined(found) or (found.transfer and found.transfer.obstacles)
+    raise typer.Exit(1 if is_blocked or found.silent or any(map(_trouble, found.nodes.values())) else 0)
 
 
 @command(app, "origin warm photos/2026/")
@@ -257,13 +261,15 @@ def evict(session: Session, keys: Keys) -> None:
     bucket, prefix = _split(keys)
     dropped = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/cache/evict", prefix=prefix), Dropped)
     session.show(dropped, f"{size(dropped.size_bytes)} evicted")
+    if not dropped.size_bytes:
+        warn("nothing is cached there, or it is pinned, or not finalized at the origin yet")
     warn(*(f"{node} keeps its pages: {reason}" for node, reason in dropped.silent.items()))
     raise typer.Exit(1 if dropped.silent else 0)
 
 
 @command(app, "origin invalidate photos/index.json")
 def invalidate(session: Session, keys: Keys) -> None:
-    """Have the next read of each key ask the origin. The pages of unchanged objects stay cached."""
+    """In a shared bucket, have the next read of each key ask the origin. Pages of unchanged objects stay cached."""
     bucket, prefix = _split(keys)
     session.show(session.admin("POST", f"/buckets/{bucket}/cache/invalidate", prefix=prefix), f"{keys} is invalidated")
 
@@ -291,6 +297,8 @@ def _await_transfer(session: Session, bucket: str) -> None:
         while transfer := _transfer_of(session, bucket):
             shown.update(f"transferring {bucket}: {transfer.objects:,} objects, {size(transfer.size_bytes)}")
             warn(*(line for line in transfer.obstacles if line not in reported))
+            if transfer.failed and not reported:
+                warn(f"the transfer waits for these objects; {RESOLVING}")
             reported = transfer.obstacles or reported
             time.sleep(POLL_S)
 
@@ -327,9 +335,19 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
     if lags := [report.lag for report in found.nodes.values() if report.lag]:
         most, oldest_s = max(lags, key=lambda lag: lag.pending), max(lag.oldest_s for lag in lags)
         yield "lag", f"up to {most.pending:,} changes on a node ({size(most.pending_bytes)}), for {oldest_s:.0f} s"
+    if quarantined := _quarantined(found):
+        yield from (("not shipped", f"{path}: {reason}") for path, reason in sorted(quarantined.items()))
+        yield "", RESOLVING
     if transfer := found.transfer:
-        yield "transfer", f"{origin.transfer}: {transfer.objects:,} objects, {size(transfer.size_bytes)}"
+        yield (
+            "detaching" if origin.is_detaching else "transfer",
+            f"{origin.transfer}: {transfer.objects:,} objects, {size(transfer.size_bytes)}",
+        )
         yield from (("waits for", line) for line in transfer.obstacles)
+
+
+def _quarantined(found: CacheStatus) -> dict[str, str]:
+    return {path: why for its in found.nodes.values() if its.lag for path, why in its.lag.quarantined.items()}
 
 
 def _nodes_table(found: CacheStatus) -> Table:

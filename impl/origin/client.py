@@ -143,11 +143,11 @@ class OriginClient:
         try:
             with self.link.breaker.waiting() if request.is_read else nullcontext():
                 traffic.requests += 1
-                traffic.fetches += request.is_read and request.key is not None
                 response = OriginResponse(self, request, await self.transport.send(sent))
         except TransportError as error:
             raise (body_errors[0] if body_errors else self.failed(request, error)) from None
         has_failed = response.status >= 500 and response.status != 501
+        traffic.fetches += request.is_read and request.key is not None and not has_failed
         traffic.trouble = f"it answers {response.status}" if has_failed else None
         if response.status not in _SUCCESSES and not (response.status == 304 and request.is_read):
             raise error_of(request, response.status, response.headers, await response.read_all())

@@ -16,6 +16,8 @@ DECODED_MAX: Final = 1024
 KEYS_START: Final = CONTROL_START + "origin-keys/"
 SEALED_KEY: Final = "sealed"
 """The attribute of a register below KEYS_START: an `AccessKey` as JSON, sealed."""
+SHIPPED_BY: Final = ("PutObject ", "CompleteMultipartUpload ", "DeleteObject ")
+"""The operations on whose conditions the exclusive modes rely (spec/tiering/Tiering.tla)."""
 UNPACKING: Final = "x-amz-meta-snowball-auto-extract"
 """With this metadata, MinIO unpacks a body into objects anywhere in its bucket. It is never sent."""
 
@@ -106,6 +108,11 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     def is_detaching(self) -> bool:
         """Whether it is detached once its transfer is done."""
         return self.transfer in get_args(Detachment)
+
+    @property
+    def unsafe_conditions(self) -> list[str]:
+        """The ignored conditions that its mode relies on."""
+        return [name for name in self.ignored_conditions if name.startswith(SHIPPED_BY) and not self.is_shared]
 
     @property
     def is_shared(self) -> bool:

@@ -152,4 +152,6 @@ def _proxy_for(endpoint: URL) -> str | None:
 
 
 def _translated(error: Exception) -> TransportError:
-    return TransportError(str(error) or "it did not answer in time", was_sent=not isinstance(error, _UNSENT))
+    return TransportError(
+        str(error).replace(" ssl:default", "") or "it did not answer in time", was_sent=not isinstance(error, _UNSENT)
+    )

@@ -176,6 +176,8 @@ def test_a_replaced_object_is_a_conflict_for_tagging_and_flushing(nodes: Nodes, 
     tags = {"TagSet": [{"Key": "a", "Value": "b"}]}
     assert refusal(client.put_object_tagging, Key="k", Tagging=tags) == (409, "OriginConflict")
     assert list(bucket.admin("POST origin/flush")["failed"]) == [f"{bucket.name}/k"]
+    status = nodes.amberio("origin", "status", bucket.name)
+    assert status.code == 1 and f"not shipped {bucket.name}/k" in status.out
     bucket.origin.put("k", LARGE)
     assert bucket.admin("POST origin/flush")["failed"] == {}
 

@@ -40,6 +40,14 @@ def test_an_error_of_the_origin_is_never_a_500(
         assert client.get("cached") == b"cached"
 
 
+def test_the_status_follows_the_origin_without_any_client(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    moto.trouble = lambda _: "cut"
+    assert nodes.amberio("origin", "status", bucket.name).code == 1
+    moto.reset()
+    assert not any(report["traffic"]["trouble"] for report in bucket.admin("GET cache")["nodes"].values())
+
+
 def test_a_write_whose_response_is_lost_is_sent_once_and_has_an_unknown_outcome(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     etag = bucket.clients[0].put("k", b"old")

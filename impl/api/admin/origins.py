@@ -71,6 +71,12 @@ class Flushing(OfBucket, frozen=True):
     cursor: Annotated[str, Meta(max_length=2048)] | None = None
 
 
+class StatusQuery(OfBucket, frozen=True):
+    """`probe`: each node sends the origin a request first, instead of reporting how its last one ended."""
+
+    probe: bool = False
+
+
 class OfPrefix(OfBucket, frozen=True):
     """The keys of a bucket that begin with `prefix`."""
 
@@ -187,10 +193,10 @@ class OriginsAdmin:
         return Flushed(step.objects, step.size_bytes, step.failed, step.next_after)
 
     @endpoint("GET", "/buckets/{bucket}/cache", "GetCacheStatus")
-    async def status(self, params: OfBucket) -> CacheStatus:
+    async def status(self, params: StatusQuery) -> CacheStatus:
         """A bucket's origin, what is cached of it, and what that has saved."""
         _, origin = await self._attachments.get(params.bucket)
-        nodes, silent = await self._cache.reports(params.bucket, origin.id)
+        nodes, silent = await self._cache.reports(params.bucket, origin.id, probes=params.probe)
         traffic = [report.traffic for report in nodes.values()]
         reads, read_bytes = sum(each.reads for each in traffic), sum(each.read_bytes for each in traffic)
         saved_requests = max(reads - sum(each.fetches for each in traffic), 0)
@@ -235,7 +241,7 @@ class OriginsAdmin:
             return replace(origin, pins=tuple(sorted(pins)))
 
         await self._attachments.change(params.bucket, edit)
-        return await self.status(params)
+        return await self.status(StatusQuery(params.bucket))
 
     @endpoint("POST", "/buckets/{bucket}/cache/evict", "EvictCache")
     async def evict(self, params: OfPrefix) -> Dropped:

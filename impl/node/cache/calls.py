@@ -61,11 +61,15 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OriginLag(msgspec.Struct, frozen=True):
-    """The changes on one node that an exclusive origin does not have yet, their bytes, and the age of the oldest."""
+    """The changes on one node that an exclusive origin does not have yet, their bytes, and the age of the oldest.
+
+    They exclude conflicts and what the origin refuses: `quarantined` has the first such paths, with the reasons.
+    """
 
     pending: int
     pending_bytes: int
     oldest_s: float
+    quarantined: dict[str, str]
 
 
 class NodeReport(msgspec.Struct, frozen=True):
@@ -150,10 +154,11 @@ class Drop(_Call, frozen=True):
 
 
 class Report(_Call, frozen=True):
-    """Returns a `NodeReport`."""
+    """Returns a `NodeReport`. The node tries the origin first if the call `probes`, or if its last request failed."""
 
     bucket: str
     origin_id: str
+    probes: bool
 
 
 CacheCall = Lookup | TakeNote | Publish | Invalidate | ReadPages | PutPages | Drop | Report
@@ -190,7 +195,7 @@ class CacheCalls:
         """Raises PeerError if the node does not answer; otherwise what the call raises there."""
         if node == self.node_id:
             return cast(T, await self._respond(call))
-        timeout_s = LONG_S if isinstance(call, Lookup | ReadPages | Drop) else BRIEF_S
+        timeout_s = LONG_S if isinstance(call, Lookup | ReadPages | Drop | Report) else BRIEF_S
         is_brief = not isinstance(call, ReadPages | PutPages)
         payload = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])

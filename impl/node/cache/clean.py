@@ -74,10 +74,12 @@ class Cache(Job):
             await self._owners.current(without=failed)
         return sum(sizes.values()), failed
 
-    async def reports(self, bucket: str, origin_id: str) -> tuple[dict[str, NodeReport], dict[str, str]]:
+    async def reports(
+        self, bucket: str, origin_id: str, *, probes: bool = False
+    ) -> tuple[dict[str, NodeReport], dict[str, str]]:
         """The report of each node, and why the others have none. The nodes also take over the bucket's pins."""
         return await self._calls.ask_each(
-            dict.fromkeys(self._calls.nodes(), calls.Report(bucket, origin_id)), NodeReport
+            dict.fromkeys(self._calls.nodes(), calls.Report(bucket, origin_id, probes)), NodeReport
         )
 
     async def close(self) -> None:
@@ -122,7 +124,9 @@ class Cache(Job):
         return await self._entries.drop(call)
 
     async def _report(self, call: calls.Report) -> NodeReport:
-        await self.origins.of(call.bucket)
+        origin = await self.origins.of(call.bucket)
+        if origin and origin.transfer != "abandon" and (call.probes or self.origins.links[call.bucket].traffic.trouble):
+            await self.origins.probe(call.bucket, origin)
         store, usage = self.store, await self.store.usage(call.origin_id)
         lag = await self.lag_of(call.bucket) if self.lag_of else None
         return NodeReport(

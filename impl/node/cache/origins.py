@@ -3,20 +3,25 @@
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from typing import Final
 
 import msgspec
 from prometheus_client import Metric
 
 from impl import metrics
 from impl.background import Job
-from impl.errors import OriginUnavailable
+from impl.errors import AmberioError, OriginUnavailable
 from impl.model import BUCKETS_START, attribute
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
 from impl.origin.client import OriginClient, OriginLink
 from impl.origin.definition import SEALED_KEY, AccessKey, Origin, StoredKey, origin_of
+from impl.origin.requests import OriginRequest
 from impl.origin.transport import Transport, TransportError
+from impl.s3_errors import OriginRefusal
 from impl.storage.cache_store import CacheStore
+
+PROBE_S: Final = 5.0
 
 Unseal = Callable[[str, str], bytes]
 """See `ClusterKeys.open`."""
@@ -77,6 +82,17 @@ class Origins(Job):
                 "or make the origin anonymous"
             )
         return key
+
+    async def probe(self, bucket: str, origin: Origin) -> None:
+        """Bring `Traffic.trouble` up to date. A refusal is an answer: the key may be limited to a prefix."""
+        traffic = self.links[bucket].traffic
+        try:
+            async with asyncio.timeout(PROBE_S):
+                await (await self.client(bucket, origin)).call(OriginRequest("HEAD"))
+        except OriginRefusal:
+            pass
+        except (AmberioError, TimeoutError) as error:
+            traffic.trouble = traffic.trouble or str(error) or f"it has not answered within {PROBE_S:g} s"
 
     async def close(self) -> None:
         if self._transport is not None:

@@ -47,6 +47,8 @@ from impl.node.interface import ArchiveRecord, Lag
 from impl.node.parts.uploads import Source
 from impl.protocol.change import Change
 
+NAMED_MAX: Final = 10
+"""The quarantined paths in a node's report on a bucket."""
 THROUGH_S: Final = 30.0
 """How long a client waits for the archive."""
 
@@ -317,7 +319,9 @@ class Tiering(Job):
         await self.resolver.route(prefix := f"{bucket}/")
         if bucket not in self.resolver.attached:
             return None
-        return OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s)
+        named = await self.refusals.named(prefix, NAMED_MAX) if self._backlog.quarantined else ()
+        quarantined = {path: why.reason for path, why in named if path.startswith(prefix)}
+        return OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s, quarantined)
 
     def _request_metrics(self) -> Any:
         """Those of the default origin."""

@@ -5,7 +5,7 @@ For an exclusive origin, each of these begins a transfer of the bucket's objects
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Final, Literal
+from typing import Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -27,8 +27,6 @@ from impl.services.registers import walk
 from impl.services.rules.bucket import START, Bucket, check_bucket_name, of_head, path_of
 
 NewCredentials = AccessKey | Literal["environment", "anonymous"]
-SHIPPED_BY: Final = ("PutObject ", "CompleteMultipartUpload ", "DeleteObject ")
-"""The operations on whose conditions the exclusive modes rely (spec/tiering/Tiering.tla)."""
 
 
 class Attachments:
@@ -248,8 +246,7 @@ def _busy(name: str, origin: Origin) -> AttachmentConflict:
 
 
 def _check_mode(origin: Origin) -> None:
-    ignored = [name for name in origin.ignored_conditions if name.startswith(SHIPPED_BY)]
-    if ignored and not origin.is_shared and not origin.accepts_ignored_conditions:
+    if (ignored := origin.unsafe_conditions) and not origin.accepts_ignored_conditions:
         raise InvalidArgument(
             f"mode is {origin.mode}, but {origin.location.url} ignores {', '.join(ignored)}, so a late request could "
             "destroy a newer object; use shared, or take that risk with --allow-unsafe"

@@ -82,12 +82,18 @@ function settings(origin) {
   return texts.filter(Boolean).map((text) => badge(text));
 }
 
-function notices({ origin, transfer }) {
+const quarantined = (nodes) => Object.entries(Object.assign({}, ...Object.values(nodes).map(({ lag }) => lag?.quarantined)));
+
+function notices({ origin, transfer, nodes }) {
+  const risk = origin.accepts_ignored_conditions && "A late request may replace or delete a newer object there.";
+  const consequence = isShared(origin) ? "Requests with these conditions get 501." : risk;
   const done = `${counted(transfer?.objects ?? 0, "object")}, ${size(transfer?.size_bytes ?? 0)} so far`;
   return [
     origin.transfer && `${TRANSFERS[origin.transfer] ?? "Detaching"}: ${done}. ${transfer?.trouble ?? ""}`,
     ...Object.entries(transfer?.failed ?? {}).map((pair) => pair.join(": ")),
-    origin.ignored_conditions?.length && `The origin does not check ${origin.ignored_conditions.join(", ")}.`,
+    ...quarantined(nodes).map(([path, reason]) => `${path} is not shipped: ${reason}`),
+    quarantined(nodes).length && "To resolve a conflict: amberio archive keep-ours PATH, or take-theirs PATH.",
+    consequence && origin.ignored_conditions?.length && `The origin does not check ${origin.ignored_conditions.join(", ")}. ${consequence}`,
   ].filter(Boolean);
 }
 
@@ -95,9 +101,10 @@ function figures(status) {
   const tile = (name, figure, hint) => h("div", h("dt", name), h("dd.figure", figure), h("dd.hint", hint));
   const reports = Object.values(status.nodes);
   const most = (field) => Math.max(0, ...reports.map(({ lag }) => lag?.[field] ?? 0));
+  const idle = quarantined(status.nodes).length ? ["Blocked", "some objects are not shipped"] : ["Up to date", "no change is waiting"];
   const lag = most("pending")
     ? [`${duration(most("oldest_s"))} behind`, `up to ${counted(most("pending"), "change")}, ${size(most("pending_bytes"))} on a node`]
-    : ["Up to date", "no change is waiting"];
+    : idle;
   return [
     status.hit_ratio == null
       ? tile("Hit ratio", "–", "no reads yet")
