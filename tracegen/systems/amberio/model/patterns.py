@@ -7,6 +7,8 @@ distinguish them. Where the server has a choice, the prediction has a `Chosen` o
 import reprlib
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
+from operator import eq
 from typing import Any, Final
 
 from tracegen.systems.amberio.model.steps import Chosen, Document
@@ -73,6 +75,9 @@ def difference(predicted: Any, found: Any, learned: Learned) -> str:
             return ""
     if predicted == found or (predicted in _EMPTY and found in _EMPTY):
         return ""
+    if isinstance(predicted, bytes) and isinstance(found, bytes) and max(len(predicted), len(found)) > 16:
+        same = sum(takewhile(bool, map(eq, predicted, found)))
+        return f" has {len(found)} bytes; predicted: {len(predicted)}; they differ from offset {same}"
     return f" is {_BRIEF.repr(found)}; predicted: {_BRIEF.repr(predicted)}"
 
 

@@ -16,12 +16,12 @@ from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator, Steps
 
 TEST_FILE: Final = "test_sequence.py"
-_IMPORTS: Final = """\
-from tracegen.systems.amberio.model.rules.select import Records
-from tracegen.systems.amberio.model.steps import Chosen, Content, Moment, Step
-from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.run import replay
-"""
+_IMPORTS: Final = {
+    "model.rules.select": ("Records",),
+    "model.steps": ("Chosen", "Content", "Moment", "Step"),
+    "sequences.features": ("Setup",),
+    "sequences.run": ("replay",),
+}
 
 
 class SequenceWorkload(Workload):
@@ -71,7 +71,12 @@ class SequenceWorkload(Workload):
 def as_test(setup: Setup, steps: Sequence[Step]) -> str:
     """The source of a test module that takes these steps in the simulator."""
     lines = "".join(f"        {each!r},\n" for each in (setup, *steps))
-    return f"{_IMPORTS}\n\ndef test_sequence() -> None:\n    replay(\n{lines}    )\n"
+    test = f"\n\ndef test_sequence() -> None:\n    replay(\n{lines}    )\n"
+    used = {module: ", ".join(name for name in names if f"{name}(" in test) for module, names in _IMPORTS.items()}
+    return (
+        "".join(f"from tracegen.systems.amberio.{module} import {names}\n" for module, names in used.items() if names)
+        + test
+    )
 
 
 def kind_of(failure: str) -> str:
