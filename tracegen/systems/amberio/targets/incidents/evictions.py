@@ -132,9 +132,12 @@ async def import_is_read_in_ranges(site: IncidentSite) -> None:
 
 
 async def older_version_is_lost(site: IncidentSite) -> None:
-    """The archive has only the current version, so a node that loses an older one fetches it from a replica."""
+    """A version with an id is never left to the archive, so a node that loses one fetches it from a replica."""
     await site.create("bucket", versioning=versioning("Enabled"))
     await site.put("bucket/a")
+    await until("all nodes have it", lambda: len(site.holders("bucket/a")) == 3)
+    site.lose_body("bucket/a", "n2")
+    await until("n2 has the current one again", lambda: "n2" in site.holders("bucket/a"))
     older = site.bodies["bucket/a"]
     await site.must(200, "PUT", "/bucket?versioning", versioning("Suspended").encode())
     await site.put("bucket/a")
