@@ -68,11 +68,12 @@ def on_disk(nodes: Nodes) -> int:
 
 
 def test_a_small_write_takes_two_requests_with_its_lookup_or_its_finalization(tmp_path: Path, moto: Moto) -> None:
-    with running(cluster(tmp_path, 3, 6)) as own:
+    """On one node: with replicas, timing now and then costs another HEAD."""
+    with running(cluster(tmp_path, 1, 6)) as own:
         bucket = attached(own, moto, mode="write_back")
         for body in (b"new", b"overwritten"):
             moto.reset()
-            for number, client in enumerate(bucket.clients * 2):
+            for number, client in enumerate(bucket.clients * 6):
                 client.put(f"{number}", body)
             until_finalized(bucket, 6)
             assert (

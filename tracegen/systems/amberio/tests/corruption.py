@@ -78,7 +78,7 @@ def _another(field: str, value: Any, node: str, draw: random.Random) -> Any:
         case list():
             return value[1:]
         case str():
-            if field == "preferred":
+            if field in ("preferred", "holder"):
                 return "n1" if value != "n1" else "n2"
             return value + "x"
     return [1, node] if field in ("next", "was_promised", "was_accepted", "promised", "accepted") else "something"
