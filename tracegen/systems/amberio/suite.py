@@ -200,10 +200,11 @@ class ObjectClients(_OfScenario):
     def _expected_messages(self) -> list[str]:
         """Errors outside the API that the injected faults explain."""
         nemeses = {fault.nemesis for fault in self.scenario.faults}
-        is_import_refused = "archive_refuse" in nemeses and self.scenario.archive.holds
+        archive = self.scenario.archive
+        is_read_refused = "archive_refuse" in nemeses and (archive.holds or archive.evict_above_bytes)
         return [
             *(_DISK_FAILED if "disk_error" in nemeses else ()),
-            *(["ArchiveDenied", "403 AccessDenied"] if is_import_refused else ()),
+            *(["ArchiveDenied", "403 AccessDenied"] if is_read_refused else ()),
         ]
 
 
