@@ -14,17 +14,19 @@ from checker import run_file
 from checker.history import amberio as history
 from checker.history.amberio import model
 from checker.history.amberio.operations import ObjectOperation
-from checker.tests.rules import arrivals, histories, joins
+from checker.tests.rules import arrivals, histories, joins, shared_buckets
 from checker.tests.rules.records import Records, RegisterRecords, RunChecker
 from checker.tests.rules.weakening import weakenings
 
-CORRUPTIONS: Final = histories.RECORDS | joins.WRONG | arrivals.WRONG
+CORRUPTIONS: Final = histories.RECORDS | joins.WRONG | arrivals.WRONG | shared_buckets.WRONG
 WAIVED: Final[dict[str, str]] = tomllib.loads(Path(__file__).with_name("waived.toml").read_text())
 NOTES: Final = (model.limitations, ObjectOperation.as_operation, ObjectOperation.__str__)
 """The sentences of these functions refuse nothing."""
 
 
-def let_through(corruptions: Mapping[str, Records | RegisterRecords], folder: Path) -> dict[str, str]:
+def let_through(
+    corruptions: Mapping[str, Records | RegisterRecords | shared_buckets.SharedHistory], folder: Path
+) -> dict[str, str]:
     """For each weakening, a corruption that is refused without it and accepted with it; "" if there is none."""
     checkers = {name: each.checker_in(folder / str(number)) for number, (name, each) in enumerate(corruptions.items())}
     calls = {name: _calls(run_checker) for name, run_checker in checkers.items() if run_checker()}
