@@ -22,11 +22,12 @@ LARGE = bytes(range(256)) * 40_000
 
 
 def downgrade(file: Path) -> None:
-    """Remove the summaries from a database."""
+    """Remove the summaries from a database, and add the table that a later format drops."""
     connection = apsw.Connection(str(file))
     connection.execute(
         "DROP INDEX objects; ALTER TABLE registers DROP summary; ALTER TABLE registers DROP summary_checksum;"
-        "CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion = 0"
+        "CREATE INDEX objects ON registers (path, deletion, accepted_round, accepted_node) WHERE deletion = 0;"
+        "CREATE TABLE imported (path)"
     )
     connection.pragma("user_version", OLD)
     connection.close()
