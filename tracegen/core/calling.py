@@ -69,6 +69,8 @@ async def together(work: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     try:
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(each) for each in work]
-    except* HarnessError as errors:
+    except ExceptionGroup as errors:  # not except*, whose raise is wrapped in a group before Python 3.11.4
+        if not all(isinstance(error, HarnessError) for error in errors.exceptions):
+            raise
         raise errors.exceptions[0] from None
     return [task.result() for task in tasks]
