@@ -31,9 +31,9 @@ class Tapped:
             tap.frames.clear()
         return total
 
-    def leased_reads(self) -> int:
-        """How often n1 has asked another node about a leased register so far."""
-        return sum(tap.leased_reads for tap in self._taps.values())
+    def system_requests(self) -> int:
+        """How often n1 has asked another node about system paths so far."""
+        return sum(tap.system_requests for tap in self._taps.values())
 
 
 @pytest.fixture(scope="module")
@@ -104,16 +104,16 @@ OBJECT = {"Bucket": "trips", "Key": "key"}
     ],
 )
 def test_an_s3_request_is_one_round_trip(tapped: Tapped, operation: str, arguments: dict[str, str], frame: str) -> None:
-    """Beside the renewals of the bucket's lease, which depend on time, and not on the number of requests."""
+    """Beside lease renewals and background jobs, which depend on time, and not on the number of requests."""
     s3 = tapped.nodes.client()
     s3.create_bucket(Bucket="trips")
     s3.put_object(**OBJECT)
     tapped.nodes.wait_until_replicated("trips/key")
     tapped.frames()
-    before = tapped.leased_reads()
+    before = tapped.system_requests()
     for _ in range(REPEATS):
         getattr(s3, operation)(**arguments)
-    frames, renewals = tapped.frames(), tapped.leased_reads() - before
+    frames, renewals = tapped.frames(), tapped.system_requests() - before
     assert Counter(ask=frames["ask"], scan=frames["scan"]) == Counter({frame: 2 * REPEATS})
     assert renewals < 2 * REPEATS, "each request has read its bucket"
 
@@ -125,11 +125,11 @@ def test_a_part_is_one_round_trip(tapped: Tapped) -> None:
     part = OBJECT | {"UploadId": s3.create_multipart_upload(**OBJECT)["UploadId"], "PartNumber": 1}
     s3.upload_part(**part)
     tapped.frames()
-    before = tapped.leased_reads()
+    before = tapped.system_requests()
     for _ in range(REPEATS):
         s3.upload_part(**part)
     assert tapped.frames()["ask"] == 2 * REPEATS
-    assert tapped.leased_reads() - before < 2 * REPEATS, "each part has read its upload"
+    assert tapped.system_requests() - before < 2 * REPEATS, "each part has read its upload"
 
 
 def test_a_node_with_the_lease_of_an_upload_refuses_parts_once_another_has_aborted_it(tapped: Tapped) -> None:

@@ -15,7 +15,7 @@ RECORD = struct.Struct("!I16s")
 HEADER = struct.Struct("!IIB")
 NAMES = {1: "ask", 2: "response", 9: "put_part", 10: "get_part", 11: "part_follows", 13: "scan"}
 REQUESTS, RESPONSES = (1, 13), (2, 3)  # ask and scan; response and failed
-LEASED = ("/b/", "/c/", "/u/")
+SYSTEM_START, PARTS_START = "/", "/p/"
 
 
 class Wiretap:
@@ -23,9 +23,8 @@ class Wiretap:
 
     def __init__(self, target_port: int) -> None:
         self.frames: Counter[str] = Counter()
-        self.leased_reads = 0
-        """Requests about a bucket, or another leased register. They and their answers are not among `frames`."""
-        self._leased_ids: set[int] = set()
+        self.system_requests = 0
+        """Requests about system paths other than parts: leases and background jobs. They are not among `frames`."""
         self._pending: dict[socket.socket, set[int]] = {}
         """For both sockets of each connection, the ids of its requests that have no response yet."""
         self._counting = threading.Lock()
@@ -92,19 +91,20 @@ class Wiretap:
                 length, request_id, kind = HEADER.unpack_from(rest, at)
                 at += HEADER.size + length
                 if kind in REQUESTS:
+                    if _is_system(kind, rest[at - length : at]):
+                        self.system_requests += 1
+                        continue
                     pending.add(request_id)
                 elif kind in RESPONSES:
                     if request_id not in pending:
                         continue  # to a background call
                     pending.remove(request_id)
                 if kind in NAMES:
-                    self._count_frame(NAMES[kind], request_id, rest[at - length : at])
+                    self.frames[NAMES[kind]] += 1
             rest = rest[end:]
         return rest
 
-    def _count_frame(self, name: str, request_id: int, payload: bytes) -> None:
-        if name == "ask" and msgspec.msgpack.decode(payload)[1].startswith(LEASED):
-            self.leased_reads += 1
-            self._leased_ids.add(request_id)
-        elif name != "response" or request_id not in self._leased_ids:
-            self.frames[name] += 1
+
+def _is_system(kind: int, payload: bytes) -> bool:
+    path: str = msgspec.msgpack.decode(payload)[1 if NAMES[kind] == "ask" else 0]
+    return path.startswith(SYSTEM_START) and not path.startswith(PARTS_START)
