@@ -20,7 +20,8 @@ from checker.operations import Operation
 from checker.verdict import RUN, Anomaly, Check
 
 RequestKind = Literal["read", "write", "zero", "trim", "flush"]
-ZEROS, GARBAGE = 0, -1
+ZEROS, GARBAGE, TORN = 0, -1, -2
+"""What a sector may hold instead of one write. TORN: pieces of several writes to it, or of one and of zeros."""
 
 
 class Guarantee(StrEnum):
@@ -203,11 +204,19 @@ class _Block:
             if len(seen) > 1 and Guarantee.ATOMIC_BLOCKS in self._whole.guarantees:
                 yield Guarantee.ATOMIC_BLOCKS, (*(self._writes[each] for each in seen if each in self._writes), read)
             for value in seen:
+                if value == TORN and self._may_be_torn(read):
+                    continue
                 source = self._source(value, read)
                 if source is None:
                     yield "no-block-from-nowhere", (read,)
                 elif (evidence := self._against(source, value, read)) is not None:
                     yield evidence[0], (source, *evidence[1], read)
+
+    def _may_be_torn(self, read: BlockRequest) -> bool:
+        """Linux copies into and out of a cached page at the same time, so a read may see half of a concurrent write."""
+        changes = (each for each in self._requests if each.kind != "read" and each.session == read.session)
+        is_concurrent = any(each.invoke_us < read.ended and read.invoke_us < each.ended for each in changes)
+        return is_concurrent and Guarantee.ATOMIC_BLOCKS not in self._whole.guarantees
 
     def _source(self, value: int, read: BlockRequest) -> BlockRequest | None:
         """The change that explains a value best: the one that may have taken effect last."""
@@ -245,7 +254,7 @@ class _Block:
 
     def _by_read(self, earlier: BlockRequest, value: int, ended: float, read: BlockRequest) -> Evidence | None:
         """Why a value that was written by `ended` cannot follow what an earlier read saw."""
-        if earlier.ended >= read.invoke_us or value in self._seen[earlier.number]:
+        if earlier.ended >= read.invoke_us or {value, TORN} & {*self._seen[earlier.number]}:
             return None
         if earlier.session == read.session:
             return "reads-never-go-back", (earlier,)

@@ -56,4 +56,4 @@ def test_a_server_is_refused_exactly_if_it_loses_flushed_writes(name: str, tmp_p
         run("umount", "-l", tmp_path / "mount")
     verdict = msgspec.json.decode(ended.stdout, type=Verdict)
     wanted = (0, "accepted") if is_durable else (1, "refused")
-    assert (ended.exit_code, verdict.check("flush").status) == wanted, (verdict.reasons, verdict.anomalies[:1])
+    assert (ended.exit_code, verdict.check("flush").status) == wanted, f"{verdict.reasons} {verdict.anomalies[:1]}"

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from checker.history import History, write_history
-from checker.history.blocks import GARBAGE, ZEROS, BlockRequest, RequestKind
+from checker.history.blocks import GARBAGE, TORN, ZEROS, BlockRequest, RequestKind
 
 SECTOR_BYTES: Final = 512
 BLOCK_BYTES: Final = 4096
@@ -95,4 +95,7 @@ class BlockLoad:
         number = int.from_bytes(sector[8:12])
         if sector == self._sector(number, place):
             return number
-        return ZEROS if sector == bytes(SECTOR_BYTES) else GARBAGE
+        if sector == bytes(SECTOR_BYTES):
+            return ZEROS
+        stamps = {(run, at) for run, _, at in _STAMP.iter_unpack(sector)} if len(sector) == SECTOR_BYTES else None
+        return TORN if stamps and stamps <= {(self._run, place), (0, 0)} else GARBAGE

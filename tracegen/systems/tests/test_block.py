@@ -10,7 +10,7 @@ import pytest
 from typer.testing import CliRunner
 
 from checker.history.amberio.model import VOLUME_GUARANTEES
-from checker.history.blocks import PROMISES, BlockRequest, Guarantee, find_anomalies
+from checker.history.blocks import GARBAGE, PROMISES, TORN, BlockRequest, Guarantee, find_anomalies
 from tracegen.backends.spawning import free_ports
 from tracegen.cli.main import app
 from tracegen.core.run_paths import RunPaths
@@ -43,6 +43,27 @@ def test_a_flaw_is_caught_and_a_promise_that_is_not_made_is_not_required(flaw: s
     histories = (history_of(flaw, seed) for seed in range(50))
     history = next(each for each in histories if promise in broken(each, claims))
     assert not claims or broken(history, ()) == set()
+
+
+@pytest.mark.parametrize(
+    ("value", "read_at_us", "claims", "is_allowed"),
+    [
+        (TORN, 15, (), True),
+        (TORN, 25, (), False),
+        (TORN, 15, [Guarantee.ATOMIC_BLOCKS], False),
+        (GARBAGE, 15, (), False),
+    ],
+)
+def test_a_sector_may_be_torn_only_while_it_is_written(
+    value: int, read_at_us: int, claims: Collection[Guarantee], is_allowed: bool
+) -> None:
+    request = partial(BlockRequest, session=0, count=1)
+    history = [
+        request(number=1, kind="write", invoke_us=10, return_us=20),
+        request(number=2, kind="read", invoke_us=read_at_us, return_us=30, seen=[[value]]),
+        request(number=3, kind="read", invoke_us=40, return_us=50, seen=[[1]]),
+    ]
+    assert broken(history, claims) == (set() if is_allowed else {"no-block-from-nowhere"})
 
 
 def test_every_promise_has_its_flaw() -> None:
