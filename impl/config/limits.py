@@ -195,6 +195,8 @@ class AdvancedSettings(Section, frozen=True):
     """Blocks that are fetched concurrently for one sequential reader."""
     cache_memory_bytes: Positive = 16 * MIB
     """Memory for recently used cache entries and single pages."""
+    cache_metadata_bytes_min: Positive = 256 * 1024
+    """Metadata of objects at exclusive origins that a node may keep, however low `cache.size_bytes` is."""
     cache_generations_max: Positive = 10_000
     """Keys of shared buckets whose generation a node tracks. All others have that of the last one dropped."""
     receiver_wait_s: Annotated[float, Range(0)] = 30.0

@@ -115,6 +115,7 @@ MAY_DIFFER = {
         advanced: read_leases_max read_repairs_max hints_max shipment_timers_max grace_timers_max shard_timers_max
         advanced: recent_parts_max checksum_block_bytes checksum_parts_max shard_lookups_max eviction_failures_max
         advanced: receiver_wait_s scrub_checkpoint_s cache_read_ahead_blocks cache_memory_bytes cache_generations_max
+        advanced: cache_metadata_bytes_min
         cache: size_bytes
     """,
 }

@@ -28,7 +28,6 @@ from impl.storage.footprint import Footprint
 
 INLINE_SHARE: Final = 0.25
 METADATA_SHARE: Final = 0.125
-METADATA_BYTES_MIN: Final = 256 * 1024
 PARTS_SHARE_MIN: Final = 0.25
 PAGES_SHARE_MIN: Final = 0.1
 """The page cache can always grow by this much."""
@@ -103,7 +102,8 @@ class CacheLimit(Job):
             await self._count_if_due()
             await self._reserve()
             await self._evict_rows("bodies", INLINE_SHARE * self._limit_bytes)
-            await self._evict_rows("registers", max(METADATA_SHARE * self._limit_bytes, METADATA_BYTES_MIN))
+            least_bytes = self._context.settings.advanced.cache_metadata_bytes_min
+            await self._evict_rows("registers", max(METADATA_SHARE * self._limit_bytes, least_bytes))
             await self.parts.run_pass_if_due()
         finally:
             self._is_stuck = self._is_over() and before == (self._evicted_bytes, self._rows.evicted["registers"])
