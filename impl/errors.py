@@ -349,6 +349,13 @@ class BadSeal(ChecksumMismatch):
     """Something encrypted fails its authentication: it was altered, or belongs elsewhere."""
 
 
+class BadEnvelope(BadSeal):
+    """An object from an origin is labelled as encrypted by Amberio, but has no valid envelope."""
+
+    code, status = "BadEnvelope", 502
+    remedy = "Write the object again. If it is not encrypted, remove its metadata `amberio-encrypted` at the origin."
+
+
 class MembershipConflict(AmberioError):
     """The cluster cannot make this change as it is now; nothing was changed."""
 
@@ -445,7 +452,7 @@ class ArchiveChanged(ArchiveError):
 class ArchiveCorrupted(ArchiveError):
     """Bytes do not match their digest: an upload was not stored, or a download must not be served."""
 
-    code, status = "ArchiveCorrupted", 500
+    code, status = "ArchiveCorrupted", 502
     remedy = "Try again; if the error persists, rewrite the object."
 
 

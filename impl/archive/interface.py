@@ -23,7 +23,10 @@ PAGE_MAX: Final = 1000
 """The most objects in one page of a list."""
 DIGEST_NAME: Final = "amberio-sha256"
 """The metadata name under which a bucket stores an object's SHA-256. Reserved: callers cannot use it."""
-METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64
+MD5_NAME: Final = "amberio-md5"
+"""The same for the first MD5_CHARS of its MD5, at an origin whose ETags are MD5s."""
+MD5_CHARS: Final = 12
+METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64 - len(MD5_NAME) - MD5_CHARS
 """Names and values together; S3 has space for 2048 bytes."""
 CONTENT_TYPE: Final = "application/octet-stream"
 HEADERS: Final = ("content-encoding", "content-disposition", "content-language", "cache-control", "expires")
@@ -212,7 +215,7 @@ def check_metadata(content_type: str, metadata: Mapping[str, str]) -> None:
     if not content_type or not _VALUE.fullmatch(content_type):
         raise InvalidArgument(f"the content type {content_type!r} is not printable ASCII; use one such as text/plain")
     for name, value in metadata.items():
-        if not _NAME.fullmatch(name) or name == DIGEST_NAME:
+        if not _NAME.fullmatch(name) or name in (DIGEST_NAME, MD5_NAME):
             raise InvalidArgument(f"the metadata name {name!r} is taken, or is not of a-z, 0-9 and ._-")
         if not _VALUE.fullmatch(value):
             raise InvalidArgument(f"the metadata {name!r} has the value {value!r}; use printable ASCII, trimmed")

@@ -4,7 +4,9 @@ botocore encodes and decodes the requests. `OriginClient` sends them, so that th
 bandwidth and counters.
 """
 
+import asyncio
 import dataclasses
+import hashlib
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
 from functools import cache
@@ -20,8 +22,8 @@ from msgspec.structs import replace
 
 from impl.archive.byte_order import page_in_byte_order
 from impl.archive.failures import as_archive_error
-from impl.archive.interface import ArchivedObject, ArchivePage
-from impl.archive.remote import RemoteArchive
+from impl.archive.interface import MD5_CHARS, MD5_NAME, ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel
+from impl.archive.remote import INLINE_HASH_BYTES_MAX, RemoteArchive
 from impl.archive.retries import ArchiveLimits
 from impl.archive.s3 import Response, S3Operations, archived_object
 from impl.environment import Clock, Random
@@ -61,6 +63,15 @@ class OriginBucket(S3Operations):
         super().__init__(origin.location.bucket, clock)
         self._connect = connect
         self._may_be_tree = origin.merges_slashes
+        self._has_md5_etags = origin.has_md5_etags
+
+    async def put_object(
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+    ) -> str:
+        if self._has_md5_etags:
+            md5 = _md5(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(_md5, body)
+            label = replace(label, metadata={**label.metadata, MD5_NAME: md5})
+        return await super().put_object(key, body, sha256, label, condition)
 
     async def head_object(self, key: str) -> ArchivedObject:
         try:
@@ -114,6 +125,10 @@ class OriginBucket(S3Operations):
             raise as_archive_error(ClientError(failure, model.name), what) from refusal
         except (OriginUnavailable, OutcomeUnknown, KeyUnavailable, ResponseParserError) as error:
             raise ArchiveUnavailable(f"{what}: {error}") from error
+
+
+def _md5(body: bytes) -> str:
+    return hashlib.md5(body, usedforsecurity=False).hexdigest()[:MD5_CHARS]
 
 
 @cache

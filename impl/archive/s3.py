@@ -24,6 +24,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 from impl.archive.failures import as_archive_error
 from impl.archive.interface import (
     CONTENT_TYPE,
+    DIGEST_NAME,
+    MD5_NAME,
     ArchiveCondition,
     ArchivedObject,
     ArchiveEntry,
@@ -31,6 +33,7 @@ from impl.archive.interface import (
     ObjectLabel,
     UploadedPart,
 )
+from impl.archive.labels import CLUSTER, WRITE
 from impl.archive.remote import RemoteArchive
 from impl.archive.retries import ArchiveLimits
 from impl.config.tiers import S3ArchiveSettings
@@ -316,7 +319,7 @@ def archived_object(key: str, response: Response) -> ArchivedObject:
         _etag(response),
         _ms(response["LastModified"]),
         response.get("ContentType", CONTENT_TYPE),
-        dict(response.get("Metadata", {})),
+        _metadata(response),
         None,
         {
             name: response[field]
@@ -325,6 +328,15 @@ def archived_object(key: str, response: Response) -> ArchivedObject:
         },
         has_tags=bool(response.get("TagCount")),
     )
+
+
+def _metadata(response: Response) -> dict[str, str]:
+    """Some tools keep the metadata of an object that they edit. If its ETag shows that, it is no longer ours."""
+    metadata = dict(response.get("Metadata", {}))
+    md5 = metadata.pop(MD5_NAME, "")
+    if _etag(response).startswith(md5) or response.get("ServerSideEncryption", "AES256") != "AES256":
+        return metadata
+    return {name: value for name, value in metadata.items() if name not in (CLUSTER, WRITE, DIGEST_NAME)}
 
 
 def _etag(response: Response) -> str:

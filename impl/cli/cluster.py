@@ -34,6 +34,8 @@ def status(session: Session) -> None:
         nodes_table(found.nodes),
         *(f"problem: {problem}" for problem in found.problems),
     )
+    if any(each.report and each.report.archive and each.report.archive.quarantined for each in found.nodes):
+        warn("some objects cannot be shipped to their origin; see `amberio origin conflicts` and `amberio origin lag`")
     raise typer.Exit(0 if found.health == "healthy" else 1)
 
 

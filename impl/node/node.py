@@ -376,13 +376,18 @@ class Node:
                 raise NeverWritten(f"{path!r} was never written, or is deleted")
             if head.parts == restored and not head.is_imported:
                 return head.size_bytes
-            await self._restore_body(path, head)
+            try:
+                await self._restore_body(path, head)
+            except ChecksumMismatch:
+                if self._tiering is not None:
+                    await self._tiering.conflicts.report(path, head)
+                raise
             restored = head.parts
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def _restore_body(self, path: str, head: Head) -> None:
         if head.is_imported and self._tiering is not None:  # ranges are not checked against the archive's checksum
-            await self._tiering.verify_import(path, head)
+            await self._tiering.verify(path, head.generation)
         source = None if self._tiering is None else self._tiering.source(path, head)
         for ref in head.parts:
             await self._uploads.spread_again(*self._locate(path), ref, source)

@@ -93,6 +93,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """Conditions that the origin accepts without checking them, such as `DeleteObject If-Match`. They are refused."""
     merges_slashes: bool = False
     """Whether the origin may treat keys as paths: two slashes, or a backslash, are then one slash to it."""
+    has_md5_etags: bool = False
+    """Whether the ETag of a single PUT is the MD5 of its body, unless the origin encrypts it with a key of KMS."""
     upload_bytes_per_s: int = 0
     download_bytes_per_s: int = 0
     """The bandwidth of each node to and from the origin; 0 is unlimited."""

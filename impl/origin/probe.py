@@ -4,6 +4,7 @@ Some stores accept a condition and do not check it. So each condition is tried w
 """
 
 from contextlib import suppress
+from hashlib import md5
 from typing import Final
 from urllib.parse import quote
 from xml.sax.saxutils import escape
@@ -17,6 +18,7 @@ from impl.origin.requests import OriginRequest, check_host, content_md5, text_of
 from impl.s3_errors import OriginRefusal
 
 KEY_START: Final = ".amberio-probe-"
+_BODY: Final = b"probe"
 _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
 _FAILING: Final = {"If-Match": _OTHER_ETAG, "If-None-Match": "*"}
 
@@ -35,7 +37,7 @@ async def region_of(client: OriginClient) -> str:
 
 
 async def probe(client: OriginClient, token: str) -> Origin:
-    """The client's origin with `ignored_conditions` and `merges_slashes` as found. `token` must be unique.
+    """The client's origin with what it was found to support. `token` must be unique.
 
     Raises what `OriginClient.open` does if the origin cannot be listed or, unless it is read-only, written.
     """
@@ -52,6 +54,7 @@ async def probe(client: OriginClient, token: str) -> Origin:
     trial = _Trial(client, KEY_START + token)
     try:
         await trial.write()
+        origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
         merges_slashes = await trial.is_executed(OriginRequest("HEAD", "/" + trial.key))
         return replace(origin, merges_slashes=merges_slashes, ignored_conditions=await trial.ignored_conditions())
     finally:
@@ -64,9 +67,11 @@ class _Trial:
         self._location = client.origin.location
         self._versions: dict[str, None] = {}
         self.key = key
+        self.etag = ""
+        """That of the last response."""
 
     async def write(self) -> None:
-        await self._call(OriginRequest("PUT", self.key, headers=content_md5(b"probe"), body=b"probe"))
+        await self._call(OriginRequest("PUT", self.key, headers=content_md5(_BODY), body=_BODY))
 
     async def ignored_conditions(self) -> tuple[str, ...]:
         source = quote(f"{self._location.bucket}/{self._location.prefix}{self.key}")
@@ -119,6 +124,7 @@ class _Trial:
 
     async def _call(self, request: OriginRequest) -> bytes:
         response, document = await self._client.call(request)
+        self.etag = response.etag
         version = response.headers.get("x-amz-version-id") or text_of("DeleteMarkerVersionId", document)
         if version not in ("", "null"):
             self._versions[version] = None

@@ -204,6 +204,16 @@ def test_a_bucket_restored_over_its_tombstones_is_detached_whole(nodes: Nodes, m
     assert contents(client) == theirs
 
 
+def test_a_restore_gives_an_origin_no_second_writer(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
+    first = attached(nodes, moto, mode="write_through")
+    assert nodes.amberio("backup", "config", tmp_path / "config").code == 0
+    nodes.json("origin", "detach", first.name)
+    first.clients[0].delete_bucket()
+    Attached(nodes, f"{first.name}-next", first.origin).admin("PUT origin", **first.settings(), mode="write_through")
+    assert "only one writer" in nodes.amberio("restore", "config", tmp_path / "config").err
+    assert refusal(first.clients[0].head_bucket)[0] == 404
+
+
 def test_the_outage_and_backlog_of_one_origin_do_not_stop_another(nodes: Nodes, moto: Moto) -> None:
     down, up = (attached(nodes, moto, mode="write_back") for _ in range(2))
     take_down(moto, down)

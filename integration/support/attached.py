@@ -8,7 +8,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from integration.support.cluster import Nodes, Reply
+from integration.support.cluster import Nodes, Reply, wait_until
 from integration.support.moto_server import Moto
 
 ORIGIN_SECRET = "the-secret-of-the-origin"
@@ -67,6 +67,20 @@ class Attached:
         reply = self.ask(line, **fields)
         assert reply.status == 200, reply
         return reply.json
+
+    def index(self) -> list[Any]:
+        """The records of all nodes about the objects of an exclusive bucket."""
+        line = f"GET /_/api/v1/archive/index?prefix={self.name}/&limit=1000"
+        return [item for node in self.nodes.names for item in self.nodes.request(line, at=node).json["items"]]
+
+    def evict_all(self) -> None:
+        """Returns once only the origin has the bodies that were written here, of which none may be empty."""
+
+        def is_evicted() -> bool:
+            self.admin("POST cache/evict", prefix="")
+            return all(item["ranges"] and not any(part["is_here"] for part in item["ranges"]) for item in self.index())
+
+        wait_until(is_evicted)
 
     def settings(self, prefix: str = "") -> dict[str, Any]:
         """What attaches it."""

@@ -26,6 +26,7 @@ from impl.node.interface import ObjectNode
 from impl.origin.definition import KEYS_START, Origin
 from impl.protocol.change import Condition
 from impl.s3_errors import AccessDenied
+from impl.services.buckets.origins import require_unused
 from impl.services.buckets.service import write_bucket
 from impl.services.registers import live_head, walk, whole_body
 from impl.services.rules import bucket as buckets
@@ -94,6 +95,9 @@ class ConfigurationAdmin:
         _require_root(request)
         self._check(params.backup)
         registers = params.backup.registers
+        for bucket in (_bucket_in(path, saved) for path, saved in registers.items() if path.startswith(BUCKETS_START)):
+            if bucket.origin and await live_head(self._node, BUCKETS_START + bucket.name) is None:
+                await require_unused(self._node, bucket.origin, bucket.name)
         results = {path: await self._restore(path, params) for path in registers if not path.startswith(BUCKETS_START)}
         may_open = all(result != "different" for path, result in results.items() if path.startswith(accounts.START))
         for path in sorted(registers.keys() - results.keys()):

@@ -77,8 +77,7 @@ class Conflicts:
                 await self.report(path, head)
             raise _replaced(path) from error
         except ChecksumMismatch:
-            if head.version == NULL_VERSION and await self._resolver.find(path, head) is not None:
-                await self.report(path, head)
+            await self.report(path, head)
             raise
 
     async def keep_ours(self, path: str) -> int:
@@ -133,6 +132,8 @@ class Conflicts:
 
     async def report(self, path: str, head: Head) -> None:
         """If a body is missing because of another writer, quarantine its head, and raise what the reader gets."""
+        if head.version != NULL_VERSION or await self._resolver.find(path, head) is None:
+            return
         was_shipped = await self._was_shipped(path, head)
         seen = await self._shipper.seen(path, head)
         now = await self._reader.head(path)  # after the probe, which a later write of ours would explain
@@ -155,14 +156,15 @@ class Conflicts:
         raise NeverWritten(f"{path!r} has no conflict; `amberio archive conflicts` lists those that have")
 
     async def _was_shipped(self, path: str, head: Head) -> bool:
-        """Is the origin known to have held this head?"""
-        context = self._context
-        if head.is_imported or (await context.store.registers.read(path)).archived >= head.generation:
+        """Is the origin known to have held this head, or an earlier one that differs only in its attributes?"""
+        context, is_moving = self._context, (await self._resolver.route(path)).transfer  # a move amends it, too
+        generation = head.generation if is_moving else _generation_of_body(head)
+        if head.is_imported or (await context.store.registers.read(path)).archived >= generation:
             return True
         for node in self._locate(path)[1].nodes:
             if node != context.topology.node_id:
                 state = await context.peers.ask(node, Read(path, next(self._reads)), context.timing.step_s)
-                if isinstance(state, State) and state.archived >= head.generation:
+                if isinstance(state, State) and state.archived >= generation:
                     return True
         return False
 
@@ -190,6 +192,18 @@ def _has_changed(head: Head, seen: Seen, was_shipped: bool) -> bool:
     if head.is_imported:
         return seen.etag != head.origin_etag
     return is_conflict(head, seen) or (was_shipped and not head.deleted and not seen.generation)
+
+
+def _generation_of_body(head: Head) -> int:
+    """The first generation, among those that it remembers, since which a head without versions was only amended."""
+    if head.version != NULL_VERSION or head.deleted:
+        return head.generation
+    generation = head.generation
+    for write in reversed(head.recent):
+        generation = write.generation
+        if write.is_put or write.deleted or write.version != NULL_VERSION:
+            break
+    return generation
 
 
 def _replaced(path: str) -> ReplacedMeanwhile:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine, Iterator, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -15,15 +16,19 @@ from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,
     ArchiveRefused,
+    ArchiveThrottled,
+    ArchiveUnavailable,
     ChecksumMismatch,
     InvalidArgument,
     KeyTooLong,
+    NoQuorum,
     NoSuchRoute,
     NotArchived,
     NotInArchive,
     OriginConflict,
     OriginReadOnly,
     OutcomeUnknown,
+    ReplacedMeanwhile,
 )
 from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
 from impl.node.cache.assigner import Assigner
@@ -201,6 +206,9 @@ class Tiering(Job):
             async with asyncio.timeout(THROUGH_S):
                 await asyncio.shield(shipping)
         except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
+            if isinstance(error, ChecksumMismatch):  # an amended head needs its evicted body
+                with suppress(NoQuorum, ArchiveUnavailable, ArchiveThrottled, ArchiveRefused, ReplacedMeanwhile):
+                    await self.conflicts.report(path, head)
             if isinstance(error, OriginConflict):
                 await self._is_refused(path, head.generation, error)
                 raise OriginConflict(f"{path!r} is written here, but {error}; an operator must choose") from error
@@ -254,14 +262,6 @@ class Tiering(Job):
                 return False
             raise ChecksumMismatch(f"the archive has no intact copy: {error}") from error
         return True
-
-    async def verify_import(self, path: str, head: Head) -> None:
-        """As `verify`, but another writer's change is reported as by `Conflicts.watching`."""
-        try:
-            await self.verify(path, head.generation)
-        except ChecksumMismatch:
-            await self.conflicts.report(path, head)
-            raise
 
     async def envelope(self, path: str) -> str:
         """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""

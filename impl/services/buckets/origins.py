@@ -16,7 +16,7 @@ from impl.model import Head, Stored
 from impl.node.cache.calls import Key
 from impl.node.cache.clean import Cache
 from impl.node.cache.transfer import Transferrer
-from impl.node.interface import Written
+from impl.node.interface import ObjectNode, Written
 from impl.origin.client import OriginLink
 from impl.origin.definition import SEALED_KEY, AccessKey, Detachment, Location, Origin, StoredKey, origin_of
 from impl.origin.probe import probe, region_of
@@ -58,7 +58,7 @@ class Attachments:
         self._attached(bucket, wanted)
         if await self._transferrer.is_in_default_origin(name):
             raise AttachmentConflict(f"the archive has objects of {name}, which an origin would hide; use another name")
-        await self._require_unused(wanted, name)
+        await require_unused(self._node, wanted, name)
         may_fill = found is not None and not wanted.is_read_only  # clients write while the origin is tested
         if not wanted.is_shared and (may_fill or await self._transferrer.has_registers(name)):
             wanted = replace(wanted, transfer="attach")
@@ -90,7 +90,7 @@ class Attachments:
             )
         if _place(origin.location) != _place(before.location):
             origin = self._renamed(origin if origin.is_shared else _moving(name, before, origin))
-            await self._require_unused(origin, name)
+            await require_unused(self._node, origin, name)
         if origin.location.endpoint_url != before.location.endpoint_url and credentials is None:
             raise InvalidArgument("credentials are not sent to another endpoint unless you give them again")
         if credentials or origin.location != before.location or (before.is_read_only and not origin.is_read_only):
@@ -127,18 +127,6 @@ class Attachments:
         if not origin.is_shared:
             with suppress(AmberioError):
                 await self._cache.reports(name, origin.id)
-
-    async def _require_unused(self, origin: Origin, name: str) -> None:
-        """An exclusive origin has one writer. Only other buckets of this cluster can be ruled out."""
-        async for path, head in walk(self._node, START):
-            for other in _with_previous(origin_of(head)) if path != path_of(name) else ():
-                pairs = ((origin, other), (other, origin))
-                is_disturbed = any(not one.is_shared and not writer.is_read_only for one, writer in pairs)
-                if is_disturbed and other.location.overlaps(origin.location):
-                    raise AttachmentConflict(
-                        f"{path.removeprefix(START)} is attached to {other.location.url}, and an exclusive origin "
-                        "has only one writer; use another prefix"
-                    )
 
     async def _tested(self, origin: Origin, credentials: NewCredentials | None) -> Origin:
         """The origin with what it supports, and with these credentials, which are stored."""
@@ -219,6 +207,19 @@ class Attachments:
         if isinstance(origin.credentials, StoredKey):
             with suppress(AmberioError):  # it stays sealed, and unused
                 await self._node.delete(origin.credentials.path, condition=NO_CONDITION, write_id=None)
+
+
+async def require_unused(node: ObjectNode, origin: Origin, name: str) -> None:
+    """Raises AttachmentConflict if, with the bucket `name`, an exclusive origin had two writers in this cluster."""
+    async for path, head in walk(node, START):
+        for other in _with_previous(origin_of(head)) if path != path_of(name) else ():
+            pairs = ((origin, other), (other, origin))
+            is_disturbed = any(not one.is_shared and not writer.is_read_only for one, writer in pairs)
+            if is_disturbed and other.location.overlaps(origin.location):
+                raise AttachmentConflict(
+                    f"{path.removeprefix(START)} is attached to {other.location.url}, and an exclusive origin "
+                    "has only one writer; use another prefix"
+                )
 
 
 def _with_previous(origin: Origin | None) -> list[Origin]:

@@ -10,7 +10,7 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, AESSIV
 
-from impl.errors import BadSeal
+from impl.errors import BadEnvelope, BadSeal
 from impl.model import ENVELOPE, STORED_BYTES, Attributes
 from impl.services.encryption.frames import SegmentRun, stored_bytes
 
@@ -61,11 +61,11 @@ def _decoded(text: str) -> Envelope:
     try:
         envelope = msgspec.json.decode(text, type=Envelope)
     except (msgspec.DecodeError, RecursionError):
-        raise BadSeal("the envelope of an encrypted object cannot be read") from None
+        raise BadEnvelope("the envelope of an encrypted object cannot be read") from None
     shown = envelope.method.key_id + envelope.method.context
     is_layout_possible = all(min(run) >= 0 and run.first + run.segments <= SEGMENTS_MAX + 1 for run in envelope.layout)
     if not (is_layout_possible and shown.isascii() and shown.isprintable()):
-        raise BadSeal("the envelope of an encrypted object has impossible values")
+        raise BadEnvelope("the envelope of an encrypted object has impossible values")
     return envelope
 
 

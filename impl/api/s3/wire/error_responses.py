@@ -54,6 +54,8 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.ArchiveThrottled: ErrorCode("SlowDown", 503),
     node.ArchiveChanged: ErrorCode("OperationAborted", 409),
     node.ArchiveRefused: ErrorCode("ArchiveRefused", 502),
+    node.ArchiveCorrupted: ErrorCode("ArchiveCorrupted", 502),
+    node.BadEnvelope: ErrorCode("BadEnvelope", 502),
     node.ArchiveDenied: ErrorCode("AccessDenied", 403),
     node.NotInArchive: ErrorCode("NoSuchKey", 404),
     node.OriginConflict: ErrorCode("OriginConflict", 409),

@@ -1,0 +1,86 @@
+"""Whatever someone else does to an object at an exclusive origin, no client gets a 500, and their object stays."""
+
+import random
+from collections.abc import Callable
+from itertools import product
+
+import pytest
+
+from integration.support.attached import BucketClient, attached
+from integration.support.cluster import Nodes, wait_until
+from integration.support.moto_server import Moto
+
+pytestmark = pytest.mark.gate
+
+OURS, THEIRS = (random.Random(seed).randbytes(100_000) for seed in (1, 2))
+TAGS = b"<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
+
+
+def edit(origin: BucketClient, key: str, body: bytes) -> None:
+    """As tools do that keep the metadata of an object."""
+    origin.put(key, body, Metadata=origin.head_object(Key=key)["Metadata"])
+
+
+CHANGES: dict[str, Callable[[BucketClient, str], object]] = {
+    "deleted": lambda origin, key: origin.delete_object(Key=key),
+    "replaced": lambda origin, key: origin.put(key, THEIRS),
+    "edited": lambda origin, key: edit(origin, key, THEIRS[:500]),
+    "edited-in-place": lambda origin, key: edit(origin, key, THEIRS[: origin.head_object(Key=key)["ContentLength"]]),
+}
+REQUESTS: dict[str, tuple[str, bytes | None, dict[str, str]]] = {
+    "get": ("GET /{}", None, {}),
+    "range": ("GET /{}", None, {"Range": "bytes=1-9"}),
+    "tag": ("PUT /{}?tagging", TAGS, {}),
+    "copy": ("PUT /{}-copy", b"", {"x-amz-copy-source": "{}"}),
+    "put": ("PUT /{}", b"next", {}),
+    "delete": ("DELETE /{}", None, {}),
+    "restore": ("POST /_/api/v1/archive/restore/{}", b"", {}),
+    "take-theirs": ("POST /_/api/v1/archive/take-theirs/{}", b"", {}),
+}
+
+
+@pytest.mark.parametrize("size_bytes", [1000, len(OURS)])
+@pytest.mark.parametrize("writer", ["cluster", "origin"])
+def test_a_changed_object_that_is_not_cached_is_a_conflict(
+    nodes: Nodes, moto: Moto, writer: str, size_bytes: int
+) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    cases = {f"{change}.{request}": (change, request) for change, request in product(CHANGES, REQUESTS)}
+    for key in cases:
+        (bucket.origin if writer == "origin" else bucket.clients[0]).put(
+            key, key.encode() + OURS[len(key) : size_bytes]
+        )
+        bucket.clients[0].head_object(Key=key)
+    if writer == "cluster":
+        bucket.evict_all()
+    wrong = {}
+    for key, (change, request) in cases.items():
+        CHANGES[change](bucket.origin, key)
+        theirs, path = bucket.origin.get(key), f"{bucket.name}/{key}"
+        line, body, headers = REQUESTS[request]
+        reply = nodes.request(line.format(path), body, **{name: its.format(path) for name, its in headers.items()})
+        is_done = request == "take-theirs" or (theirs is None and request in ("put", "delete"))
+        if reply.status not in ((200, 204) if is_done else (404,) if theirs is None else (409,)):
+            wrong[key] = f"{reply.status} {reply.body[:200]!r}"
+        elif theirs is not None and bucket.origin.get(key) != theirs:
+            wrong[key] = "their object is destroyed"
+        elif nodes.request(f"GET /{path}").status >= 500:
+            wrong[key] = "a later read fails"
+        elif request == "take-theirs" and bucket.clients[1].get(key) != theirs:
+            wrong[key] = "their object is not served"
+    assert wrong == {}
+    wait_until(lambda: "conflict" in nodes.amberio("cluster", "status").err)
+
+
+def test_metadata_of_the_cluster_on_other_bytes_does_not_describe_them(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.clients[0].put("ours", b"ours")
+    bucket.origin.put("theirs", b"else", Metadata=bucket.origin.head_object(Key="ours")["Metadata"])
+    assert bucket.clients[0].get("theirs") == b"else"
+
+
+@pytest.mark.parametrize("label", ["nonsense", "1 2 abc"])
+def test_an_object_that_only_claims_to_be_encrypted_is_the_origins_error(nodes: Nodes, moto: Moto, label: str) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", b"no envelope", Metadata={"amberio-encrypted": label})
+    assert [nodes.request(f"{method} /{bucket.name}/k").status for method in ("GET", "DELETE")] == [502, 204]
