@@ -24,7 +24,6 @@ COMMANDS: Final = {
         "volumes": "cli.volumes:app",
         "catalog": "cli.catalog:app",
         "sharing": "cli.sharing:app",
-        "archive": "cli.archive:app",
         "log": "cli.log:app",
     },
     "Access and security": {

@@ -184,7 +184,7 @@ def test_a_rate_limit_slows_one_key_and_its_sessions_on_every_node(nodes: Nodes)
         assert nodes.request("GET /", by="alice", at=node).status == 200
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("AWS_SESSION_TOKEN", session["SessionToken"])
-        ended = nodes.amberio("archive", "ship", "a/b", key=session["AccessKeyId"], secret=session["SecretAccessKey"])
+        ended = nodes.amberio("origin", "ship", "a/b", key=session["AccessKeyId"], secret=session["SecretAccessKey"])
     assert "SlowDown" in ended.err
     assert_moved(nodes.scrape(), metrics.RATE_LIMITED, metrics.AUDIT_EVENTS)
     assert nodes.json("limits", "remove", "AKIABOB") == {}
@@ -202,10 +202,10 @@ def test_a_folder_is_shipped_to_the_archive_and_restored(nodes: Nodes) -> None:
     nodes.request("PUT /shipped")
     for key in ("a", "b%20%3F"):
         nodes.request(f"PUT /shipped/{key}", b"x")
-    wait_until(lambda: nodes.amberio("archive", "ship", "shipped/").out == "2 shipped, 0 failed\n")
-    assert nodes.json("archive", "restore", "shipped/b ?") == {"restored": 1, "failed": 0}
-    assert nodes.amberio("archive", "restore", "shipped/missing").code == 1
-    assert list(nodes.json("archive", "lag")) == nodes.names
+    wait_until(lambda: nodes.amberio("origin", "ship", "shipped/").out == "2 shipped, 0 failed\n")
+    assert nodes.json("origin", "restore", "shipped/b ?") == {"restored": 1, "failed": 0}
+    assert nodes.amberio("origin", "restore", "shipped/missing").code == 1
+    assert list(nodes.json("origin", "lag")) == nodes.names
 
 
 def test_a_configuration_is_restored_without_undoing_more_than_asked(nodes: Nodes, tmp_path: Path) -> None:

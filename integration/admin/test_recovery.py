@@ -93,10 +93,10 @@ def test_commands_act_on_exactly_the_key_that_is_named_or_listed(shared: Site, k
     shared.request(f"PUT /{bucket}")
     assert shared.request(f"PUT /{quote(path)}", BODY).status == 200
     for named in dict.fromkeys((path, path.rpartition("/")[0] + "/", f"{bucket}/")):
-        assert shared.json("archive", "ship", named) == {"shipped": 1, "failed": 0}
+        assert shared.json("origin", "ship", named) == {"shipped": 1, "failed": 0}
         for part in shared.parts():
             part.unlink()
-        assert shared.json("archive", "restore", named) == {"restored": 1, "failed": 0}
+        assert shared.json("origin", "restore", named) == {"restored": 1, "failed": 0}
         assert shared.json("durability", path)["copies"]["verified"] == ["n1"]
     (indexed,) = shared.request(f"GET /_/api/v1/archive/index?prefix={quote(path)}").json["items"]
     assert indexed["path"] == path
@@ -112,11 +112,11 @@ def test_a_list_goes_on_after_the_longest_key(shared: Site) -> None:
         shared.request(f"PUT /{path}")
     listing = "GET /_/api/v1/blobs?prefix=longest/&limit=1"
     assert shared.request(f"{listing}&cursor={shared.request(listing).json['next_cursor']}").json["items"]
-    assert shared.json("archive", "restore", "longest/") == {"restored": 2, "failed": 0}
+    assert shared.json("origin", "restore", "longest/") == {"restored": 2, "failed": 0}
 
 
 def test_a_prefix_that_matches_nothing_is_no_success(shared: Site) -> None:
-    assert [shared.amberio("archive", verb, "nothing/").code for verb in ("ship", "restore")] == [1, 1]
+    assert [shared.amberio("origin", verb, "nothing/").code for verb in ("ship", "restore")] == [1, 1]
     assert shared.amberio("restore", "bucket", "logged", "--at", 1, "--prefix", "nothing").code == 1
 
 
@@ -124,7 +124,7 @@ def test_the_right_to_restore_is_checked_for_the_exact_key(shared: Site) -> None
     for path in ("rights", "rights/a/b", "rights/a//b"):
         shared.request(f"PUT /{path}")
     user = shared.user("restorer", ["s3:RestoreObject"], ["arn:aws:s3:::rights/a/b"])
-    assert [shared.amberio("archive", "restore", path, **user).code for path in ("rights/a/b", "rights/a//b")] == [0, 1]
+    assert [shared.amberio("origin", "restore", path, **user).code for path in ("rights/a/b", "rights/a//b")] == [0, 1]
     assert shared.request("GET /_/api/v1/blobs?exact=true&prefix=/c/").status == 400
 
 
@@ -137,7 +137,7 @@ def test_restore_and_heal_bring_evicted_bodies_back_whatever_code_is_configured(
             nodes.request(f"PUT /cold/{key}", BODY + key.encode())
         wait_until(lambda: not nodes.parts())
         nodes.restart(archive={}, more={"bodies": {"rs": {"k": 2, "m": 1}}})
-        nodes.json("archive", "restore", "cold/restored")
+        nodes.json("origin", "restore", "cold/restored")
         assert nodes.amberio("durability", "cold/restored", "--json").json["survives"]["nodes"] >= 1
         wait_until(lambda: nodes.amberio("cluster", "heal").code == 0)
         shutil.rmtree(tmp_path / "archive")
@@ -282,8 +282,8 @@ def test_a_rebuild_grants_nothing_by_tags_or_owners_that_the_archive_lacks(tmp_p
         alice.put_object_tagging(
             Bucket="tagged", Key="plain", Tagging={"TagSet": [{"Key": "class", "Value": "secret"}]}
         )
-        nodes.json("archive", "restore", "tagged/long")
-        nodes.json("archive", "ship", "tagged/long")
+        nodes.json("origin", "restore", "tagged/long")
+        nodes.json("origin", "ship", "tagged/long")
 
         nodes.rebuild()
         nodes.json("restore", "config", backup, "--same-owner", "tagged", "--same-owner", "reused")

@@ -73,7 +73,7 @@ def test_a_path_that_was_shipped_through_any_node_is_kept_up_to_date(tmp_path: P
     nodes.replication = {"factor": 1}
     with running(nodes):
         nodes.fill()
-        nodes.json("archive", "ship", "bucket/")
+        nodes.json("origin", "ship", "bucket/")
         for path in BODIES:
             nodes.delete("n1", path)
         wait_until(lambda: not nodes.pending())
@@ -81,7 +81,7 @@ def test_a_path_that_was_shipped_through_any_node_is_kept_up_to_date(tmp_path: P
         assert not nodes.readable()
 
 
-@pytest.mark.parametrize("command", [("cluster", "heal"), ("archive", "restore", "bucket/")])
+@pytest.mark.parametrize("command", [("cluster", "heal"), ("origin", "restore", "bucket/")])
 def test_an_archive_is_given_up_only_after_evicted_bodies_are_back(tmp_path: Path, command: tuple[str, ...]) -> None:
     is_coded = "restore" in command
     bodies = {"bodies": {"rs": {"k": 2, "m": 1}}} if is_coded else {}

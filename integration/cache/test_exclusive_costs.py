@@ -172,9 +172,9 @@ def test_an_operator_resolves_conflicts_either_way(nodes: Nodes, moto: Moto) -> 
         bucket.clients[0].put(choice, b"first")
         bucket.origin.put(choice, b"theirs")
         assert refusal(bucket.clients[0].put, choice, b"ours") == (409, "OriginConflict")
-        listed = nodes.amberio("archive", "conflicts")
+        listed = nodes.amberio("origin", "conflicts")
         assert listed.code == 1 and choice in listed.out
-        assert nodes.amberio("archive", choice, f"{bucket.name}/{choice}").code == 0
+        assert nodes.amberio("origin", choice, f"{bucket.name}/{choice}").code == 0
         assert bucket.origin.get(choice) == bucket.clients[1].get(choice) == kept
 
 

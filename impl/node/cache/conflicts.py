@@ -144,7 +144,7 @@ class Conflicts:
         reason = f"someone else has {'replaced' if seen.is_present else 'deleted'} the origin's object"
         with suppress(AmberioError):  # the next read reports it again
             await self.quarantine.quarantined(path, head.generation, reason, is_conflict=True)
-        message = f"{path!r} is not cached, and {reason}; an operator can accept that: amberio archive take-theirs"
+        message = f"{path!r} is not cached, and {reason}; an operator can accept that: amberio origin take-theirs"
         raise OriginConflict(message) if seen.is_present else NotInArchive(message)
 
     async def _in_conflict(self, path: str) -> tuple[Head, Seen]:
@@ -153,7 +153,7 @@ class Conflicts:
             was_shipped = await self._was_shipped(path, head)
             if _has_changed(head, seen := await self._shipper.seen(path, head), was_shipped):
                 return head, seen
-        raise NeverWritten(f"{path!r} has no conflict; `amberio archive conflicts` lists those that have")
+        raise NeverWritten(f"{path!r} has no conflict; `amberio origin conflicts` lists those that have")
 
     async def _was_shipped(self, path: str, head: Head) -> bool:
         """Is the origin known to have held this head, or an earlier one that differs only in its attributes?"""

@@ -92,7 +92,7 @@ function notices({ origin, transfer, nodes }) {
     origin.transfer && `${TRANSFERS[origin.transfer] ?? "Detaching"}: ${done}. ${transfer?.trouble ?? ""}`,
     ...Object.entries(transfer?.failed ?? {}).map((pair) => pair.join(": ")),
     ...quarantined(nodes).map(([path, reason]) => `${path} is not shipped: ${reason}`),
-    quarantined(nodes).length && "To resolve a conflict: amberio archive keep-ours PATH, or take-theirs PATH.",
+    quarantined(nodes).length && "To resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH.",
     consequence && origin.ignored_conditions?.length && `The origin does not check ${origin.ignored_conditions.join(", ")}. ${consequence}`,
   ].filter(Boolean);
 }

@@ -103,6 +103,8 @@ S3_CODES = {kind.code for kind in S3} | {
     "InsufficientStorage",
     "NotArchived",
     "ArchiveRefused",
+    "ArchiveCorrupted",
+    "BadEnvelope",
     "OriginConflict",
     "QuotaExceeded",
     "KMS.NotFoundException",  # S3 has no archive behind it that could refuse an object
