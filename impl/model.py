@@ -29,6 +29,8 @@ UPLOADS_START: Final = SYSTEM_START + "u/"
 """The prefix of registers of unfinished uploads."""
 UPLOAD_PARTS_START: Final = SYSTEM_START + "p/"
 """The prefix of registers that name the parts of an upload, in the slot of its object."""
+STAGED_START: Final = SYSTEM_START + "staged/"
+"""The prefix of registers that record unfinished uploads to origins."""
 VOLUMES_START: Final = SYSTEM_START + "v/"
 """The prefix of the journals, maps and extents of volumes."""
 LOGS_START: Final = SYSTEM_START + "logs/"
@@ -63,7 +65,9 @@ ARCHIVED_ETAG: Final = STATE_START + "archived-etag"
 ARCHIVED_SHA256: Final = STATE_START + "archived-sha256"
 """The attribute with the digest of an imported body, if the archive has one."""
 COPIED_FROM: Final = STATE_START + "copied-from"
-"""The attribute of a large copy with the generation and the path of its source, so that their origin can copy it."""
+"""The attribute of a copy with the generation and the path of its source, so that their origin can copy it."""
+PART_SIZES: Final = "part-sizes"
+"""The attribute with the sizes of the parts of a multipart upload, run-length encoded."""
 BODY_SLOT: Final = STATE_START + "body-slot"
 """The attribute of an upload's part with the slot that holds its bytes: that of its object, not of its register."""
 
@@ -80,6 +84,15 @@ def with_attribute(attributes: Attributes, name: str, value: str) -> Attributes:
     """The attributes with one replaced, or removed if `value` is empty."""
     others = tuple(pair for pair in attributes if pair[0] != name)
     return (*others, (name, value)) if value else others
+
+
+def part_sizes(attributes: Attributes) -> list[int]:
+    """The sizes of the parts that an object was uploaded in; empty if it was not a multipart upload."""
+    sizes: list[int] = []
+    for run in filter(None, dict(attributes).get(PART_SIZES, "").split(",")):
+        size, _, count = run.partition("*")
+        sizes += [int(size)] * int(count)
+    return sizes
 
 
 class Code(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -133,6 +146,7 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     `version` is the version that it made, removed or amended, and `marker` is whether that is a delete marker.
     `content_type_crc32` covers the content type of a put; it is 0 for other operations.
     `at_ms` is the time of the write, or that of the previous one if its clock was ahead: it never decreases.
+    `staged` is as in `Stored`.
     """
 
     write_id: str
@@ -144,6 +158,7 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     marker: bool = False
     content_type_crc32: int = 0
     at_ms: int = 0
+    staged: str = ""
 
     @property
     def is_put(self) -> bool:
@@ -316,12 +331,16 @@ def present(head: Head | None) -> Head | None:
 
 
 class Stored(msgspec.Struct, frozen=True):
-    """A body that is durable, or inline in the head (`body`); `etag` is the default unless the API sets another."""
+    """A body that is durable, or inline in the head (`body`); `etag` is the default unless the API sets another.
+
+    `staged` is the token in the label of an upload at the origin that has received the body, too; "" for none.
+    """
 
     body: bytes | None
     parts: tuple[PartRef, ...]
     size_bytes: int
     etag: str
+    staged: str = ""
 
 
 class Quarantine(msgspec.Struct, frozen=True, array_like=True):

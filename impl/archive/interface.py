@@ -10,7 +10,7 @@ them.
 
 import re
 from collections.abc import AsyncIterable, AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from email.utils import format_datetime, parsedate_to_datetime
 from typing import Final, Protocol
 
@@ -96,15 +96,6 @@ class Fetched:
     chunks: AsyncIterator[bytes]
 
 
-@dataclass
-class UploadProgress:
-    """How far a `put` of a large body got. `upload` is "" unless it can be resumed."""
-
-    upload: str = ""
-    parts: list["UploadedPart"] = field(default_factory=list)
-    sent_bytes: int = 0
-
-
 class Archive(Protocol):
     """A bucket. Memory per call is bounded by the part size, whatever the object's size.
 
@@ -129,7 +120,6 @@ class Archive(Protocol):
         if_match: str | None = None,
         if_absent: bool = False,
         tags: str = "",
-        progress: UploadProgress | None = None,
     ) -> str:
         """Create or replace an object, and return its etag. The object is durable on return.
 
@@ -146,20 +136,39 @@ class Archive(Protocol):
         ArchiveUnavailable is raised: call `head` to find out.
 
         `tags` are as in the header x-amz-tagging; an archive that does not take them stores the object without.
-
-        With `progress`, an upload in parts that is interrupted stays open. The caller must `abandon` it, or repeat the
-        call with the body from `progress.sent_bytes` on; the metadata is then that of the first call.
         """
         ...
 
-    def abandon(self, key: str, progress: UploadProgress) -> None:
-        """Abort an interrupted upload in the background, if there is one."""
+    def part_bytes(self, size_bytes: int) -> int:
+        """The size of the parts in which a body of this size is uploaded."""
+        ...
 
-    async def copy(self, key: str, source: ArchiveEntry, label: "ObjectLabel", condition: "ArchiveCondition") -> str:
-        """Like `put`, with the bytes of another object, which are not transferred. The copy has an etag of its own.
+    async def create_upload(self, key: str, label: "ObjectLabel", *, is_copy: bool = False) -> str:
+        """Begin a multipart upload and return its id. The caller must complete or abort it.
 
-        Also raises ArchiveChanged or NotInArchive if the source has changed, ArchiveRefused if the archive cannot copy.
+        Its parts are all copied if `is_copy`, and otherwise all uploaded. Calls raise NotInArchive once it is over.
         """
+        ...
+
+    async def upload_part(self, key: str, upload: str, number: int, body: bytes) -> "UploadedPart":
+        """Add or replace a part."""
+        ...
+
+    async def copy_part(self, key: str, upload: str, source: ArchiveEntry, number: int, span: range) -> "UploadedPart":
+        """The same with these bytes of another object, which are not transferred.
+
+        Raises ArchiveChanged or NotInArchive if the source has changed, ArchiveRefused if the archive cannot copy.
+        """
+        ...
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence["UploadedPart"], condition: "ArchiveCondition"
+    ) -> str:
+        """As `put`, with these parts as the body. Raises ArchiveRefused if one of them has been replaced."""
+        ...
+
+    async def abort_upload(self, key: str, upload: str) -> None:
+        """Discard an upload and its parts; does nothing if it is over."""
         ...
 
     async def tags(self, key: str) -> str:
@@ -285,7 +294,7 @@ class ArchiveCondition(msgspec.Struct, frozen=True):
 ALWAYS: Final = ArchiveCondition()
 
 
-class UploadedPart(msgspec.Struct, frozen=True):
+class UploadedPart(msgspec.Struct, frozen=True, array_like=True):
     """An uploaded part. Numbers start at 1; `sha256` is lower-case hex, or "" if the part was copied."""
 
     number: int

@@ -62,6 +62,11 @@ def trailer(head: Head) -> bytes:
     return dict(head.attributes).get(ENVELOPE, "").encode()
 
 
+def object_bytes(head: Head) -> int:
+    """The size of a head's object in the archive."""
+    return head.stored_bytes + len(trailer(head))
+
+
 def encryption_metadata(head: Head) -> dict[str, str]:
     """The metadata that marks an object as encrypted, if it is."""
     return {ENCRYPTED: f"{head.size_bytes} {head.stored_bytes} {head.etag}"} if trailer(head) else {}
@@ -101,6 +106,7 @@ SHIP: Final = "amberio-ship"
 ETAG: Final = "amberio-etag"
 WRITE: Final = "amberio-write"
 """`write_of` the head's last write, and the object's size: some tools keep the metadata of an object that they edit."""
+_ANY_SIZE: Final = "any"
 KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-redirect-location")}
 """Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
@@ -136,8 +142,19 @@ def label(head: Head, cluster_id: str, ship: str, with_checksum: bool = False) -
     """
     metadata = {CLUSTER: cluster_id, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
     metadata |= {WRITE: _write(head), **encryption_metadata(head)}
+    return _label(metadata, head.content_type, dict(head.attributes), with_checksum and not trailer(head))
+
+
+def early_label(
+    content_type: str, attributes: Attributes, generation: int, write: str, cluster_id: str, stage: str
+) -> ObjectLabel:
+    """The label of an unencrypted body that is still arriving, and so without its etag, size and checksum."""
+    metadata = {CLUSTER: cluster_id, GENERATION: str(generation), SHIP: stage, WRITE: f"{write}-{_ANY_SIZE}"}
+    return _label(metadata, content_type, dict(attributes), with_checksum=False)
+
+
+def _label(metadata: dict[str, str], content_type: str, attributes: dict[str, str], with_checksum: bool) -> ObjectLabel:
     headers: dict[str, str] = {}
-    attributes = dict(head.attributes)
     for kept_as, (name, form) in RIGHTS.items():
         if form.fullmatch(value := attributes.get(name, "")):
             _add(metadata, kept_as, value)
@@ -150,17 +167,18 @@ def label(head: Head, cluster_id: str, ship: str, with_checksum: bool = False) -
                 headers[name] = value
             except InvalidArgument:
                 _add(metadata, kept_as, quote(value, safe=" ", errors="replace").strip())
-    for name, value in head.attributes:
+    for name, value in attributes.items():
         if name.startswith(USER) and name.removeprefix(USER) not in OURS and name != UNPACKING:
             _add(metadata, name.removeprefix(USER), _encoded(value))
-    for name, value in head.attributes if with_checksum and not trailer(head) else ():
+    for name, value in attributes.items() if with_checksum else ():
         if _CHECKSUM.fullmatch(checksum := f"{name.removeprefix(_CHECKSUM_START)} {value}"):
             _add(metadata, CHECKSUM, checksum)
-    return ObjectLabel(_content_type(head.content_type), metadata, headers, attributes.get(TAGS, ""))
+    return ObjectLabel(_content_type(content_type), metadata, headers, attributes.get(TAGS, ""))
 
 
 def is_complete(head: Head, cluster_id: str, with_checksum: bool) -> bool:
     """Does a head's label carry its content type and all its attributes, so that an import brings them back?"""
+    with_checksum = with_checksum and not (head.recent and head.recent[-1].staged)
     sent = label(head, cluster_id, "0" * SHIP_CHARS_MAX, with_checksum)
     about = ArchivedObject("", 0, head.etag or "", 0, sent.content_type, dict(sent.metadata), None, dict(sent.headers))
     wanted = {pair for pair in head.attributes if pair[0] != ARCHIVED_SHA256}
@@ -169,13 +187,13 @@ def is_complete(head: Head, cluster_id: str, with_checksum: bool) -> bool:
 
 def body_id_in(about: ArchivedObject) -> str:
     """As `body_id`, for an object."""
-    write = about.metadata.get(WRITE, "")
-    return f"{write} {about.metadata.get(ETAG)}" if write.endswith(f"-{about.size_bytes}") else ""
+    write = about.metadata.get(WRITE, "").partition("-")[0]
+    return f"{write}-{about.size_bytes} {about.metadata.get(GENERATION)}"
 
 
 def body_id(head: Head) -> str:
     """Identifies the object that a shipment of this head makes, whose etag at the archive is not recorded."""
-    return f"{_write(head)} {quote(head.etag or '')}"
+    return f"{_write(head)} {head.generation}"
 
 
 def seen(about: ArchivedObject, cluster_id: str) -> Seen:
@@ -183,11 +201,11 @@ def seen(about: ArchivedObject, cluster_id: str) -> Seen:
     metadata = about.metadata
     generation = metadata.get(GENERATION, "")
     write, _, size = metadata.get(WRITE, "").partition("-")
-    is_ours = metadata.get(CLUSTER) == cluster_id and size == str(about.size_bytes)
+    is_ours = metadata.get(CLUSTER) == cluster_id and size in (str(about.size_bytes), _ANY_SIZE)
     if not is_ours or not (generation.isascii() and generation.isdigit()):
         return Seen(True, 0, about.etag, modified_at_ms=about.modified_at_ms)
-    ship, head_etag = metadata.get(SHIP, ""), metadata.get(ETAG, "")
-    return Seen(True, int(generation), about.etag, ship, unquote(head_etag), write, about.modified_at_ms)
+    ship, head_etag = metadata.get(SHIP, ""), unquote(metadata.get(ETAG, ""))
+    return Seen(True, int(generation), about.etag, ship, head_etag, write, about.modified_at_ms, about.size_bytes)
 
 
 def attributes(about: ArchivedObject) -> Attributes:
@@ -206,7 +224,7 @@ def attributes(about: ArchivedObject) -> Attributes:
 
 
 def _write(head: Head) -> str:
-    return f"{write_of(head.recent[-1]) if head.recent else ''}-{head.stored_bytes + len(trailer(head))}"
+    return f"{write_of(head.recent[-1]) if head.recent else ''}-{object_bytes(head)}"
 
 
 def _add(metadata: dict[str, str], name: str, value: str) -> None:

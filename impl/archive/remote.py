@@ -8,7 +8,7 @@ import asyncio
 import hashlib
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -30,7 +30,6 @@ from impl.archive.interface import (
     Fetched,
     ObjectLabel,
     UploadedPart,
-    UploadProgress,
     check_digest,
     check_headers,
     check_key,
@@ -45,22 +44,15 @@ from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,
     ArchiveError,
-    ArchiveThrottled,
     ArchiveUnavailable,
     BodyCutShort,
     InvalidArgument,
-    NoQuorum,
     NotInArchive,
-    Overloaded,
     TooLarge,
 )
 
 PARTS_MAX: Final = 10_000
 """The most parts that S3 accepts per object."""
-COPY_PART_BYTES: Final = 512 * 1024 * 1024
-"""Little enough for a bucket to copy within one attempt."""
-INTERRUPTIONS: Final = (ArchiveUnavailable, ArchiveThrottled, NoQuorum, Overloaded, asyncio.CancelledError)
-"""After these errors, of the archive or of reading the body, an upload is worth resuming."""
 INLINE_HASH_BYTES_MAX: Final = 64 * 1024
 """Hashing less than this is faster than handing it to a thread."""
 
@@ -91,7 +83,6 @@ class RemoteArchive:
         if_match: str | None = None,
         if_absent: bool = False,
         tags: str = "",
-        progress: UploadProgress | None = None,
     ) -> str:
         check_key(key)
         check_metadata(content_type, metadata)
@@ -101,43 +92,47 @@ class RemoteArchive:
             raise InvalidArgument("an object cannot both have an etag and be absent; give one condition")
         label = ObjectLabel(content_type, metadata, headers, tags)
         condition = ArchiveCondition(if_match, if_absent)
-        is_resumed = progress is not None and bool(progress.upload)
         reading = _Reading(key, sha256, size_bytes)
-        if progress is not None and progress.sent_bytes:
-            reading = _Reading(key, None, size_bytes and size_bytes - progress.sent_bytes)
-        part_bytes = max(self._limits.part_bytes, -(-(size_bytes or 0) // PARTS_MAX))
-        async with aclosing(cut(body, part_bytes)) as parts:
+        async with aclosing(cut(body, self.part_bytes(size_bytes or 0))) as parts:
             first, is_last = await anext(parts)
             digest = await self._digest(reading, first)
-            if is_last and not is_resumed:
+            if is_last:
                 self._check_put(reading)
                 return await self._put_object(key, first, digest, label, condition)
-            async with self._uploading(key, progress) as sent:
-                label = label if sha256 is None else _labelled(label, sha256)
-                if not is_resumed:
-                    sent.upload = await self._requests.ask(
-                        "create_upload", partial(self._bucket.create_upload, key, label)
-                    )
-                await self._put_parts(key, sent, first, digest, parts, reading)
-                return await self._complete(key, sent.upload, sent.parts, condition, label, sent.sent_bytes)
+            label = label if sha256 is None else _labelled(label, sha256)
+            async with self._uploading(key, label) as upload:
+                sent = await self._put_parts(key, upload, first, digest, parts, reading)
+                return await self._complete(key, upload, sent, condition, label, reading.size_bytes)
 
-    def abandon(self, key: str, progress: UploadProgress) -> None:
-        self._begin_abort(key, progress)
+    def part_bytes(self, size_bytes: int) -> int:
+        return max(self._limits.part_bytes, -(-size_bytes // PARTS_MAX))
 
-    async def copy(self, key: str, source: ArchiveEntry, label: ObjectLabel, condition: ArchiveCondition) -> str:
-        """By an upload in parts: many stores ignore a condition on the target of CopyObject."""
+    async def create_upload(self, key: str, label: ObjectLabel, *, is_copy: bool = False) -> str:
         check_key(key)
-        async with self._uploading(key, None) as sent:
-            sent.upload = await self._requests.ask(
-                "create_upload", partial(self._bucket.create_upload, key, label, True)
-            )
-            for number, start in enumerate(range(0, source.size_bytes, COPY_PART_BYTES), start=1):
-                span = range(start, min(start + COPY_PART_BYTES, source.size_bytes))
-                copy = partial(self._bucket.copy_part, key, sent.upload, number, source, span)
-                sent.parts.append(await self._requests.ask("copy_part", copy))
-            if (await self.head(source.key)).etag != source.etag:  # some ignore the condition on the source, too
-                raise ArchiveChanged(f"{source.key} was replaced while it was copied")
-            return await self._complete(key, sent.upload, sent.parts, condition, label, source.size_bytes)
+        return await self._requests.ask("create_upload", partial(self._bucket.create_upload, key, label, is_copy))
+
+    async def upload_part(self, key: str, upload: str, number: int, body: bytes) -> UploadedPart:
+        return await self._upload_part(key, upload, number, body, await self._digest(_Reading(key, None, None), body))
+
+    async def copy_part(self, key: str, upload: str, source: ArchiveEntry, number: int, span: range) -> UploadedPart:
+        part = await self._requests.ask("copy_part", partial(self._bucket.copy_part, key, upload, number, source, span))
+        if (await self.head(source.key)).etag != source.etag:  # some stores ignore the condition on the source
+            raise ArchiveChanged(f"{source.key} was replaced while it was copied")
+        return part
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+    ) -> str:
+        complete = partial(self._bucket.complete_upload, key, upload, parts, condition)
+        return await self._requests.ask("complete_upload", complete)
+
+    async def abort_upload(self, key: str, upload: str) -> None:
+        try:
+            await self._requests.ask("abort_upload", partial(self._bucket.abort_upload, key, upload))
+        except ArchiveError as error:
+            self.metrics.uploads_left += 1
+            log.warning("an upload was not aborted; let the bucket expire it", key=key, upload=upload, error=str(error))
+            raise
 
     async def tags(self, key: str) -> str:
         return await self._requests.ask("get_tags", partial(self._bucket.get_tags, key))
@@ -182,53 +177,43 @@ class RemoteArchive:
         return etag
 
     @asynccontextmanager
-    async def _uploading(self, key: str, kept: UploadProgress | None) -> AsyncIterator[UploadProgress]:
-        """Aborts the upload if it fails, unless the caller keeps its progress and can resume it."""
-        progress = kept or UploadProgress()
+    async def _uploading(self, key: str, label: ObjectLabel) -> AsyncIterator[str]:
+        """A new upload, which is aborted if it fails."""
+        upload = await self.create_upload(key, label)
         try:
-            yield progress
+            yield upload
         except (Exception, asyncio.CancelledError) as error:
-            if kept is None or not isinstance(error, INTERRUPTIONS) or isinstance(error, (_UploadGone, InDoubt)):
-                abort = self._begin_abort(key, progress)
-                if abort is not None and not isinstance(error, asyncio.CancelledError):
-                    await asyncio.shield(abort)
+            abort = asyncio.ensure_future(self._try_to_abort(key, upload))
+            self._aborts.add(abort)
+            abort.add_done_callback(self._aborts.discard)
+            if not isinstance(error, asyncio.CancelledError):
+                await asyncio.shield(abort)
+            if isinstance(error, NotInArchive):
+                raise ArchiveUnavailable(f"the upload of {key} is gone; begin again") from error
             raise
-        progress.upload, progress.parts, progress.sent_bytes = "", [], 0
-
-    def _begin_abort(self, key: str, progress: UploadProgress) -> asyncio.Task[None] | None:
-        if not progress.upload:
-            return None
-        abort = asyncio.ensure_future(self._abort(key, progress.upload))
-        progress.upload, progress.parts, progress.sent_bytes = "", [], 0
-        self._aborts.add(abort)
-        abort.add_done_callback(self._aborts.discard)
-        return abort
 
     async def _put_parts(
         self,
         key: str,
-        sent: UploadProgress,
+        upload: str,
         body: bytes,
         digest: str,
         rest: AsyncIterator[tuple[bytes, bool]],
         reading: "_Reading",
-    ) -> None:
-        if body:  # else only the completion was interrupted
-            await self._upload_part(key, sent, body, digest)
+    ) -> Sequence[UploadedPart]:
+        sent = [await self._upload_part(key, upload, 1, body, digest)]
         async for body, _ in rest:
-            if len(sent.parts) == PARTS_MAX:
+            if len(sent) == PARTS_MAX:
                 raise TooLarge(f"{key} has more than {PARTS_MAX} parts of {len(body)} bytes; state its size beforehand")
-            await self._upload_part(key, sent, body, await self._digest(reading, body))
+            sent.append(await self._upload_part(key, upload, len(sent) + 1, body, await self._digest(reading, body)))
         self._check_put(reading)
+        return sent
 
-    async def _upload_part(self, key: str, sent: UploadProgress, body: bytes, digest: str) -> None:
-        send = partial(self._bucket.upload_part, key, sent.upload, len(sent.parts) + 1, body, digest)
-        try:
-            sent.parts.append(await self._requests.ask("upload_part", send))
-        except NotInArchive as error:
-            raise _UploadGone(f"the upload of {key} is gone; begin again") from error
-        sent.sent_bytes += len(body)
+    async def _upload_part(self, key: str, upload: str, number: int, body: bytes, digest: str) -> UploadedPart:
+        send = partial(self._bucket.upload_part, key, upload, number, body, digest)
+        part = await self._requests.ask("upload_part", send)
         self.metrics.sent_bytes += len(body)
+        return part
 
     async def _complete(
         self,
@@ -239,11 +224,8 @@ class RemoteArchive:
         label: ObjectLabel,
         size_bytes: int,
     ) -> str:
-        complete = partial(self._bucket.complete_upload, key, upload, parts, condition)
         try:
-            return await self._requests.ask("complete_upload", complete)
-        except NotInArchive as error:
-            raise _UploadGone(f"the upload of {key} is gone; begin again") from error
+            return await self.complete_upload(key, upload, parts, condition)
         except InDoubt as in_doubt:
             # equal bytes do not prove who wrote them, and a condition exists to tell writers apart
             if condition != ALWAYS or DIGEST_NAME not in label.metadata:
@@ -260,12 +242,9 @@ class RemoteArchive:
             raise in_doubt
         return there.etag
 
-    async def _abort(self, key: str, upload: str) -> None:
-        try:
-            await self._requests.ask("abort_upload", partial(self._bucket.abort_upload, key, upload))
-        except ArchiveError as error:
-            self.metrics.uploads_left += 1
-            log.warning("an upload was not aborted; let the bucket expire it", key=key, upload=upload, error=str(error))
+    async def _try_to_abort(self, key: str, upload: str) -> None:
+        with suppress(ArchiveError):
+            await self.abort_upload(key, upload)
 
     # -- reading
 
@@ -312,10 +291,6 @@ class RemoteArchive:
             raise BodyCutShort(f"the body for {reading.key}: {mismatch}; nothing was written")
         self.metrics.corrupted += 1
         raise ArchiveCorrupted(f"the body for {reading.key}: {mismatch}; nothing was written")
-
-
-class _UploadGone(ArchiveUnavailable):
-    """The archive no longer knows an upload."""
 
 
 class _Reading:

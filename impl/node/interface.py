@@ -1,6 +1,6 @@
 """The node as the layers above it see it: its interfaces, and the values that they return."""
 
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Literal, Protocol
 
 import msgspec
@@ -164,6 +164,36 @@ class ColdTier(Protocol):
     def evict_transitioned(self) -> None: ...
 
 
+class NewObject(msgspec.Struct, frozen=True):
+    """What is known of an object before its body."""
+
+    path: str
+    content_type: str
+    attributes: Attributes = ()
+
+
+StoreBody = Callable[[BodySource], Awaitable[Stored]]
+"""Reads a body to its end, verifies it, and makes it durable in the cluster."""
+
+
+class Streaming(Protocol):
+    """Sends large unencrypted bodies to a write-through origin while they arrive. It raises no error of the origin."""
+
+    async def put(self, new: NewObject, body: BodySource, store: StoreBody) -> Stored:
+        """Store a whole body, for a write with this content type and these headers, metadata and tags."""
+
+    async def put_part(
+        self, new: NewObject, upload_id: str, number: int, body: BodySource, store: StoreBody
+    ) -> tuple[Stored, Attributes]:
+        """Store a part of a client's upload. The attributes must go into the part's record."""
+
+    async def assemble(self, path: str, upload_id: str, parts: Sequence[tuple[int, Head]], stored: Stored) -> Stored:
+        """`stored`, which the parts with these numbers and records make up, for the write that completes the upload."""
+
+    async def abort(self, path: str, upload_id: str) -> None:
+        """Discard what the origin has of a client's upload."""
+
+
 class ObjectWriter(Protocol):
     """All changes of objects, and the read that they are based on."""
 
@@ -259,6 +289,7 @@ class ObjectNode(Node, Protocol):
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing: ...
     async def check_free_space(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
+    async def streaming(self, path: str) -> Streaming | None: ...
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
         """After the record of an upload's part is written: make sure that its bytes were not evicted before."""
 

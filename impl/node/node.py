@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -30,7 +31,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister, summarised
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import ChosenHead, Reader
-from impl.node.interface import BodySource, Lag, Listing, MemberStatus, ObjectListing, Written
+from impl.node.interface import BodySource, Lag, Listing, MemberStatus, NewObject, ObjectListing, Streaming, Written
 from impl.node.parts.uploads import Uploads, inline, unless_replaced
 from impl.protocol import events
 from impl.protocol.change import Change, Condition, Result, holds, is_attempt_of, resolved
@@ -130,7 +131,12 @@ class Node:
 
         In write-through mode the archive has it by then, too.
         """
-        stored = inline(body) if isinstance(body, bytes) else await self.store(path, body)
+        if isinstance(body, bytes):
+            stored = inline(body)
+        elif streaming := await self.streaming(path):
+            stored = await streaming.put(NewObject(path, content_type), body, partial(self.store, path))
+        else:
+            stored = await self.store(path, body)
         return await self.write(path, stored, condition=condition, write_id=write_id, content_type=content_type)
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
@@ -138,6 +144,12 @@ class Node:
         await self.check_free_space(path)
         slot, group = self._locate(path)
         return await self._uploads.store(body, slot, group, inline_bytes_max, path)
+
+    async def streaming(self, path: str) -> Streaming | None:
+        """What sends bodies to a path's exclusive origin while they arrive; None if it has none."""
+        if self._tiering is None or self.is_logged(path) or not await self._tiering.may_be_elsewhere(path):
+            return None
+        return self._tiering.streams
 
     def is_logged(self, path: str) -> bool:
         """Does an ordered log decide this path, in place of a register? See logged.py."""
@@ -216,6 +228,7 @@ class Node:
             parts=stored.parts,
             attributes=attributes,
             versioned=versioned,
+            staged=stored.staged,
         )
         return await self._change(path, await self._bring_back(path, change))
 

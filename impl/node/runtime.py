@@ -23,6 +23,9 @@ from impl.node.cache.paged import PagedBodies
 from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
+from impl.node.cache.staging.records import StagingRecords
+from impl.node.cache.staging.stager import Stager
+from impl.node.cache.staging.streams import Streams
 from impl.node.cache.tier import ArchiveTier, open_tier
 from impl.node.cache.tiering import Tiering
 from impl.node.cache.transfer import Transferrer
@@ -266,7 +269,9 @@ def _build_tiering(
 ) -> Tiering:
     reader = requests.reader
     assigner = Assigner(context, resolver, reader, requests.coordinator, requests.uploads, fetcher)
-    shipper = Shipper(context, resolver, assigner, reader, requests.uploads, fetcher)
+    records = StagingRecords(context, reader, requests.coordinator, requests.lister)
+    stager = Stager(context, resolver, records, reader, requests.uploads, fetcher)
+    shipper = Shipper(context, resolver, assigner, reader, stager)
     quarantine = ArchiveQuarantine(context, resolver, shipper)
     conflicts = Conflicts(
         context,
@@ -283,6 +288,18 @@ def _build_tiering(
     rows = RowEvictor(context, resolver, confirmation, reader, requests.coordinator)
     limit = CacheLimit(context, resolver, confirmation, rows, requests.lister)
     paged = PagedBodies(context, resolver, fetcher, requests.uploads, cache.pages)
+    streams = Streams(context, resolver, stager, lookup, requests.coordinator)
     return Tiering(
-        context, resolver, assigner, fetcher, shipper, discovery, lookup, requests.lister, conflicts, limit, paged
+        context,
+        resolver,
+        assigner,
+        fetcher,
+        shipper,
+        discovery,
+        lookup,
+        requests.lister,
+        conflicts,
+        limit,
+        paged,
+        streams,
     )

@@ -59,6 +59,8 @@ class Change(msgspec.Struct, frozen=True):
     `origin_etag` replaces that of the head; a read sets it, too, if its condition holds. A write that could not look
     its path up has the time in `unseen_before_ms`. A read that `evicts` leaves an inline body to the origin, and such a
     delete the whole object; the caller has checked that for the generation in its condition.
+
+    `staged` is as in `Stored`.
     """
 
     operation: Operation
@@ -82,6 +84,7 @@ class Change(msgspec.Struct, frozen=True):
     origin_etag: str = ""
     unseen_before_ms: int = 0
     evicts: bool = False
+    staged: str = ""
 
     @property
     def admits(self) -> str:
@@ -329,6 +332,7 @@ def _written(change: Change, found: Head | None) -> Head:
         marker=about is not None and about.marker,
         content_type_crc32=crc32(change.content_type.encode()) if change.operation == "put" else 0,
         at_ms=max(change.updated_at_ms, found.recent[-1].at_ms if found and found.recent else 0),
+        staged=change.staged,
     )
     recent = (*(found.recent if found else ()), applied)[-RECENT_WRITES_MAX:]
     versions = _versions_after(change, found.versions if found else (), about)

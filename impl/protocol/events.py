@@ -381,11 +381,18 @@ class Admit(Event, frozen=True, tag="Admit", kw_only=True):
     etag: str
 
 
+class Stage(Event, frozen=True, tag="Stage", kw_only=True):
+    """The node begins a multipart upload whose label names this generation. Only a Ship makes it an object."""
+
+    generation: Count
+
+
 class Ship(Event, frozen=True, tag="Ship", kw_only=True):
     """The node sends the head to the archive, to replace what it found there: a put, or a delete for a deleted head.
 
     `condition` is what the archive must check: that the object has `condition_etag`, or that there is none. `waited_ms`
-    is how long ago the node began to read the head; after `request_lifetime_ms`, no request may be alive.
+    is how long ago the node began to read the head; after `request_lifetime_ms`, no request may be alive. If it
+    `is_staged`, it completes the upload of the Stage among its causes.
     """
 
     generation: Count
@@ -397,6 +404,7 @@ class Ship(Event, frozen=True, tag="Ship", kw_only=True):
     condition_etag: str | None
     waited_ms: Count
     request_lifetime_ms: Count
+    is_staged: bool
 
 
 class Shipped(Event, frozen=True, tag="Shipped", kw_only=True):
@@ -558,6 +566,7 @@ TraceEvent = (
     | Probe
     | Presume
     | Admit
+    | Stage
     | Ship
     | Shipped
     | Confirm

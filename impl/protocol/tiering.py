@@ -35,7 +35,8 @@ class Seen(msgspec.Struct, frozen=True):
     """What the archive holds under a key; `etag` is the archive's own.
 
     `generation` is 0 for an object that this cluster did not write. For one that it did, `ship` is the id of the event
-    (Ship) that wrote it, `head_etag` is the ETag of its head, and `write` is `write_of` the write that made it.
+    (Ship or Stage) that labelled it, `head_etag` is the ETag of its head if that was known then, and `write` is
+    `write_of` the write that made it.
     """
 
     is_present: bool
@@ -45,6 +46,7 @@ class Seen(msgspec.Struct, frozen=True):
     head_etag: str = ""
     write: str = ""
     modified_at_ms: int = 0
+    size_bytes: int = 0
 
 
 NOTHING: Final = Seen(False)
@@ -63,7 +65,7 @@ Way = Literal["put", "delete", "nothing"]
 
 def write_of(applied: Applied) -> str:
     """Tells apart two writes that made the same generation: of two paths, or in two clusters of the same name."""
-    return f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
+    return applied.staged or f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
 
 
 def as_ours(head: Head, seen: Seen) -> Seen:
@@ -72,11 +74,17 @@ def as_ours(head: Head, seen: Seen) -> Seen:
     A label may be of another cluster of the same name, or be copied with an object. Only chosen heads are shipped, so
     ours name a write that the head remembers, or one that is too old for that.
     """
-    is_recent = any((each.generation, write_of(each)) == (seen.generation, seen.write) for each in head.recent)
+    is_recent = any(_has_made(each, seen) for each in head.recent)
     is_older = len(head.recent) == RECENT_WRITES_MAX and seen.generation < head.recent[0].generation
     if is_recent or (is_older and seen.etag != head.origin_etag):
         return seen
     return msgspec.structs.replace(seen, generation=0, ship="")
+
+
+def _has_made(each: Applied, seen: Seen) -> bool:
+    """The label of a staged write cannot state the size, by which an edited object is recognised."""
+    is_edited = bool(each.staged) and each.size_bytes != seen.size_bytes
+    return (each.generation, write_of(each)) == (seen.generation, seen.write) and not is_edited
 
 
 def is_conflict(head: Head, seen: Seen) -> bool:

@@ -120,27 +120,6 @@ def test_each_node_confirms_all_that_it_evicts_with_a_list(nodes: Nodes, moto: M
     assert len(moto.seen) <= 2 * len(nodes.names)
 
 
-def test_a_large_copy_of_a_cached_object_transfers_none_of_it(nodes: Nodes, moto: Moto) -> None:
-    bucket = attached(nodes, moto, mode="write_through")
-    bucket.clients[0].put("a +é", body := LARGE[: 9 * MIB])
-    moto.reset()
-    bucket.clients[1].copy_object(Key="copy", CopySource={"Bucket": bucket.name, "Key": "a +é"})
-    assert moto.sent_bytes + moto.received_bytes < 4 * KIB
-    assert bucket.origin.get("copy") == body
-
-
-def test_an_interrupted_shipment_sends_only_the_remaining_parts(nodes: Nodes, moto: Moto) -> None:
-    def sent(number: int) -> int:
-        return sum(f"partNumber={number}" in line for line in moto.seen)
-
-    bucket = attached(nodes, moto, mode="write_back")
-    moto.trouble = lambda request: "fail" if "partNumber=2" in request["QUERY_STRING"] and sent(2) <= 5 else None
-    bucket.clients[0].put("k", body := LARGE[: 8 * MIB + 1])
-    until_finalized(bucket, 1)
-    assert (sent(1), sent(2)) == (1, 6)
-    assert bucket.origin.get("k") == body and "Uploads" not in bucket.origin.list_multipart_uploads()
-
-
 def test_headers_metadata_and_tags_are_the_same_on_both_sides(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     headers = {"ContentType": "text/csv", "CacheControl": "max-age=5", "ContentLanguage": "de"}

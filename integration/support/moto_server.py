@@ -14,13 +14,18 @@ import moto.s3.models
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler, create_backend_app
 from werkzeug.serving import make_server
 
-Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid"]
+Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload"]
 """What happens to a request: 503 SlowDown; 500; executed, but the connection cut; 403; the connection cut before
 anything; one bit of the answer's body flipped; a 200 with a 500 in its body, as S3 may answer when it completes an
-upload."""
+upload; 404 NoSuchUpload, for which moto has a 500."""
 
 XML = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{code}</Code><Message>as the test wants</Message></Error>"
-RESPONSES = {"throttle": (503, "SlowDown"), "fail": (500, "InternalError"), "refuse": (403, "InvalidAccessKeyId")}
+RESPONSES = {
+    "throttle": (503, "SlowDown"),
+    "fail": (500, "InternalError"),
+    "refuse": (403, "InvalidAccessKeyId"),
+    "no-upload": (404, "NoSuchUpload"),
+}
 
 
 class Moto:

@@ -420,6 +420,7 @@ ALTERATIONS: Final[list[Alteration]] = [
         for each in carried("Ship", "condition_etag", its="found_etag")
     ),
     *stated("Ship", "etag"),
+    Alteration("Ship", "is_staged", "the opposite", lambda site: not site.fields["is_staged"], rule="causes"),
     *(instead("Ship", "condition", other, UNCONDITIONAL, condition="etag_is") for other in ("absent", "none")),
     *(instead("Ship", "condition", other, UNCONDITIONAL, condition="absent") for other in ("etag_is", "none")),
     Alteration("Ship", "waited_ms", "too long", lambda site: site.fields["request_lifetime_ms"], "inTime"),

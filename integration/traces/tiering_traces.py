@@ -226,15 +226,15 @@ class TraceBuilder:
     def admit(self, etag: str) -> TraceEntry:
         return self.add("n1", "Admit", etag=etag)
 
-    def ship(self, node: str, probe: TraceEntry, **instead: Any) -> TraceEntry:
-        """Send the head of that probe, to replace what the probe found."""
+    def ship(self, node: str, probe: TraceEntry, *stage: TraceEntry, **instead: Any) -> TraceEntry:
+        """Send the head of that probe, or complete its upload, to replace what the probe found."""
         seen = self.nodes[node].head or {}
         names = ("generation", "deleted", "etag", "found_present", "found_generation")
         fields = {name: seen.get(name) for name in names}
         fields["condition"] = "etag_is" if fields["found_present"] else "absent"
         fields["condition_etag"] = seen.get("found_etag")
         fields |= {"waited_ms": LIFETIME_MS // 2, "request_lifetime_ms": LIFETIME_MS}
-        return self.add(node, "Ship", probe, **{**fields, **instead})
+        return self.add(node, "Ship", probe, *stage, **{**fields, "is_staged": bool(stage), **instead})
 
     def request(self, node: str, head: TraceEntry, found: TraceEntry | str | None = None) -> TraceEntry:
         """Probe, then ship; return the Ship."""
@@ -429,7 +429,14 @@ def shipped_without_a_probe(trace: TraceBuilder) -> TraceBuilder:
     return trace
 
 
+def staged_before_it_is_written(trace: TraceBuilder) -> TraceBuilder:
+    stage = trace.add("n1", "Stage", generation=1)
+    trace.confirm("n1", trace.shipped(trace.ship("n1", trace.probe("n1", trace.write(A)), stage)))
+    return trace
+
+
 _VALID: Final = (
+    staged_before_it_is_written,
     shipped_without_a_probe,
     written_confirmed_and_evicted,
     deleted_in_the_end,

@@ -116,6 +116,12 @@ Presume(n, head, found) ==
     /\ probed' = [probed EXCEPT ![n] = [head |-> head, found |-> found, record |-> 0]]
     /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded, admitted>>
 
+(* Begin a multipart upload, perhaps before its head is chosen.  Its label names a generation, *)
+(* but it is no object until a Ship of that head completes it (Staging).                       *)
+Stage(generation) ==
+    /\ sent' = sent \cup {generation}
+    /\ UNCHANGED <<probed, shipping, knows, archived, finalized, recorded, admitted>>
+
 (* Send the head that was read: only over something older, and on condition that the     *)
 (* archive still holds what was seen.  A probe is good for one request: after that, only *)
 (* another probe can show whether it arrived.  And it must be sent soon after the head   *)
@@ -245,6 +251,7 @@ TieringNext ==
     \E n \in DOMAIN archived :
         \/ \E read \in HeadRead, found \in ObjectFound :
                Probe(n, read, found) \/ Presume(n, read, found) \/ Admit(found.etag)
+        \/ \E read \in HeadRead : Stage(read.generation)
         \/ Ship(n, Unchanged(probed[n].found), TRUE)
         \/ Shipped(n, shipping[n]) \/ GiveUp(n)
         \/ \E by \in {"ship", "probe"} : Confirm(n, knows[n], by, knows[n] = 1)

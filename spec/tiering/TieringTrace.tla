@@ -37,6 +37,10 @@ ReplayPresume(e) ==
 ReplayAdmit(e) ==
     /\ Admit(Admit_etag(e))
 
+(* The object of an upload names this event, and not the Ship that completed it. *)
+ReplayStage(e) ==
+    /\ Stage(Stage_generation(e))
+
 ReplayShip(e) ==
     /\ Ship_generation(e) = probed[Ship_node(e)].head.generation
     /\ Ship_deleted(e) = probed[Ship_node(e)].head.deleted
@@ -82,6 +86,7 @@ TieringStep(e) ==
     \/ Kind(e) = K_Probe /\ ReplayProbe(e)
     \/ Kind(e) = K_Presume /\ ReplayPresume(e)
     \/ Kind(e) = K_Admit /\ ReplayAdmit(e)
+    \/ Kind(e) = K_Stage /\ ReplayStage(e)
     \/ Kind(e) = K_Ship /\ ReplayShip(e)
     \/ Kind(e) = K_Shipped /\ ReplayShipped(e)
     \/ Kind(e) = K_Confirm /\ ReplayConfirm(e)

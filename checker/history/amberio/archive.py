@@ -3,12 +3,12 @@
 Each write must have the condition that its `Ship` event claims. A deletion must not remove anything newer than itself,
 unless the bytes were the same as those that the node had seen. And each `Invalidate`, which reports that the archive
 has lost what was on record, must be explained by a late write; otherwise the record or the archive was wrong. An object
-that the archive took must name its `Ship`, and one that a trace calls `Shipped` must have been taken. An object
-of another writer may be replaced only if a trace has admitted it.
+that the archive took must name its `Ship`, or the `Stage` whose upload a `Ship` completed; and one that a trace calls
+`Shipped` must have been taken. An object of another writer may be replaced only if a trace has admitted it.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import islice, pairwise
 from pathlib import Path
 from typing import Final
@@ -20,7 +20,7 @@ from checker.trace.load import run_events
 
 RECORD: Final = "archive.ndjson"
 LINES_MAX: Final = 20
-_KINDS: Final = ("Ship", "Shipped", "Probe", "Invalidate", "Finalize", "Admit")
+_KINDS: Final = ("Stage", "Ship", "Shipped", "Probe", "Invalidate", "Finalize", "Admit")
 
 
 class ArchiveKeys(msgspec.Struct, frozen=True):
@@ -104,10 +104,11 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], ke
     for write in writes:
         if write.key.startswith(keys.prefix + keys.paths):
             arrived[write.key.removeprefix(keys.prefix)].append(write)
-    yield from _never_taken(writes, [each for each in events if each.path.startswith(keys.paths)])
+    stages = {each.id for each in events if each.event == "Stage"}
+    yield from _never_taken(writes, [each for each in events if each.path.startswith(keys.paths)], stages)
     admitted = {(each.path, each.etag) for each in events if each.event == "Admit"}
     for path, own in sorted(arrived.items()):
-        sent = {ship.id: ship for ship in ships[path]}
+        sent = [(_name_in_label(ship, stages), ship) for ship in ships[path]]
         yield from filter(None, (_is_as_sent(path, write, sent) for write in own if not write.is_foreign))
         yield from _destroyed(path, own, admitted)
     for path in sorted(arrived.keys() | invalidations.keys()):
@@ -121,18 +122,22 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], ke
                 )
 
 
-def _is_as_sent(path: str, write: Arrival, sent: Mapping[str, ArchiveEvent]) -> str:
+def _name_in_label(ship: ArchiveEvent, stages: set[str]) -> str:
+    """The event that the object of a `Ship` names. Several may try to complete the upload of one `Stage`."""
+    return next(iter(stages.intersection(ship.cause)), ship.id)
+
+
+def _is_as_sent(path: str, write: Arrival, sent: Sequence[tuple[str, ArchiveEvent]]) -> str:
     """What is wrong with a write; "" if a node's trace has sent exactly this."""
-    if write.ship and write.ship not in sent:
+    named = [ship for name, ship in sent if name == write.ship]
+    if write.ship and not named:
         return f"{path}: the archive was sent {write.ship}, which no trace has as a Ship of it"
     if not write.is_delete and not write.is_refused:  # the last request of a refused upload has no metadata
         if not write.ship:
             return f"{path}: the archive took a write that names no Ship"
-        if write.generation != (claim := sent[write.ship].generation):
-            return f"{path}: the archive took generation {write.generation} from {write.ship}, which says {claim}"
-    claimed = (
-        [sent[write.ship]] if write.ship else [ship for ship in sent.values() if ship.deleted or not write.is_delete]
-    )
+        if others := {ship.generation for ship in named} - {write.generation}:
+            return f"{path}: the archive took generation {write.generation} from {write.ship}, which says {min(others)}"
+    claimed = named or [ship for _, ship in sent if ship.deleted or not write.is_delete]
     asked = write.condition, write.condition_etag
     if any((ship.condition, ship.condition_etag) == asked for ship in claimed):
         return ""
@@ -148,10 +153,11 @@ def _destroyed(path: str, writes: Sequence[Arrival], admitted: set[tuple[str, st
             yield f"{path}: a node has destroyed the object {before.etag} of another writer, which none had admitted"
 
 
-def _never_taken(writes: Sequence[Arrival], events: Sequence[ArchiveEvent]) -> Iterator[str]:
+def _never_taken(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], stages: set[str]) -> Iterator[str]:
     """Without this, a record that lacks writes would contradict nothing. Deletions do not name their `Ship`."""
-    untaken = {each.id for each in events if each.event == "Ship" and not each.deleted}
-    untaken -= {write.ship for write in writes if not write.is_refused}
+    taken = {write.ship for write in writes if not write.is_refused}
+    puts = (each for each in events if each.event == "Ship" and not each.deleted)
+    untaken = {each.id for each in puts if _name_in_label(each, stages) not in taken}
     for each in events:
         if each.event == "Shipped" and untaken.intersection(each.cause):
             yield f"{each.path}: {each.id} says that the archive took {each.cause[0]}, but it has no record of that"

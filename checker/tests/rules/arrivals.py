@@ -14,10 +14,12 @@ def arrived(arrivals: list[Arrival], *events: ArchiveEvent) -> Records:
 
 ONE, TWO, FOUR = put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")
 SHIPPED = ArchiveEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
+STAGE = ArchiveEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k", generation=1)
 
 THEIRS = Arrival(ONE.key, None, "e1", is_foreign=True)
 
 WRONG = {
+    "an upload that no Ship completed": arrived([put(FIRST, "e1", ship=STAGE.id)], STAGE),
     "a write over the object of another writer": arrived([THEIRS, TWO]),
     "a write that arrived without its condition": arrived([put(FIRST, "e1", condition="none")]),
     "a write that no node shipped": arrived([put(FIRST, "e1", ship="n2.1.7")]),

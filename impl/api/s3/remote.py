@@ -17,7 +17,7 @@ from impl.api.s3.wire import lock_headers, metadata, sse, xml
 from impl.api.s3.wire.requests import CompleteMultipartUpload, CompletePart, Tagging
 from impl.config.apis import TargetSettings
 from impl.errors import AmberioError, TargetUnavailable
-from impl.model import Head, stays_in_bucket
+from impl.model import Head, part_sizes, stays_in_bucket
 from impl.protocol.retention import ObjectLock
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.streams import Content
@@ -62,7 +62,7 @@ class S3Remote:
         """Write a version, in the parts that it was uploaded in so that it keeps its ETag. Returns its id there."""
         headers = self._headers(content.head, lock)
         content = content._replace(head=revealed(content.head, content.key))
-        size_bytes, sizes = content.head.size_bytes, metadata.part_sizes(content.head.attributes)
+        size_bytes, sizes = content.head.size_bytes, part_sizes(content.head.attributes)
         if sizes:
             reply = await self._upload(content, headers, [0, *accumulate(sizes)])
         elif size_bytes > PUT_BYTES_MAX:

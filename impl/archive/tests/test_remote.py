@@ -3,7 +3,6 @@
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from dataclasses import replace
 
 import pytest
@@ -11,7 +10,6 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from impl import metrics
-from impl.archive.interface import UploadProgress
 from impl.archive.remote import PARTS_MAX, RemoteArchive, cut
 from impl.archive.retries import ArchiveLimits
 from impl.archive.tests.rig import Clock, FixedRandom, StubBucket
@@ -190,23 +188,5 @@ def test_a_body_that_cannot_be_read_leaves_nothing_behind() -> None:
         with pytest.raises(Broken):
             await archive_of(bucket).put("a", breaking())
         assert not bucket.objects and not bucket.uploads and "upload_part" in bucket.asked
-
-    asyncio.run(scenario())
-
-
-@given(st.binary(min_size=PART_BYTES + 1, max_size=5 * PART_BYTES), st.sets(st.integers(1, 10)))
-def test_an_upload_that_is_interrupted_anywhere_sends_each_byte_once(body: bytes, failing: set[int]) -> None:
-    bucket, progress = StubBucket(), UploadProgress()
-
-    async def interrupt(operation: str) -> None:
-        if len(bucket.asked) in failing:
-            raise ArchiveUnavailable(operation)
-
-    async def scenario() -> None:
-        archive, bucket.before = archive_of(bucket), interrupt
-        while not bucket.objects:
-            with suppress(ArchiveUnavailable):
-                await archive.put("key", body[progress.sent_bytes :], size_bytes=len(body), progress=progress)
-        assert (bucket.objects["key"][1], archive.metrics.sent_bytes, bucket.uploads) == (body, len(body), {})
 
     asyncio.run(scenario())

@@ -83,7 +83,7 @@ class Lookup:
         if (tier := (await self._resolver.route(path)).lookup) is None:
             return await self._coordinator.run(path, change)
         if change.operation == "put" and change.condition.kind == "none" and not change.versioned:
-            if found := await self._try_to_find(tier, path):
+            if found := await self.try_to_find(tier, path):
                 with suppress(LookupExpired):  # its register was evicted meanwhile
                     return await self._coordinator.run(path, change, absent_until_s=found[1])
             change = replace(change, unseen_before_ms=self._clocks.quorum_time().latest_ms)
@@ -118,7 +118,7 @@ class Lookup:
             "archive.request_lifetime_s"
         )
 
-    async def _try_to_find(self, tier: ArchiveTier, path: str) -> tuple[Head | None, float] | None:
+    async def try_to_find(self, tier: ArchiveTier, path: str) -> tuple[Head | None, float] | None:
         """An overwrite should know which object it replaces, but must go on in an outage."""
         if tier.monitor.trouble is None:
             with suppress(ArchiveError):

@@ -2,38 +2,35 @@
 
 Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the archive,
 so one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
-when to ship.
+when to ship. A large body is staged first (`staging/`), so that its shipment is one short request, too.
 """
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncIterator
 from functools import partial
 from typing import Final, Literal
 
 import msgspec
 
 from impl.archive import labels
-from impl.archive.interface import ArchiveCondition, ArchiveEntry, ObjectLabel
+from impl.archive.interface import ArchiveCondition
 from impl.errors import (
     ArchiveChanged,
-    ArchiveRefused,
     ArchiveUnavailable,
-    NoQuorum,
     NotInArchive,
     ObjectRefused,
     OriginConflict,
 )
-from impl.model import COPIED_FROM, Head, attribute, present
+from impl.model import Head, present
 from impl.node.cache.assigner import Assigner
-from impl.node.cache.fetcher import Fetcher
-from impl.node.cache.interrupted import InterruptedUploads
 from impl.node.cache.resolver import Resolver
+from impl.node.cache.staging.records import StagedUpload
+from impl.node.cache.staging.stager import Stager, UploadLost, needs_staging
 from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import ChosenHead, Reader
-from impl.node.parts.uploads import Uploads
 from impl.protocol import events
 from impl.protocol.messages import Archived
 from impl.protocol.tiering import (
@@ -88,8 +85,7 @@ class Shipper:
         resolver: Resolver,
         assigner: Assigner,
         reader: Reader,
-        uploads: Uploads,
-        fetcher: Fetcher,
+        stager: Stager,
     ) -> None:
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
@@ -100,14 +96,14 @@ class Shipper:
         self._registers = context.store.registers
         self._peers = context.peers
         self._reader = reader
-        self._uploads = uploads
-        self._fetcher = fetcher
+        self.stager = stager
         self._tracer = context.tracer
         self._clock = context.clock
         self._queues = AttemptQueues(context.settings.advanced)
         self._has_our_etags: dict[str, bool] = {}
         """By origin, whether the last small object got the etag of its head."""
-        self.interrupted = InterruptedUploads(context.clock)
+        self.staging: set[str] = set()
+        """The paths whose parts are being sent."""
         self.objects = 0
         self.size_bytes = 0
 
@@ -182,6 +178,7 @@ class Shipper:
 
     async def _ship(self, path: str, known: ChosenHead | None, may_send: bool) -> ShipResult | None:
         is_in_doubt = False
+        upload: StagedUpload | None = None
         for attempt in range(PROBES_MAX):
             if known is None or self._left_s(known.began_s) <= 0:  # it expired while waiting in the queue
                 known = await self._known(path)
@@ -194,7 +191,7 @@ class Shipper:
                 return ShipResult(known.head.generation, "")
             probed = await self._presume(path, known, known.head) if may_send and not attempt else None
             probed = probed or await self._probe(path, known, known.head)
-            known = None
+            read, known = known, None
             if probed is None:
                 continue
             if probed.is_held:
@@ -206,9 +203,19 @@ class Shipper:
                 raise OriginConflict(f"someone else has written the origin's object, whose ETag is {probed.seen.etag}")
             if not may_send:
                 return None
+            tier = await self._resolver.holding(path, probed.head)
+            if not tier.can_hold(path):
+                raise ObjectRefused(tier.no_key(path))
+            upload = await self._upload_of(tier, path, probed.head, upload)
+            if needs_staging(tier, probed.head) and not (upload and upload.is_whole):
+                upload = await self._stage(tier, path, probed.head, upload)
+                # keep the head while it has time left: a path that is written often would never be shipped otherwise
+                known = read if self._left_s(read.began_s) > self._settings.request_lifetime_s / 4 else None
+                continue
             try:
-                if (shipped := await self._send(path, probed)) is not None:
-                    return shipped
+                return await self._send(tier, path, probed, upload)
+            except UploadLost:
+                upload = None
             except ArchiveChanged:
                 pass
             except ArchiveUnavailable:
@@ -217,6 +224,23 @@ class Shipper:
                     raise
                 is_in_doubt = True
         raise ArchiveUnavailable(f"{path!r} keeps changing in the archive; try again")
+
+    async def _upload_of(
+        self, tier: ArchiveTier, path: str, head: Head, own: StagedUpload | None
+    ) -> StagedUpload | None:
+        """The upload that is begun for a head; `own` is the one that this shipment has staged so far."""
+        if own is not None:
+            if own.is_of(head):
+                return own
+            await self.stager.abort(own)
+        return await self.stager.find(tier, path, head) if needs_staging(tier, head) else None
+
+    async def _stage(self, tier: ArchiveTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
+        self.staging.add(path)
+        try:
+            return await self.stager.stage(tier, path, head, begun)
+        finally:
+            self.staging.remove(path)
 
     async def _known(self, path: str) -> ChosenHead:
         """The head of a path. A deletion that only this replica remembers would wait for the archive forever."""
@@ -285,19 +309,16 @@ class Shipper:
         except NotInArchive:
             return NOTHING
 
-    async def _send(self, path: str, probed: ProbeResult) -> ShipResult | None:
-        """None if the object names an earlier Ship event: then a probe must confirm it."""
+    async def _send(self, tier: ArchiveTier, path: str, probed: ProbeResult, upload: StagedUpload | None) -> ShipResult:
         head, seen = probed.head, probed.seen
-        tier = await self._resolver.holding(path, head)
-        if not tier.can_hold(path):
-            raise ObjectRefused(tier.no_key(path))
+        condition = ArchiveCondition(seen.etag, not seen.is_present)
         left_s = self._left_s(probed.began_s)
         if left_s <= 0:  # an expired timeout would still let the request start
             raise self._too_slow(path)
         ship = self._tracer.emit(
             events.Ship(
                 path=path,
-                cause=(probed.event,) if probed.event else (),
+                cause=tuple(filter(None, (probed.event, upload.event if upload else ""))),
                 generation=head.generation,
                 deleted=head.deleted,
                 etag=head.etag,
@@ -307,88 +328,52 @@ class Shipper:
                 condition_etag=seen.etag,
                 waited_ms=int((self._settings.request_lifetime_s / 2 - left_s) * 1000),
                 request_lifetime_ms=int(self._settings.request_lifetime_s * 1000),
+                is_staged=upload is not None,
             )
         )
         self._tracer.flush()
-        is_resumed = False
         try:
             async with asyncio.timeout(left_s):
                 if way_of(head, seen) == "delete":
                     await tier.archive.delete(tier.key_of(path), if_match=seen.etag)
+                elif upload is not None:
+                    await self.stager.complete(tier, upload, condition)
                 else:
-                    is_resumed = await self._put(tier, path, head, seen, ship)
+                    await self._put(tier, path, head, condition, ship)
         except TimeoutError:
             raise self._too_slow(path) from None
         self.objects += 1
         self.size_bytes += head.size_bytes
-        if is_resumed:
-            return None
         done = self._tracer.emit(events.Shipped(path=path, cause=(ship,) if ship else (), generation=head.generation))
-        return await self._confirm(path, head.generation, "ship", done)
+        shipped = await self._confirm(path, head.generation, "ship", done)
+        if upload is not None:
+            await self.stager.forget(upload)
+        return shipped
 
     def _too_slow(self, path: str) -> ArchiveUnavailable:
         return ArchiveUnavailable(
             f"{path!r} took longer to ship than {self._settings.request_lifetime_s / 2:g} s; is the archive slow? "
-            "raise archive.request_lifetime_s for objects that take this long"
+            "raise archive.request_lifetime_s if one request takes this long"
         )
 
-    async def _put(self, tier: ArchiveTier, path: str, head: Head, seen: Seen, ship: str) -> bool:
-        """Returns whether it has resumed the upload of an earlier shipment, whose label the object then has."""
+    async def _put(self, tier: ArchiveTier, path: str, head: Head, condition: ArchiveCondition, ship: str) -> None:
         label = labels.label(head, self._cluster_id, ship, with_checksum=bool(tier.bucket))
-        trailer = labels.trailer(head)
-        with self.interrupted.resuming(tier, path, (head.generation, seen.etag)) as progress:
-            is_resumed = bool(progress.upload)
-            if not is_resumed and await self._copy(tier, path, head, seen, label):
-                return False
-            # the parts hold memory, also if the put fails
-            async with contextlib.aclosing(self._parts(path, head, progress.sent_bytes)) as parts:
-                etag = await tier.archive.put(
-                    tier.key_of(path),
-                    (head.body + trailer)[progress.sent_bytes :] if head.body is not None else parts,
-                    content_type=label.content_type,
-                    metadata=label.metadata,
-                    headers=label.headers,
-                    tags=label.tags,
-                    size_bytes=head.stored_bytes + len(trailer),
-                    progress=progress,
-                    if_match=seen.etag,
-                    if_absent=not seen.is_present,
-                )
+        etag = await tier.archive.put(
+            tier.key_of(path),
+            await self.stager.read(path, head, range(labels.object_bytes(head))),
+            content_type=label.content_type,
+            metadata=label.metadata,
+            headers=label.headers,
+            tags=label.tags,
+            size_bytes=labels.object_bytes(head),
+            if_match=condition.if_match,
+            if_absent=condition.if_absent,
+        )
         if head.size_bytes <= PRESUMED_BYTES_MAX:
             self._has_our_etags[head.origin] = etag == head.etag
-        return is_resumed
-
-    async def _copy(self, tier: ArchiveTier, path: str, head: Head, seen: Seen, label: ObjectLabel) -> bool:
-        """Have the origin copy the body, if the head is a copy of an object that is still there."""
-        generation, _, source_path = attribute(head.attributes, COPIED_FROM).partition(" ")
-        if not source_path or labels.trailer(head):
-            return False
-        try:
-            source = await self._reader.head(source_path)
-            if source is None or (source.generation, source.origin) != (int(generation), head.origin):
-                return False
-            there = await self.seen(source_path, source)
-            if there.etag is None or not _is_held(source, there):
-                return False
-            entry = ArchiveEntry(tier.key_of(source_path), head.size_bytes, there.etag, 0)
-            await tier.archive.copy(tier.key_of(path), entry, label, ArchiveCondition(seen.etag, not seen.is_present))
-        except (ArchiveRefused, NotInArchive, NoQuorum):
-            return False
-        return True
-
-    async def _parts(self, path: str, head: Head, start: int) -> AsyncGenerator[bytes, None]:
-        slot, group = self._locate(path)
-        source = self._fetcher.source(path, head)  # an amended head is shipped again, and its parts may be evicted
-        body = self._uploads.read(slot, group, head, min(start, head.stored_bytes), head.stored_bytes, source)
-        async with contextlib.aclosing(body) as pieces:
-            async for piece in pieces:
-                yield bytes(piece)
-        if trailer := labels.trailer(head)[max(start - head.stored_bytes, 0) :]:
-            yield trailer
 
     async def _confirm(self, path: str, generation: int, by: Literal["ship", "probe"], event: str) -> ShipResult:
         """Record, here and on the other replicas, that the archive holds a generation."""
-        self.interrupted.abandon(path)
         slot, group = self._locate(path)
         if self._node_id in group.nodes:
             decide = partial(on_confirm, path=path, generation=generation, by=by, cause=event)

@@ -43,6 +43,8 @@ from impl.node.cache.overlay import Overlay
 from impl.node.cache.paged import PagedBodies, Pieces
 from impl.node.cache.resolver import Resolver, Route
 from impl.node.cache.shipper import Shipper
+from impl.node.cache.staging.stager import HEARTBEAT_S
+from impl.node.cache.staging.streams import Streams
 from impl.node.cache.tier import PROBE_EVERY_S
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
@@ -55,7 +57,7 @@ from impl.protocol.change import Change
 NAMED_MAX: Final = 10
 """The quarantined paths in a node's report on a bucket."""
 THROUGH_S: Final = 30.0
-"""How long a client waits for the archive."""
+"""How long a client waits for the archive, apart from the parts of a large body, which have timeouts of their own."""
 
 
 class Tiering(Job):
@@ -74,6 +76,7 @@ class Tiering(Job):
         conflicts: Conflicts,
         limit: CacheLimit,
         paged: PagedBodies,
+        streams: Streams,
     ) -> None:
         settings, clock = context.settings.archive, context.clock
         self._settings = settings
@@ -89,14 +92,17 @@ class Tiering(Job):
         self._lanes = Lanes(context, resolver, shipper, refusals)
         self.limit = limit
         self._paged = paged
+        self.streams = streams
         self._backlog = context.store.registers.backlog
         self._queries = context.store.queries
         self._parts = context.parts
         self._locate = context.topology.locate
         self._waiting: set[asyncio.Task[object]] = set()
+        sweep_wait = every(clock, settings.request_lifetime_s)
         self.tasks = (
             BackgroundTask("reaching the archive", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
+            BackgroundTask("staged uploads", shipper.stager.abort_abandoned, sweep_wait, waits_first=True),
             *limit.tasks,
         )
 
@@ -118,7 +124,6 @@ class Tiering(Job):
         for waiting in self._waiting:
             waiting.cancel()
         await asyncio.gather(*self._waiting, return_exceptions=True)
-        self._shipper.interrupted.close()
         await self._fetcher.close()
         await self.resolver.close()
 
@@ -171,6 +176,8 @@ class Tiering(Job):
         writer's; the write is chosen, and quarantined.
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the archive
+        if change.staged and change.staged != (chosen.result.applied and chosen.result.applied.staged):
+            await self.streams.discard(path, change.staged)
         # a change of an imported object's tags stays here, as its body is only in the archive
         if head is None or head.is_imported:
             return
@@ -202,9 +209,7 @@ class Tiering(Job):
         self._waiting.add(shipping)
         shipping.add_done_callback(self._ended)
         try:
-            # a client that disconnects or times out must not cancel the shipment
-            async with asyncio.timeout(THROUGH_S):
-                await asyncio.shield(shipping)
+            await self._until_done(path, shipping)
         except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
             if isinstance(error, ChecksumMismatch):  # an amended head needs its evicted body
                 with suppress(NoQuorum, ArchiveUnavailable, ArchiveThrottled, ArchiveRefused, ReplacedMeanwhile):
@@ -221,6 +226,15 @@ class Tiering(Job):
                 f"{path!r} is written, but not yet in the archive: {reason}; it is shipped as soon as possible: "
                 "retry with the same x-amberio-write-id to find out"
             ) from error
+
+    async def _until_done(self, path: str, shipping: asyncio.Task[object]) -> None:
+        """Raises TimeoutError, or what the shipment does. A client that disconnects or times out does not cancel it."""
+        async with asyncio.timeout(THROUGH_S) as deadline:
+            while not shipping.done():
+                if path in self._shipper.staging:
+                    deadline.reschedule(asyncio.get_running_loop().time() + THROUGH_S)
+                await asyncio.wait([shipping], timeout=HEARTBEAT_S)
+        shipping.result()
 
     async def _is_refused(self, path: str, generation: int, error: AmberioError) -> bool:
         """Does the archive refuse this object, and take others? Then it is quarantined, now or in a later pass."""

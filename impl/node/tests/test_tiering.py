@@ -50,7 +50,7 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     archive, write_back, fetcher = parts
     origins = resolver.Resolver(_context(), ArchiveTier("o", archive, ArchiveSettings(), Mock()), AsyncMock(), Mock())
     built = Tiering(
-        _context(), origins, Mock(), fetcher, Mock(), Mock(), Mock(), Mock(), Mock(), Mock(tasks=()), Mock()
+        _context(), origins, Mock(), fetcher, Mock(), Mock(), Mock(), Mock(), Mock(), Mock(tasks=()), Mock(), Mock()
     )
     built._lanes = write_back
     return built
@@ -108,9 +108,12 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
         absent: Any = SimpleNamespace()
         refusing: Any = Refusing(error, is_of_object)
         tier = ArchiveTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
-        origins, shipper = resolver.Resolver(_context(), tier, AsyncMock(), Mock()), Mock(through=refusing.through)
+        origins, shipper = (
+            resolver.Resolver(_context(), tier, AsyncMock(), Mock()),
+            Mock(through=refusing.through, staging=()),
+        )
         tiering = Tiering(
-            _context(), origins, absent, absent, shipper, absent, absent, absent, Mock(), Mock(tasks=()), absent
+            _context(), origins, absent, absent, shipper, absent, absent, absent, Mock(), Mock(tasks=()), absent, absent
         )
         tiering.refusals = refusing
         result = Result(HEAD, "applied", None)

@@ -6,6 +6,7 @@ them without copying. A finished upload leaves only tombstones (`impl/services/o
 
 import hashlib
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -29,8 +30,8 @@ from impl.api.s3.wire.responses import (
     PartEntry,
 )
 from impl.config.tiers import UPLOAD_ID_END
-from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored, attribute
-from impl.node.interface import WriteResult
+from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored, attribute, part_sizes
+from impl.node.interface import NewObject, WriteResult
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.s3_errors import (
     EntityTooLarge,
@@ -114,7 +115,7 @@ async def upload_part(call: S3Call) -> Response:
     body = call.body(also=kind.algorithm)
     upload_checksums.check_declared(kind, body.declared)
     body.check_size(PUT_BYTES_MAX)
-    stored, _ = await _store(call, number, body)
+    stored, _ = await _store(call, upload, number, body)
     headers = metadata.of_checksum(body.checksum)[:1] + encryption_headers(call, call.data_key)
     return Response(200, (("ETag", f'"{stored.etag}"'), *headers))
 
@@ -126,16 +127,21 @@ async def copy_part(call: S3Call) -> Response:
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
     _, source = await objects.source_of(call)
     body = copied_range(call, source, kind.algorithm)
-    stored, modified_ms = await _store(call, number, body)
+    stored, modified_ms = await _store(call, upload, number, body)
     copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
     return xml_response(copied, encryption_headers(call, call.data_key) + versions.headers_of_source(source.head))
 
 
-async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, int]:
+async def _store(call: S3Call, upload: Head, number: int, body: CheckedBody) -> tuple[Stored, int]:
     """Returns the part, and its time as ListParts shows it."""
     path = part_path(call.arguments["uploadId"], number)
     await call.buckets.quotas.reserve(call.found, path, body.size_bytes or 0)
-    stored = await call.buckets.encryption.store(call.path, body, call.data_key, 0, number)
+    store = partial(call.buckets.encryption.store, call.path, key=call.data_key, inline_bytes_max=0, segment=number)
+    if call.data_key is None and (streaming := await call.node.streaming(call.path)):
+        new = NewObject(call.path, upload.content_type, upload.attributes)
+        stored, staged = await streaming.put_part(new, call.arguments["uploadId"], number, body, store)
+    else:
+        stored, staged = await store(body), ()
     stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
     await call.buckets.quotas.reserve(call.found, path, stored.size_bytes)  # the part that it replaces may have shrunk
     written = await call.node.write(
@@ -144,7 +150,11 @@ async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, 
         condition=NO_CONDITION,
         write_id=None,
         content_type="",
-        attributes=(*upload_checksums.of_part(body.checksums), (BODY_SLOT, str(call.node.locate(call.path)[0]))),
+        attributes=(
+            *upload_checksums.of_part(body.checksums),
+            *staged,
+            (BODY_SLOT, str(call.node.locate(call.path)[0])),
+        ),
     )
     try:
         await _upload(call)
@@ -212,9 +222,13 @@ async def complete(call: S3Call) -> Response:
     kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
     kept = await object_keys.completed(call, kept, zip((part.number for part in listed), sizes, strict=True))
     kept = lock_headers.completed(kept)
+    stored = Stored(None, refs, sum(sizes), etag)
+    if streaming := await call.node.streaming(call.path):
+        numbered = [(wanted.number, part) for wanted, part in zip(listed, parts, strict=True)]
+        stored = await streaming.assemble(call.path, upload_id, numbered, stored)
     written = await call.writer.write(
         call.path,
-        Stored(None, refs, sum(sizes), etag),
+        stored,
         condition=condition,
         write_id=write_id,
         content_type=upload.content_type,
@@ -270,7 +284,7 @@ def _completed(call: S3Call, written: WriteResult, checksum: Checksum | None, at
         location, call.bucket, call.key, etag, checksum, checksum.type if checksum else None
     )
     about = versions.headers_of_write(call.found, written) + headers_of_envelope(call, attributes)
-    about += state_headers.of_write(call, sum(metadata.part_sizes(attributes)), attributes)
+    about += state_headers.of_write(call, sum(part_sizes(attributes)), attributes)
     return xml_response(completed, about)
 
 
@@ -287,6 +301,8 @@ async def abort(call: S3Call) -> Response:
         return Response(204)
     if begun is not None and conditions.http_date_s(begun) != upload.updated_at_ms // 1000:
         raise PreconditionFailed(Condition=_BEGUN)
+    if streaming := await call.node.streaming(call.path):
+        await streaming.abort(call.path, call.arguments["uploadId"])
     await call.buckets.uploads.end(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
     return Response(204)
 

@@ -11,7 +11,7 @@ from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.wire import metadata, upload_checksums
 from impl.api.s3.wire.checksums import Checksum, ChecksumType
 from impl.api.s3.wire.responses import GetObjectAttributesResponse, ObjectChecksum, ObjectPart, ObjectParts
-from impl.model import Head
+from impl.model import Head, part_sizes
 from impl.s3_errors import InvalidArgument, InvalidRequest
 
 ATTRIBUTES: Final = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"})
@@ -72,7 +72,7 @@ def _parts(head: Head, marker: int, most: int) -> ObjectParts | None:
 
     As in S3, single parts are listed only if the object's checksum is composite.
     """
-    sizes = metadata.part_sizes(head.attributes)
+    sizes = part_sizes(head.attributes)
     if not sizes:
         return None
     listed: list[tuple[int, int]] = []

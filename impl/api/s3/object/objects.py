@@ -19,8 +19,8 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
-from impl.model import COPIED_FROM, INLINE_BODY_BYTES_MAX, PART_BYTES, Attributes, Head, Stored
-from impl.node.interface import Written
+from impl.model import COPIED_FROM, INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
+from impl.node.interface import BodySource, NewObject, Written
 from impl.protocol.change import Condition
 from impl.s3_errors import (
     InvalidArgument,
@@ -61,7 +61,7 @@ async def put(call: S3Call) -> Response:
     attributes = metadata.of_request(call.headers, call.acl)
     condition = write_condition(call)
     call = await object_keys.for_write(call)
-    stored = await store(call, body)
+    stored = await store(call, body, NewObject(call.path, metadata.content_type(call.headers), attributes))
     checksum = metadata.of_checksum(body.checksum)
     attributes += checksum
     written = await write(call, stored, metadata.content_type(call.headers), attributes, condition)
@@ -70,10 +70,11 @@ async def put(call: S3Call) -> Response:
     return Response(200, (("ETag", f'"{written.etag}"'), *about, *checksum))
 
 
-async def store(call: S3Call, body: CheckedBody) -> Stored:
+async def store(call: S3Call, body: CheckedBody, new: NewObject | None = None) -> Stored:
     """Store a body, as parts or inline in the head to come, with its MD5 as etag.
 
-    With versioning, bodies are never inline: a head holds all versions of an object, for a long time.
+    With versioning, bodies are never inline: a head holds all versions of an object, for a long time. With `new`,
+    the body may stream to the bucket's origin meanwhile.
     """
     inline_bytes_max = 0 if call.found.is_versioned else INLINE_BODY_BYTES_MAX
     if body.announced_bytes <= inline_bytes_max and call.data_key is None:
@@ -81,8 +82,14 @@ async def store(call: S3Call, body: CheckedBody) -> Stored:
         if len(whole) == body.announced_bytes:
             return Stored(whole, (), len(whole), body.md5)
     admitted = await call.buckets.quotas.admit(call.found, call.path, body, call.may_repeat)
-    stored = await call.buckets.encryption.store(call.path, admitted, call.data_key, inline_bytes_max)
-    return msgspec.structs.replace(stored, etag=body.md5)
+
+    async def store_here(source: BodySource) -> Stored:
+        stored = await call.buckets.encryption.store(call.path, source, call.data_key, inline_bytes_max)
+        return msgspec.structs.replace(stored, etag=body.md5)
+
+    if new is not None and call.data_key is None and (streaming := await call.node.streaming(call.path)):
+        return await streaming.put(new, admitted, store_here)
+    return await store_here(admitted)
 
 
 async def write(
@@ -264,7 +271,7 @@ async def copy(call: S3Call) -> Response:
     content_type, attributes = metadata_of_copy(call, source, head)
     stored, checksum = await _stored_copy(call, content)
     attributes = (*attributes, *metadata.of_checksum(checksum))
-    if is_plain and head.origin and source.version_id is None and head.size_bytes > PART_BYTES:
+    if is_plain and head.origin and source.version_id is None and head.size_bytes > INLINE_BODY_BYTES_MAX:
         attributes = (*attributes, (COPIED_FROM, f"{head.generation} {content.path}"))
     # recognise a retry by the request, not by its result: the source may have changed between two attempts
     requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
@@ -408,7 +415,7 @@ def _part(call: S3Call, head: Head) -> tuple[ByteRange | None, int]:
     if "partNumber" not in call.arguments:
         return None, 0
     number = number_argument(call, "partNumber", 1, PARTS_MAX)
-    sizes = metadata.part_sizes(head.attributes)
+    sizes = part_sizes(head.attributes)
     if number > max(len(sizes), 1):
         raise InvalidPartNumber(PartNumberRequested=number, ActualPartCount=max(len(sizes), 1))
     if not sizes:

@@ -15,7 +15,7 @@ from impl.access.authorizer import StoredObject
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, read_value
 from impl.api.s3.wire.chunked import stored_encoding
 from impl.archive.labels import TAGS_LOST, encoded_word
-from impl.model import STATE_START, Attributes
+from impl.model import PART_SIZES, STATE_START, Attributes
 from impl.s3_errors import (
     BadRequest,
     InvalidArgument,
@@ -43,13 +43,12 @@ _STORAGE_CLASSES: Final = frozenset(
     {"STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR"}
 )
 _TAGGING: Final = "x-amz-tagging"
-_PART_SIZES: Final = "part-sizes"
-_NOT_SHOWN: Final = frozenset({_PART_SIZES, OBJECT_ACL, _TAGGING})
+_NOT_SHOWN: Final = frozenset({PART_SIZES, OBJECT_ACL, _TAGGING})
 TAGGING_COUNT: Final = "x-amz-tagging-count"
 _TAGGING_DIRECTIVE: Final = "x-amz-tagging-directive"
 _ALGORITHMS: Final = {algorithm.header: algorithm for algorithm in Algorithm}
 _TYPES: Final = {kind.value: kind for kind in ChecksumType}
-_NOT_COPIED: Final = frozenset({CHECKSUM_TYPE, _PART_SIZES, OBJECT_ACL, *_ALGORITHMS})
+_NOT_COPIED: Final = frozenset({CHECKSUM_TYPE, PART_SIZES, OBJECT_ACL, *_ALGORITHMS})
 
 OBJECT_TAGS_MAX: Final = 10
 BUCKET_TAGS_MAX: Final = 50
@@ -155,16 +154,7 @@ def checksum_in(attributes: Attributes) -> Checksum | None:
 def of_part_sizes(sizes: Sequence[int]) -> Attributes:
     """The attribute that stores the part sizes of an upload, run-length encoded."""
     runs = [(size, len(list(run))) for size, run in groupby(sizes)]
-    return ((_PART_SIZES, ",".join(f"{size}*{count}" for size, count in runs)),)
-
-
-def part_sizes(attributes: Attributes) -> list[int]:
-    """The sizes of the parts that an object was uploaded in; empty if it was not a multipart upload."""
-    sizes: list[int] = []
-    for run in filter(None, dict(attributes).get(_PART_SIZES, "").split(",")):
-        size, _, count = run.partition("*")
-        sizes += [int(size)] * int(count)
-    return sizes
+    return ((PART_SIZES, ",".join(f"{size}*{count}" for size, count in runs)),)
 
 
 def without_checksum(attributes: Attributes) -> Attributes:

@@ -292,7 +292,7 @@ def finalized_early(events: Sequence[ArchiveEvent], request_lifetime_s: float) -
     """
     first_ms: dict[tuple[str, int], int] = {}
     lines = []
-    for each in sorted(events, key=lambda each: each.time_ms):
+    for each in sorted((each for each in events if each.event != "Stage"), key=lambda each: each.time_ms):
         waited_ms = each.time_ms - first_ms.setdefault((each.path, each.generation), each.time_ms)
         if each.event == "Finalize" and waited_ms + 1 < 1000 * request_lifetime_s:  # times are rounded down
             lines.append(

@@ -81,6 +81,12 @@ class FakeBucket:
         self._upload(upload).parts[number] = (etag, body)
         return etag
 
+    def copied(self, key: str, if_match: str | None, span: str) -> bytes:
+        """The bytes that a copy takes from its source; `span` is like "bytes=0-9", or "" for all."""
+        self._check(key, ArchiveCondition(if_match))
+        first, _, last = span.removeprefix("bytes=").partition("-")
+        return self._of(key)[1][int(first or 0) : int(last) + 1 if last else None]
+
     def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: ArchiveCondition) -> str:
         """`parts` has the number and the etag of each."""
         begun = self._upload(upload)

@@ -180,9 +180,9 @@ class _Request:
     def _put(self, upload: str) -> Response:
         body, label = self._body, self._label()
         if source := unquote(self._headers.get("x-amz-copy-source", "")).removeprefix("/").partition("/")[2]:
-            about, body = self._bucket.head_object(source), self._bucket.objects[source][1]
-            if self._headers.get("x-amz-copy-source-if-match", about.etag).strip('"') != about.etag:
-                raise BucketFailure(412, "PreconditionFailed")
+            about = self._bucket.head_object(source)
+            if_match = self._headers.get("x-amz-copy-source-if-match", about.etag).strip('"')
+            body = self._bucket.copied(source, if_match, self._headers.get("x-amz-copy-source-range", ""))
             if self._headers.get("x-amz-metadata-directive") != "REPLACE":
                 label = ObjectLabel(about.content_type, about.metadata, about.headers)
         if upload:

@@ -100,6 +100,7 @@ _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
         _compared(event.found_generation, event.generation),
     ),
     "Presume": lambda event: (_boolean(event.found_etag is not None), _age(event.found_generation)),
+    "Stage": lambda event: (),
     "Admit": lambda event: (),
     "Ship": lambda event: (
         _boolean(event.deleted),

@@ -53,6 +53,7 @@ class Tiering:
             "Probe": self.probe,
             "Presume": self.presume,
             "Admit": self.admit,
+            "Stage": self.stage,
             "Ship": self.ship,
             "Shipped": self.shipped,
             "Confirm": self.confirm,
@@ -132,6 +133,10 @@ class Tiering:
 
     def admit(self, event: Record) -> str:
         self.admitted.add(event.etag)
+        return ""
+
+    def stage(self, event: Record) -> str:
+        self.sent.add(event.generation)
         return ""
 
     def ship(self, event: Record) -> str:

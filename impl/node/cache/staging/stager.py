@@ -1,0 +1,307 @@
+"""Stages the body of a chosen head as a multipart upload at its origin. Spec: Staging.tla.
+
+An upload is no object, so its parts may take any time, and come from any node. Only its completion is a shipment
+(`shipper.py`). The body is also on the disks: an upload that is lost, or does not fit its head, is made again.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from contextlib import aclosing, suppress
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.archive import labels
+from impl.archive.interface import ArchiveCondition, ArchiveEntry, ObjectLabel, UploadedPart
+from impl.budget import Budget
+from impl.errors import AmberioError, ArchiveChanged, ArchiveRefused, ArchiveUnavailable, NoQuorum, NotInArchive
+from impl.model import COPIED_FROM, Head, attribute, part_sizes
+from impl.node.cache.fetcher import Fetcher
+from impl.node.cache.resolver import Resolver
+from impl.node.cache.staging.records import Part, StagedUpload, StagingRecords, equal_parts
+from impl.node.cache.staging.window import PARTS_IN_FLIGHT_MAX, PartWindow
+from impl.node.cache.tier import ArchiveTier
+from impl.node.context import NodeContext
+from impl.node.coordinator.reader import Reader
+from impl.node.parts.uploads import Uploads
+from impl.protocol import events
+from impl.protocol.tiering import as_ours, write_of
+
+MEMORY_BYTES: Final = 128 * 1024 * 1024
+"""For the parts that a node is sending. Beyond that, each shipment still sends one at a time."""
+PART_BYTES_MIN: Final = 5 * 1024 * 1024
+"""S3's limit for all parts but the last."""
+COPY_PART_BYTES: Final = 512 * 1024 * 1024
+"""Little enough for an origin to copy within one attempt."""
+HEARTBEAT_S: Final = 1.0
+HEARTBEATS_MISSED_MAX: Final = 4
+"""Then another node takes over. If it is wrong to, parts are only sent twice."""
+FAILURES_MAX: Final = 5
+"""Then an upload is made again: some stores answer 500 for one that they no longer have."""
+IDLE_MS_MAX: Final = 7 * 24 * 3600 * 1000
+"""An upload whose record has not changed for this long is aborted."""
+
+SendPart = Callable[[int, range], Coroutine[None, None, UploadedPart]]
+"""Makes the part with this number of these bytes of a body."""
+
+
+class Stager:
+    """Begins, continues and ends staged uploads for one node."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        records: StagingRecords,
+        reader: Reader,
+        uploads: Uploads,
+        fetcher: Fetcher,
+    ) -> None:
+        self._context = context
+        self._node_id = context.topology.node_id
+        self._cluster_id = context.topology.identity.cluster_id
+        self._resolver = resolver
+        self.records = records
+        self._reader = reader
+        self._uploads = uploads
+        self._fetcher = fetcher
+        self.memory = Budget(MEMORY_BYTES, "bytes for parts on their way to origins")
+
+    async def find(self, tier: ArchiveTier, path: str, head: Head) -> StagedUpload | None:
+        """The upload that has some or all of a head's body. One of its write that is of no use is aborted."""
+        try:
+            upload = await self.records.find(path, write_of(head.recent[-1]))
+        except AmberioError:
+            return None
+        if upload is None:
+            return None
+        may_send_rest = all(len(span) <= _part_bytes_max(tier, head) for _, span in upload.missing())
+        if (
+            upload.is_of(head)
+            and upload.failures < FAILURES_MAX
+            and (may_send_rest or (upload.is_copy and not upload.is_early))
+        ):
+            return upload
+        await self.abort(upload)
+        return None
+
+    async def stage(self, tier: ArchiveTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
+        """An upload with all of a head's body; None if the origin or another node has ended it meanwhile.
+
+        `begun` is from `find`. Raises what Archive does, and what reading the body does.
+        """
+        if begun is not None:
+            upload = await self._after_other_sender(begun)
+            if upload is None or upload.is_whole:
+                return upload
+            if not upload.is_copy:  # a slow link may be why it was interrupted, so begin with one part
+                return await self._fill(upload, partial(self._send_part, tier, upload, head), width=1)
+            await self.abort(upload)
+        label = partial(labels.label, head, self._cluster_id, with_checksum=bool(tier.bucket))
+        plan = StagedUpload(
+            path=path,
+            origin=tier.id,
+            generation=head.generation,
+            write=write_of(head.recent[-1]),
+            etag=head.etag,
+            sender=self._node_id,
+        )
+        with suppress(ArchiveChanged, ArchiveRefused, NotInArchive, NoQuorum):
+            if source := await self._source_of_copy(tier, head):
+                return await self.copy(tier, plan, label, source)
+        upload = await self.begin(tier, replace(plan, parts=_parts_of(tier, head)), label)
+        return upload and await self._fill(upload, partial(self._send_part, tier, upload, head))
+
+    async def begin(
+        self, tier: ArchiveTier, plan: StagedUpload, label: Callable[[str], ObjectLabel]
+    ) -> StagedUpload | None:
+        """Create and record an upload; None if its write has one already. `label` takes the id of the trace event.
+
+        Raises what Archive does.
+        """
+        event = self._context.tracer.emit(events.Stage(path=plan.path, generation=plan.generation))
+        self._context.tracer.flush()
+        created = await tier.archive.create_upload(tier.key_of(plan.path), label(event), is_copy=plan.is_copy)
+        upload = replace(plan, id=created, event=event)
+        with suppress(AmberioError):  # shipping must go on without records: it is what frees a full disk
+            if not await self.records.create(upload):
+                await self.abort(upload)
+                return None
+        return upload
+
+    async def copy(
+        self, tier: ArchiveTier, plan: StagedUpload, label: Callable[[str], ObjectLabel], source: ArchiveEntry
+    ) -> StagedUpload | None:
+        """As `stage`, with the bytes of another object at the origin. Raises ArchiveChanged if that has changed.
+
+        It is an upload, too, as many stores ignore a condition on the target of CopyObject.
+        """
+        parts = equal_parts(source.size_bytes, COPY_PART_BYTES)
+        if (upload := await self.begin(tier, replace(plan, is_copy=True, parts=parts), label)) is None:
+            return None
+        return await self._fill(upload, partial(tier.archive.copy_part, tier.key_of(upload.path), upload.id, source))
+
+    async def object_of(self, tier: ArchiveTier, path: str, head: Head) -> ArchiveEntry | None:
+        """The object at this origin that has exactly the bytes of a head, if any. Raises what Archive does."""
+        if head.origin != tier.id or head.deleted or labels.trailer(head) or not tier.can_hold(path):
+            return None
+        if head.is_imported:
+            return ArchiveEntry(tier.key_of(path), head.size_bytes, head.origin_etag, 0) if head.origin_etag else None
+        try:
+            about = await tier.archive.head(tier.key_of(path))
+        except NotInArchive:
+            return None
+        is_held = as_ours(head, labels.seen(about, self._cluster_id)).generation == head.generation
+        return ArchiveEntry(about.key, about.size_bytes, about.etag, 0) if is_held else None
+
+    async def complete(self, tier: ArchiveTier, upload: StagedUpload, condition: ArchiveCondition) -> str:
+        """Make the object, and return its etag. Raises as `Archive.put`, and UploadLost."""
+        parts = [part.sent for part in upload.parts if part.sent]
+        assert len(parts) == len(upload.parts), "only a whole body is shipped"
+        try:
+            return await tier.archive.complete_upload(tier.key_of(upload.path), upload.id, parts, condition)
+        except ArchiveUnavailable:
+            await self._try_to_save(replace(upload, failures=upload.failures + 1))
+            raise
+        except (NotInArchive, ArchiveRefused) as error:
+            await self.abort(upload)
+            if isinstance(error, ArchiveRefused) and not upload.is_early:  # else it may dislike the client's parts
+                raise
+            raise UploadLost(f"the upload of {upload.path!r} cannot be completed: {error}") from error
+
+    async def forget(self, upload: StagedUpload) -> None:
+        """Delete the record of an upload that is over, or leave that to `abort_abandoned`."""
+        with suppress(AmberioError):
+            await self.records.delete(upload)
+
+    async def abort(self, upload: StagedUpload) -> None:
+        """Abort an upload, or leave that to `abort_abandoned`."""
+        with suppress(AmberioError):
+            tiers = (*(await self._resolver.route(upload.path)).tiers, self._resolver.default)
+            if tier := next((each for each in tiers if each and each.id == upload.origin), None):
+                with suppress(ArchiveRefused):  # aborting needs a permission of its own
+                    await tier.archive.abort_upload(tier.key_of(upload.path), upload.id)
+            await self.records.delete(upload)
+
+    async def abort_abandoned(self) -> None:
+        """Abort the uploads that nothing will complete, of the paths that this node ships. Raises NoQuorum."""
+        context = self._context
+        if not self._resolver.tiers():
+            return
+        async for upload in self.records.all():
+            is_ours = context.liveness.first_live(context.topology.locate(upload.path)[1].nodes) == self._node_id
+            if is_ours and await self._is_abandoned(upload):
+                await self.abort(upload)
+
+    async def _is_abandoned(self, upload: StagedUpload) -> bool:
+        idle_ms = self._context.clock.now_ms() - upload.saved_at_ms
+        if idle_ms < 1000 * self._context.settings.archive.request_lifetime_s:
+            return False
+        head = await self._reader.head(upload.path)
+        if head is None or head.generation < upload.generation:  # its client may still be sending
+            return idle_ms > IDLE_MS_MAX
+        is_wanted = upload.is_of(head) and upload.write == write_of(head.recent[-1])
+        is_shipped = (await self._context.store.registers.read(upload.path)).archived >= head.generation
+        return not is_wanted or is_shipped or idle_ms > IDLE_MS_MAX
+
+    async def _after_other_sender(self, upload: StagedUpload) -> StagedUpload | None:
+        """The upload once no other node is sending its parts; None if it is over."""
+        missed = 0
+        while upload.sender not in ("", self._node_id) and missed < HEARTBEATS_MISSED_MAX:
+            await self._context.clock.sleep(HEARTBEAT_S)
+            now = await self.records.find(upload.path, upload.write)
+            if now is None or (now.id, now.etag) != (upload.id, upload.etag):
+                return None
+            upload, missed = now, missed + 1 if now == upload else 0
+        return upload
+
+    async def _fill(
+        self, upload: StagedUpload, send: SendPart, width: int = PARTS_IN_FLIGHT_MAX
+    ) -> StagedUpload | None:
+        """Send the missing parts, and record the progress. None if the origin no longer has the upload."""
+        window = PartWindow(width)
+        sending = asyncio.get_running_loop().create_task(self._send_missing(upload, send, window))
+        is_over = is_saved = False
+        try:
+            while not is_over:
+                await asyncio.wait([sending], timeout=HEARTBEAT_S)
+                is_over = sending.done()
+                sender = "" if is_over and window.failure else self._node_id
+                failures = 0 if window.sent else upload.failures + isinstance(window.failure, ArchiveUnavailable)
+                progress = replace(upload.with_sent(window.sent), sender=sender, failures=failures)
+                is_saved = await self._try_to_save(progress)
+        finally:
+            sending.cancel()
+            window.cancel()
+        if window.failure is None:
+            return progress
+        if not is_saved or upload.is_copy or isinstance(window.failure, ArchiveRefused | NotInArchive):
+            await self.abort(upload)
+        if isinstance(window.failure, NotInArchive) and not upload.is_copy:
+            return None
+        raise window.failure
+
+    async def _send_missing(self, upload: StagedUpload, send: SendPart, window: PartWindow) -> None:
+        loan = self.memory.loan(lambda: False)
+        for number, span in upload.missing():
+            await window.reserve(loan, 0 if upload.is_copy else len(span))
+            if window.failure is not None:
+                loan.give_back()
+                break
+            window.start(send(number, span), loan)
+        await window.drain()
+
+    async def _try_to_save(self, upload: StagedUpload) -> bool:
+        try:
+            return await self.records.save(upload)
+        except AmberioError:
+            return False
+
+    async def _send_part(
+        self, tier: ArchiveTier, upload: StagedUpload, head: Head, number: int, span: range
+    ) -> UploadedPart:
+        body = await self.read(upload.path, head, span)
+        return await tier.archive.upload_part(tier.key_of(upload.path), upload.id, number, body)
+
+    async def read(self, path: str, head: Head, span: range) -> bytes:
+        """These bytes of the object that a head becomes at its origin. Raises what `Uploads.read` does."""
+        if head.body is not None:
+            return (head.body + labels.trailer(head))[span.start : span.stop]
+        start, stop = min(span.start, head.stored_bytes), min(span.stop, head.stored_bytes)
+        source = self._fetcher.source(path, head)  # an amended head is shipped again, and its parts may be evicted
+        async with aclosing(
+            self._uploads.read(*self._context.topology.locate(path), head, start, stop, source)
+        ) as body:
+            pieces = [piece async for piece in body]
+        return b"".join((*pieces, labels.trailer(head)[span.start - start : span.stop - stop]))
+
+    async def _source_of_copy(self, tier: ArchiveTier, head: Head) -> ArchiveEntry | None:
+        generation, _, path = attribute(head.attributes, COPIED_FROM).partition(" ")
+        source = await self._reader.head(path) if path and not labels.trailer(head) else None
+        return await self.object_of(tier, path, source) if source and source.generation == int(generation) else None
+
+
+class UploadLost(ArchiveChanged):
+    """The origin will not complete an upload. The shipment must probe again, and stage another."""
+
+
+def needs_staging(tier: ArchiveTier, head: Head) -> bool:
+    """Is this head shipped by completing an upload, and not by one PUT or DELETE?"""
+    if not labels.object_bytes(head):
+        return False
+    is_large = labels.object_bytes(head) > tier.archive.part_bytes(0)
+    return is_large or bool(head.recent[-1].staged or attribute(head.attributes, COPIED_FROM))
+
+
+def _part_bytes_max(tier: ArchiveTier, head: Head) -> int:
+    """A larger part might never get through a slow link."""
+    return 2 * tier.archive.part_bytes(labels.object_bytes(head))
+
+
+def _parts_of(tier: ArchiveTier, head: Head) -> tuple[Part, ...]:
+    """The client's parts, if they suit: the object then has the same ETag at the origin."""
+    size_bytes, sizes = labels.object_bytes(head), part_sizes(head.attributes)
+    is_regular = len(set(sizes[:-1])) <= 1 and sum(sizes) == size_bytes and 0 < sizes[-1] <= sizes[0]
+    suits = is_regular and PART_BYTES_MIN <= sizes[0] <= _part_bytes_max(tier, head)
+    return equal_parts(size_bytes, sizes[0] if suits else tier.archive.part_bytes(size_bytes))

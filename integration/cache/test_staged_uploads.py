@@ -1,0 +1,149 @@
+"""Large writes and copies of an exclusive bucket, counted at its origin: each byte crosses the link at most once."""
+
+import random
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+from urllib.request import Request, urlopen
+
+import pytest
+
+from impl.config.schema import KIB, MIB
+from integration.support.attached import Attached, attached, refusal
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.moto_server import Fault, Moto
+from integration.support.presets import ADMINISTERED
+
+pytestmark = pytest.mark.gate
+
+BODY = random.Random(1).randbytes(9 * MIB)
+"""Two parts."""
+XML_BYTES = 8 * KIB
+
+
+def cluster(root: Path, count: int, lifetime_s: int = 900) -> Nodes:
+    more = {"archive": {"request_lifetime_s": lifetime_s}}
+    return Nodes(root, count, preset=ADMINISTERED, more=more, replication={"total_slots": 16})
+
+
+@pytest.fixture(scope="module")
+def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
+    with running(cluster(tmp_path_factory.mktemp("nodes"), 3)) as started:
+        yield started
+        assert [name for name in started.names if "Traceback" in started.log(name)] == []
+
+
+def times_sent(moto: Moto, number: int) -> int:
+    return sum(f"partNumber={number}" in line for line in moto.seen)
+
+
+def has_uploads(bucket: Attached) -> bool:
+    return "Uploads" in bucket.origin.list_multipart_uploads()
+
+
+def second_part_fails(request: dict[str, Any]) -> Fault | None:
+    return "throttle" if "partNumber=2" in request["QUERY_STRING"] else None
+
+
+def upload_parts(bucket: Attached, *parts: tuple[int, bytes]) -> dict[str, Any]:
+    """Upload parts of `k`, each through another node; returns the arguments that complete it."""
+    upload = {"Key": "k", "UploadId": bucket.clients[0].create_multipart_upload(Key="k")["UploadId"]}
+    etags = {
+        number: client.upload_part(PartNumber=number, Body=body, **upload)["ETag"]
+        for client, (number, body) in zip(bucket.clients, parts, strict=False)
+    }
+    return upload | {"MultipartUpload": {"Parts": [{"PartNumber": at, "ETag": etags[at]} for at in sorted(etags)]}}
+
+
+@pytest.mark.parametrize("is_overtaken", [False, True])
+def test_a_put_reaches_the_origin_while_it_arrives(nodes: Nodes, moto: Moto, is_overtaken: bool) -> None:
+    def pieces() -> Iterator[bytes]:
+        yield BODY[:-1]
+        wait_until(lambda: times_sent(moto, 1))
+        assert bucket.origin.get("k") == b"old"
+        if is_overtaken:
+            bucket.clients[1].put("k", b"in between")
+        yield BODY[-1:]
+
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", b"old")
+    url = bucket.clients[0].s3.generate_presigned_url(
+        "put_object", {"Bucket": bucket.name, "Key": "k", "ContentType": "text/csv"}
+    )
+    urlopen(
+        Request(url, pieces(), {"Content-Length": str(len(BODY)), "Content-Type": "text/csv"}, method="PUT")
+    ).close()
+    assert moto.received_bytes < (2 if is_overtaken else 1) * len(BODY) + XML_BYTES
+    assert bucket.origin.get("k") == BODY and not has_uploads(bucket)
+    assert bucket.origin.head_object(Key="k")["ContentType"] == "text/csv"
+    bucket.clients[2].put("k", b"the cluster knows its own object")
+
+
+@pytest.mark.parametrize("wrong", [{"IfMatch": '"other"'}, {"ChecksumCRC32": "AAAAAA=="}])
+def test_a_refused_put_leaves_nothing_at_the_origin(nodes: Nodes, moto: Moto, wrong: dict[str, str]) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    refusal(bucket.clients[0].put, "k", BODY, **wrong)
+    assert bucket.origin.listed() == [] and not has_uploads(bucket)
+
+
+@pytest.mark.parametrize("mode", ["write_through", "write_back"])
+def test_an_upload_has_the_clients_parts_and_etag_at_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
+    bucket = attached(nodes, moto, mode=mode)
+    completion = upload_parts(bucket, (2, b"replaced"), (1, BODY[: 5 * MIB]), (2, BODY[5 * MIB :]))
+    assert (moto.received_bytes > len(BODY)) == (mode == "write_through")
+    etag = bucket.clients[1].complete_multipart_upload(**completion)["ETag"]
+    wait_until(bucket.origin.listed)
+    assert (bucket.origin.head_object(Key="k")["ETag"], bucket.origin.get("k")) == (etag, BODY)
+    assert mode == "write_back" or moto.received_bytes < len(BODY) + XML_BYTES
+
+
+@pytest.mark.parametrize("lost", ["part", "upload"])
+def test_what_the_origin_lacks_of_an_upload_is_sent_from_the_disks(nodes: Nodes, moto: Moto, lost: str) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    moto.trouble = second_part_fails
+    completion = upload_parts(bucket, (1, BODY[: 5 * MIB]), (2, BODY[5 * MIB :]))
+    moto.reset()
+    if lost == "upload":
+        (staged,) = bucket.origin.list_multipart_uploads()["Uploads"]
+        moto.trouble = lambda request: "no-upload" if staged["UploadId"] in request["QUERY_STRING"] else None
+    bucket.clients[2].complete_multipart_upload(**completion)
+    assert bucket.origin.get("k") == BODY and times_sent(moto, 1) == (lost == "upload")
+
+
+def test_an_aborted_upload_is_aborted_at_the_origin(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    upload_id = upload_parts(bucket, (1, b"part"))["UploadId"]
+    assert has_uploads(bucket)
+    bucket.clients[1].abort_multipart_upload(Key="k", UploadId=upload_id)
+    assert not has_uploads(bucket)
+
+
+def test_after_a_crash_shipments_resume_however_slow_and_outdated_ones_are_aborted(tmp_path: Path, moto: Moto) -> None:
+    def is_interrupted(key: str) -> bool:
+        """Has a second shipment begun? Each begins with a probe."""
+        own = [line.split()[0] for line in moto.seen if f"/{key}?" in line]
+        return "PUT" in own and "HEAD" in own[own.index("PUT") :]
+
+    with running(cluster(tmp_path, 1, lifetime_s=6)) as own:
+        bucket = attached(own, moto, mode="write_back")
+        moto.trouble = second_part_fails
+        for key in ("kept", "deleted"):
+            bucket.clients[0].put(key, BODY)
+        wait_until(lambda: is_interrupted("kept") and is_interrupted("deleted"))
+        bucket.clients[0].delete_object(Key="deleted")
+        own.kill("n1")
+        moto.trouble = lambda request: time.sleep(4) if second_part_fails(request) else None
+        own.start("n1")
+        wait_until(lambda: not has_uploads(bucket))
+        assert bucket.origin.listed() == ["kept"] and bucket.origin.get("kept") == BODY and times_sent(moto, 1) == 2
+
+
+@pytest.mark.parametrize("size_bytes", [100_000, len(BODY)])
+def test_a_copy_of_a_cached_object_transfers_none_of_it(nodes: Nodes, moto: Moto, size_bytes: int) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.clients[0].put("a +é", body := BODY[:size_bytes])
+    moto.reset()
+    bucket.clients[1].copy_object(Key="copy", CopySource={"Bucket": bucket.name, "Key": "a +é"})
+    assert moto.sent_bytes + moto.received_bytes < XML_BYTES
+    assert bucket.origin.get("copy") == body
