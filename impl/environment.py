@@ -53,6 +53,10 @@ class Disk(Protocol):
         """Create the file and its directory, so that a power cut leaves all of it or nothing; raises OSError."""
         ...
 
+    def write(self, file: Path, content: bytes) -> None:
+        """The same without a sync: a kill, a power cut or an error may leave any part of it."""
+        ...
+
     def keep_names(self, directory: Path) -> None:
         """Make the current entries of the directory durable, if it exists; raises OSError.
 
@@ -136,6 +140,10 @@ class RealDisk:
                 temporary.unlink()
             raise
         _sync_directory(file.parent)
+
+    def write(self, file: Path, content: bytes) -> None:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(content)
 
     def keep_names(self, directory: Path) -> None:
         if directory.is_dir():

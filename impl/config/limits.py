@@ -188,7 +188,7 @@ class AdvancedSettings(Section, frozen=True):
     eviction_failures_max: Positive = 64
     """An eviction pass ends once the archive has failed to confirm this many paths."""
     cache_page_bytes: Annotated[int, Range(256, 64 * KIB), Agreed()] = 64 * KIB
-    """The unit in which objects at an origin are fetched, cached and evicted."""
+    """The unit in which objects at an origin are fetched and cached."""
     cache_block_pages: Annotated[int, Range(1, 64), Agreed()] = 64
     """The pages in a block: what one node caches of an object, and the most that one request fetches."""
     cache_read_ahead_blocks: _Concurrency = 8

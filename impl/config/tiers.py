@@ -144,7 +144,7 @@ class CacheSettings(Section, frozen=True):
     size_bytes: Annotated[int, Range(1, 2**60)] = 10 * GIB
     """The limit for all buckets together, on each node, with metadata."""
     directory: Annotated[Path | None, Derived("the node's first disk")] = None
-    """An existing directory for the cache's file, `cache-NODE.db`."""
+    """An existing directory for the cache's files, `cache-NODE.db` and `cache-NODE/`."""
     trace_file: Path | None = None
     """For tests on one machine: all nodes append the events of `Cache.tla` to this file."""
 

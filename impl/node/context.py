@@ -21,11 +21,11 @@ from impl.node.limits import Timing
 from impl.node.rounds import Rounds
 from impl.node.topology import MembershipRecord, addresses, topology_of
 from impl.protocol.rejoining import may_count
-from impl.storage.cache_store import CacheStore
+from impl.storage.cache_store import SHRINK_BYTES, CacheStore
 from impl.storage.layout import CACHE_START, MultiDiskLayout
 from impl.storage.parts import PartStore, ShardStore
 from impl.storage.records import FIRST
-from impl.storage.reserve import FreeSpace
+from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE, FreeSpace
 from impl.storage.store import Store
 from impl.trace import Tracer
 
@@ -152,12 +152,15 @@ class NodeContext:
 def _cache_store(settings: Settings, environment: NodeEnvironment, node_id: str, free_space: FreeSpace) -> CacheStore:
     first_disk, own = settings.node(node_id).disks[0].path, settings.cache.directory
     directory = own or first_disk
+    space = environment.space_at(directory)
 
-    def has_space() -> bool:
-        return own is not None or free_space.has_space_for_parts(first_disk)
+    def free_bytes() -> int:
+        if own is None and not free_space.has_space_for_parts(first_disk):
+            return -SHRINK_BYTES
+        return space.free_bytes() - min(PLENTY_BYTES, int(RESERVE_SHARE * space.total_bytes()))
 
     file, disk = directory / f"{CACHE_START}{node_id}.db", environment.disk_at(directory)
-    return CacheStore(file, disk, settings.cache.size_bytes, has_space, settings.advanced)
+    return CacheStore(file, disk, settings.cache.size_bytes, free_bytes, settings.advanced)
 
 
 class Fence:

@@ -18,11 +18,14 @@ import structlog
 
 from impl.config.limits import AdvancedSettings
 from impl.environment import Disk
+from impl.storage.cache_extents import ExtentFiles
 from impl.storage.cache_file import CacheFile, Name, Usage, files_of
 
 UNRECORDED_HITS_MAX: Final = 4096
 """Hits are written with the next change, or once this many items have some."""
 PUTS_BEHIND_MAX: Final = 8
+ROW_PAGES_MAX: Final = 2
+"""A longer extent gets a file. In a row it would be written twice, and synced at the next checkpoint."""
 ITEM_MEMORY_BYTES: Final = 400
 SHRINK_BYTES: Final = 16 * 1024 * 1024
 """How much one change frees beyond its own size, if the limit has fallen or the disk is nearly full."""
@@ -32,10 +35,13 @@ log = structlog.get_logger(__name__)
 
 
 class CacheStore:
-    """The file is opened at its first use. `reserved_bytes` of the limit are left to data that is kept elsewhere."""
+    """The file is opened at its first use. `reserved_bytes` of the limit are left to data that is kept elsewhere.
+
+    `free_bytes` blocks, and says how much more of its disk the cache may take; if negative, what it must give back.
+    """
 
     def __init__(
-        self, file: Path, disk: Disk, limit_bytes: int, has_space: Callable[[], bool], advanced: AdvancedSettings
+        self, file: Path, disk: Disk, limit_bytes: int, free_bytes: Callable[[], int], advanced: AdvancedSettings
     ) -> None:
         self.limit_bytes = limit_bytes
         self.reserved_bytes = 0
@@ -47,44 +53,59 @@ class CacheStore:
         """Whether a file that has missed changes could not be deleted, so that the next process may read it."""
         self._path = file
         self._disk = disk
-        self._has_space = has_space
+        self._extents = ExtentFiles(file.with_suffix(""), disk)
+        self._free_bytes = free_bytes
         self._advanced = advanced
         self._thread = ThreadPoolExecutor(1, "cache")
         self._connection: apsw.Connection | None = None
         self._file: CacheFile | None = None
-        self._is_used = self._is_shrinking = self._is_closed = False
+        self._is_used = self._has_more_to_free = self._is_closed = False
         self._pins: dict[str, tuple[bytes, ...]] = {}
         self._recent: OrderedDict[Name, bytes] = OrderedDict()
         self._recent_bytes = self._puts = 0
         self._reading: dict[Name, object] = {}
-        self._hits: Counter[Name] = Counter()
+        self._hit_bytes: Counter[Name] = Counter()
 
     async def get(self, names: Sequence[Name], *, is_hit: bool = True) -> dict[Name, bytes]:
-        """The values of those items that are here. With `is_hit`, eviction counts this as a use of them."""
+        """The values of those entries that are here. With `is_hit`, eviction counts this as a use of them."""
         if len(names) == 1:
-            found = await self._get_one(names[0])
+            found = await self._get_one(names[0], lambda file: file.get(names))
         else:
             found = await self._run(lambda file: file.get(names), {}) if names else {}
         self._forget([name for name in names if name not in found])  # or memory would have what is reported as gone
         if is_hit:
-            self._hits.update(found.keys())
-            if len(self._hits) >= UNRECORDED_HITS_MAX:
-                self.put({})
+            self._count_hits(found)
+        return found
+
+    async def read(self, name: Name, stop: int, *, is_hit: bool = True) -> dict[Name, bytes]:
+        """The same for the whole pages from `name` up to the offset `stop`. A piece that it returns may be several."""
+        read = partial(CacheFile.read, name=name, stop=stop)
+        if stop - name.start <= self._advanced.cache_page_bytes:
+            found = await self._get_one(name, read)
+        else:
+            found = await self._run(read, {})
+        if is_hit:
+            self._count_hits(found)
         return found
 
     def put(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> Awaitable[object]:
-        """Store these values, or for None delete the item, and evict.
+        """Store these entries or runs of whole pages, or for None delete the item, and evict.
 
         Later calls see it at once. It survives the process once the result is awaited; a power cut if `is_durable`.
         """
         self._forget(list(values))
-        hits, self._hits = self._hits, Counter()
+        for name, value in values.items():
+            if value is not None and len(value) <= self._advanced.cache_page_bytes and not is_durable:
+                self._remember(name, value)
+        hit_bytes, self._hit_bytes = self._hit_bytes, Counter()
 
         def change(file: CacheFile) -> list[Name]:
-            wanted_bytes = self.limit_bytes - self.reserved_bytes if self._has_space() else 0
-            step_bytes = max(wanted_bytes, file.used_bytes() - SHRINK_BYTES)
-            self._is_shrinking = step_bytes > wanted_bytes
-            return file.change(values, hits, step_bytes, is_durable)
+            fitting_bytes = file.used_bytes + file.spare_bytes + self._free_bytes()
+            wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
+            step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
+            evicted = file.change(values, hit_bytes, step_bytes, is_durable)
+            self._has_more_to_free = (bool(evicted) and step_bytes > wanted_bytes) or not file.is_swept
+            return evicted
 
         changed = self._run(change, list[Name]())
         changed.add_done_callback(self._changed)
@@ -134,28 +155,38 @@ class CacheStore:
             self._connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
         self._close_file()
 
-    async def _get_one(self, name: Name) -> dict[Name, bytes]:
+    async def _get_one(self, name: Name, load: Callable[[CacheFile], dict[Name, bytes]]) -> dict[Name, bytes]:
         if name in self._recent:
             self._recent.move_to_end(name)
             return {name: self._recent[name]}
         read = self._reading.setdefault(name, object())
         try:
-            found = await self._run(lambda file: file.get([name]), dict[Name, bytes]())
+            found = await self._run(load, dict[Name, bytes]())
         finally:
             if is_current := self._reading.get(name) is read:
                 del self._reading[name]
-        if found and is_current:
-            self._recent[name] = found[name]
-            self._recent_bytes += _memory_bytes(name, found[name])
-            while self._recent_bytes > self._advanced.cache_memory_bytes:
-                self._recent_bytes -= _memory_bytes(*self._recent.popitem(last=False))
+        if name in found and is_current:
+            self._remember(name, found[name])
         return found
+
+    def _count_hits(self, found: Mapping[Name, bytes]) -> None:
+        for name, value in found.items():
+            self._hit_bytes[name] += len(value)
+        if len(self._hit_bytes) >= UNRECORDED_HITS_MAX:
+            self.put({})
 
     def _changed(self, evicted: asyncio.Future[list[Name]]) -> None:
         self._puts -= 1
-        self._forget(names := [] if evicted.cancelled() else evicted.result())
-        if names and self._is_shrinking and not self._puts:
+        self._forget([] if evicted.cancelled() else evicted.result())
+        if self._has_more_to_free and not self._puts:
+            self._has_more_to_free = False
             self.put({})
+
+    def _remember(self, name: Name, value: bytes) -> None:
+        self._recent[name] = value
+        self._recent_bytes += _memory_bytes(name, value)
+        while self._recent_bytes > self._advanced.cache_memory_bytes:
+            self._recent_bytes -= _memory_bytes(*self._recent.popitem(last=False))
 
     def _forget(self, names: Sequence[Name]) -> None:
         for name in names:
@@ -177,7 +208,7 @@ class CacheStore:
         try:
             file = self._file or self._open()
             result = operation(file)
-            self.used_bytes, self.trouble = file.used_bytes(), None
+            self.used_bytes, self.trouble = file.used_bytes, file.trouble
             self.evicted_bytes, file.evicted_bytes = self.evicted_bytes + file.evicted_bytes, 0
             return result
         except (apsw.Error, OSError, ValueError, TypeError) as error:  # the last two come from damaged rows
@@ -193,7 +224,7 @@ class CacheStore:
         if self.trouble is not None:
             self._delete_file()
         self._connection = apsw.Connection(str(self._path), vfs=self._disk.vfs)
-        self._file = file = CacheFile(self._connection)
+        self._file = file = CacheFile(self._connection, self._extents, ROW_PAGES_MAX * self._advanced.cache_page_bytes)
         for origin, prefixes in self._pins.items():
             file.pin(origin, prefixes)
         return file
@@ -211,6 +242,8 @@ class CacheStore:
                 self._disk.remove(file)
         self._disk.keep_names(self._path.parent)
         self.has_outdated_file = False
+        for item in self._extents.items():  # now, as a full disk may have no space for a new index
+            self._extents.remove(item)
 
 
 def _memory_bytes(name: Name, value: bytes) -> int:

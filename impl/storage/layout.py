@@ -14,6 +14,7 @@ slots/<slot>/shards/<name>        the shards of stripes (parts.py)
 striping          says that this node has had stripes, so it maintains them even without a rule (impl/node/erasure)
 needs-archive     says that some bodies may be in the archive only (impl/server/configuration.py)
 cache-<node>.db   clean pages and entries of origins, on the first disk; it may be deleted (cache_file.py)
+cache-<node>/     its long runs of pages; it may be deleted too (cache_extents.py)
 corrupt/<digest>   parts that no longer matched their digest, kept for diagnosis
 """
 

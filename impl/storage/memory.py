@@ -133,6 +133,9 @@ class MemoryDisk:
                 raise _error(errno.ENOSPC, file)
             files[file.name] = content
 
+    def write(self, file: Path, content: bytes) -> None:
+        self.write_durably(file, [content])
+
     def keep_names(self, directory: Path) -> None:
         return None
 

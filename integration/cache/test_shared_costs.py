@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from impl.config.schema import KIB, MIB
-from integration.support.attached import attached, unattached
+from integration.support.attached import attached, cache_bytes, unattached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED, token
@@ -134,5 +134,5 @@ def test_the_disk_stays_within_the_limit_and_a_scan_spares_what_is_pinned_or_use
         moto.reset()
         assert client.get("pinned") == client.get("used") == LARGE[:MIB]
         assert moto.seen == []
-        assert sum(file.stat().st_size for file in node.disk("n1").glob("cache-*")) <= limit_bytes + 24 * MIB
+        assert cache_bytes(node) <= limit_bytes + 24 * MIB
         assert node.total("cache_used_bytes") <= limit_bytes

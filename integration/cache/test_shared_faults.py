@@ -111,11 +111,11 @@ def test_the_cache_outlasts_a_kill_and_is_fetched_again_if_its_file_is_damaged(m
         moto.trouble = lambda _: "cut"
         node.start()
         assert node.request(f"GET /{bucket.name}/k").body == body
-        for offset in (2**19, 0):
+        for pattern in ("cache-n1/*/*", "cache-n1.db"):
             moto.reset()
             node.stop("n1")
-            with (node.disk("n1") / "cache-n1.db").open("r+b") as file:
-                file.seek(offset + 10)
+            with next(node.disk("n1").glob(pattern)).open("r+b") as file:
+                file.seek(10)
                 file.write(b"damage" * 20)
             node.start()
             assert node.request(f"GET /{bucket.name}/k").body == body

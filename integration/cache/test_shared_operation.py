@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from impl.config.schema import MIB
-from integration.support.attached import ORIGIN_SECRET, attached, refusal, unattached
+from integration.support.attached import ORIGIN_SECRET, attached, cache_bytes, refusal, unattached
 from integration.support.cluster import Nodes, read_files, running, wait_until
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED
@@ -123,7 +123,7 @@ def test_the_file_shrinks_to_a_lower_limit_without_further_traffic(moto: Moto, t
         node.more = {"cache": {"size_bytes": MIB}}
         node.start()
         client.head_object(Key="0")
-        wait_until(lambda: sum(file.stat().st_size for file in node.disk("n1").glob("cache-*")) <= 25 * MIB)
+        wait_until(lambda: cache_bytes(node) <= 25 * MIB)
 
 
 def test_access_logs_are_not_sent_where_they_cannot_be_stored(nodes: Nodes, moto: Moto) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import secrets
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -117,3 +118,12 @@ def refusal(call: Any, *arguments: object, **given: object) -> tuple[int, str]:
     except ClientError as error:
         return error.response["ResponseMetadata"]["HTTPStatusCode"], error.response["Error"]["Code"]
     raise AssertionError(f"it was not refused: {result!r:.200}")
+
+
+def cache_bytes(nodes: Nodes, node: str = "n1") -> int:
+    """The size of the files with a node's pages and entries."""
+    size_bytes = 0
+    for file in (*nodes.disk(node).glob("cache-*"), *nodes.disk(node).glob("cache-*/*/*")):
+        with suppress(FileNotFoundError):
+            size_bytes += file.stat().st_size
+    return size_bytes

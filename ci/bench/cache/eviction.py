@@ -9,12 +9,15 @@ from collections import Counter
 from collections.abc import Iterator
 from importlib.util import find_spec
 from itertools import count, islice
+from pathlib import Path
 from typing import Final
 
 import apsw
 
 from impl.config.limits import ADVANCED_DEFAULTS
+from impl.storage.cache_extents import ExtentFiles
 from impl.storage.cache_file import CacheFile, Name
+from impl.storage.memory import MemoryDisk, MemoryQuota
 
 PAGES, CACHED_PAGES, ROUNDS = 20_000, 1000, 20
 PAGE: Final = bytes(ADVANCED_DEFAULTS.cache_page_bytes)
@@ -41,10 +44,11 @@ def _trace(skew: float) -> Iterator[int]:
 
 
 def _ours(trace: list[int]) -> float:
-    file, hits, misses = CacheFile(apsw.Connection(":memory:")), Counter[Name](), 0
+    no_files = ExtentFiles(Path(), MemoryDisk(MemoryQuota(0)))
+    file, hits, misses = CacheFile(apsw.Connection(":memory:"), no_files, len(PAGE)), Counter[Name](), 0
     for page in trace:
-        if file.get([name := Name("origin", b"key", "etag", page)]):
-            hits[name] += 1
+        if file.read(name := Name("origin", b"key", "etag", page * len(PAGE)), name.start + len(PAGE)):
+            hits[name] += len(PAGE)
         else:
             file.change({name: PAGE}, hits, CACHED_PAGES * len(PAGE), is_durable=False)
             hits.clear()

@@ -5,7 +5,7 @@ a response that is made of them never mixes two versions. The readers' side is `
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from itertools import groupby
 from typing import Final
@@ -20,7 +20,7 @@ from impl.storage.cache_file import Name
 from impl.storage.cache_store import CacheStore
 
 FETCHES_MAX: Final = 32
-"""Concurrent fetches from one origin. Each holds up to a block in memory."""
+"""Concurrent fetches from one origin. Each holds up to a block in memory, and a copy while that is stored."""
 PENDING_PAGES_MAX: Final = 65_536
 PROMPT_S: Final = 0.1
 
@@ -62,10 +62,15 @@ class Blocks:
     async def read(self, call: ReadPages) -> bytes:
         """Returns once these bytes are here, even if their fetch goes on. Raises Overloaded, and as `FetchRange`."""
         names = self._names(call.body, call.start, call.stop)
+        first, stop = names[0], self._end(call.body, names[-1])
+        wanted = slice(0) if call.is_prefetch else slice(call.start - first.start, call.stop - first.start)
         pending = {name: self._pending[name] for name in names if name in self._pending}
-        pages = await self._store.get([name for name in names if name not in pending], is_hit=not call.is_prefetch)
+        cached = {} if len(pending) == len(names) else await self._store.read(first, stop, is_hit=not call.is_prefetch)
+        if len(whole := cached.get(first, b"")) == stop - first.start:
+            return whole[wanted]
+        pages = dict(self._pages_in(cached))
         missing = [name for name in names if name not in pages and name not in pending]
-        for run in _consecutive([name for name in missing if name not in self._pending]):
+        for run in self._consecutive([name for name in missing if name not in self._pending]):
             if len(self._pending) >= PENDING_PAGES_MAX:
                 raise Overloaded("too many reads wait for an origin; slow down")
             self._begin(call.body, run, None)
@@ -76,28 +81,23 @@ class Blocks:
             if isinstance(result := await asyncio.shield(page), AmberioError):
                 raise result
             pages[name] = result
-        offset = names[0].number * self._page_bytes
-        return (
-            b""
-            if call.is_prefetch
-            else b"".join(map(pages.__getitem__, names))[call.start - offset : call.stop - offset]
-        )
+        return b"".join(map(pages.__getitem__, names))[wanted]
 
     async def small_body(self, body: Body) -> bytes | None:
         """The whole body, if it is one page and cached."""
         if not 0 < body.size_bytes <= self._page_bytes:
             return None
-        (name,) = names = self._names(body, 0, body.size_bytes)
-        return (await self._store.get(names)).get(name)
+        name = self._name(body, 0)
+        return (await self._store.read(name, body.size_bytes)).get(name)
 
     async def put(self, call: PutPages) -> None:
         """Cache bytes that another request has at hand."""
-        pages = {}
-        for name in self._names(call.body, call.start, call.start + len(call.content)):
-            start, stop = (at - call.start for at in self._bounds(call.body, name))
-            if start >= 0 and stop <= len(call.content):
-                pages[name] = call.content[start:stop]
-        await self._store.put_behind(pages)
+        start, stop = call.start + -call.start % self._page_bytes, call.start + len(call.content)
+        if stop < call.body.size_bytes:
+            stop -= stop % self._page_bytes
+        if start < stop:
+            pages = call.content[start - call.start : stop - call.start]
+            await self._store.put_behind({self._name(call.body, start): pages})
 
     def adopt(self, body: Body, span: range, pieces: Pieces) -> asyncio.Task[None]:
         """Take over a response with whole pages of one block, as if it were a fetch of ours."""
@@ -109,17 +109,18 @@ class Blocks:
         return self._calls.spawn(self._fill(body, pending, pieces))
 
     async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
-        received: dict[Name, bytes] = {}
+        names, received = list(pending), list[bytes]()
         failure: AmberioError = OriginUnavailable("the fetch from the origin was interrupted; try again")
         try:
             async with self._fetches.setdefault(body.origin_id, asyncio.Semaphore(FETCHES_MAX)):
                 try:
-                    async for name, page in self._resuming(body, list(pending), pieces):
-                        received[name] = page
+                    async for name, page in self._resuming(body, names.copy(), pieces):
+                        received.append(page)
                         pending[name].set_result(page)
                 except AmberioError as error:
                     failure = error
-                await self._store.put(received)
+                if received:
+                    await self._store.put({names[0]: b"".join(received)})
         finally:
             for name, waiting in pending.items():
                 if not waiting.done():
@@ -132,7 +133,7 @@ class Blocks:
     ) -> AsyncGenerator[tuple[Name, bytes], None]:
         """These consecutive pages. A response that breaks off is continued, as long as each brings a page."""
         while names:
-            start, stop = self._bounds(body, names[0])[0], self._bounds(body, names[-1])[1]
+            start, stop = names[0].start, self._end(body, names[-1])
             buffer, at = bytearray(), start
             try:
                 async with aclosing(adopted or self._fetch(body, start, stop)) as pieces:
@@ -149,15 +150,21 @@ class Blocks:
                     raise
             adopted = None
 
+    def _name(self, body: Body, start: int) -> Name:
+        return Name(body.origin_id, body.key.encode(), f"{body.etag} {body.size_bytes:x} {self._page_bytes:x}", start)
+
     def _names(self, body: Body, start: int, stop: int) -> list[Name]:
-        key, version = body.key.encode(), f"{body.etag} {body.size_bytes:x} {self._page_bytes:x}"
-        numbers = range(start // self._page_bytes, -(-stop // self._page_bytes))
-        return [Name(body.origin_id, key, version, number) for number in numbers]
+        first = self._name(body, start - start % self._page_bytes)
+        return [first.at(offset) for offset in range(first.start, stop, self._page_bytes)]
 
-    def _bounds(self, body: Body, name: Name) -> tuple[int, int]:
-        return name.number * self._page_bytes, min((name.number + 1) * self._page_bytes, body.size_bytes)
+    def _end(self, body: Body, page: Name) -> int:
+        return min(page.start + self._page_bytes, body.size_bytes)
 
+    def _pages_in(self, pieces: Mapping[Name, bytes]) -> Iterator[tuple[Name, bytes | memoryview]]:
+        for name, piece in pieces.items():
+            for at in range(0, len(piece), self._page_bytes):
+                yield name.at(name.start + at), memoryview(piece)[at : at + self._page_bytes]
 
-def _consecutive(names: Sequence[Name]) -> Iterator[list[Name]]:
-    for _, run in groupby(enumerate(names), lambda each: each[1].number - each[0]):
-        yield [name for _, name in run]
+    def _consecutive(self, names: Sequence[Name]) -> Iterator[list[Name]]:
+        for _, run in groupby(enumerate(names), lambda each: each[1].start // self._page_bytes - each[0]):
+            yield [name for _, name in run]

@@ -224,6 +224,12 @@ class SimDisk:
         self.synced()
         self._files[str(file)] = made
 
+    def write(self, file: Path, content: bytes) -> None:
+        self._require_space(len(content))
+        if not self.is_broken_off():
+            self.drop(str(file))
+            self.open(str(file)).write(content, 0)
+
     def keep_names(self, directory: Path) -> None:
         if self._is_failing:  # otherwise nothing to do: names are never lost here
             self._refuse()

@@ -158,6 +158,9 @@ class SimDisks:
     def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
         self._of(file).write_durably(file, chunks)
 
+    def write(self, file: Path, content: bytes) -> None:
+        self._of(file).write(file, content)
+
     def keep_names(self, directory: Path) -> None:
         self._of(directory).keep_names(directory)
 
