@@ -191,6 +191,8 @@ class AdvancedSettings(Section, frozen=True):
     """The unit in which objects at an origin are fetched and cached."""
     cache_block_pages: Annotated[int, Range(1, 64), Agreed()] = 64
     """The pages in a block: what one node caches of an object, and the most that one request fetches."""
+    cache_row_bytes_max: Positive = 128 * KIB
+    """A longer run of cached pages gets a file. In a row of SQLite it is written twice, and synced."""
     cache_read_ahead_blocks: _Concurrency = 8
     """Blocks that are fetched concurrently for one sequential reader."""
     cache_memory_bytes: Positive = 16 * MIB

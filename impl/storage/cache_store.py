@@ -24,8 +24,6 @@ from impl.storage.cache_file import CacheFile, Name, Usage, files_of
 UNRECORDED_HITS_MAX: Final = 4096
 """Hits are written with the next change, or once this many items have some."""
 PUTS_BEHIND_MAX: Final = 8
-ROW_PAGES_MAX: Final = 2
-"""A longer extent gets a file. In a row it would be written twice, and synced at the next checkpoint."""
 ITEM_MEMORY_BYTES: Final = 400
 SHRINK_BYTES: Final = 16 * 1024 * 1024
 """How much one change frees beyond its own size, if the limit has fallen or the disk is nearly full."""
@@ -224,7 +222,7 @@ class CacheStore:
         if self.trouble is not None:
             self._delete_file()
         self._connection = apsw.Connection(str(self._path), vfs=self._disk.vfs)
-        self._file = file = CacheFile(self._connection, self._extents, ROW_PAGES_MAX * self._advanced.cache_page_bytes)
+        self._file = file = CacheFile(self._connection, self._extents, self._advanced.cache_row_bytes_max)
         for origin, prefixes in self._pins.items():
             file.pin(origin, prefixes)
         return file

@@ -72,6 +72,7 @@ SMALL: Final[Mapping[str, tuple[int, ...]]] = {
     "eviction_failures_max": (8,),
     "cache_page_bytes": (4096,),
     "cache_block_pages": _PAGE,
+    "cache_row_bytes_max": (1, 4096),
     "cache_read_ahead_blocks": _CONCURRENCY,
     "cache_memory_bytes": (1, 5000),
     "cache_metadata_bytes_min": (128 * 1024,),
