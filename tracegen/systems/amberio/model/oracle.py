@@ -96,7 +96,7 @@ class Oracle:
         for at, (step, reply, unknown, _) in pending.items():
             others = {other: each for other, each in pending.items() if other != at}
             last = step.but(is_repeated=True) if unknown else step  # rules see that it may be a retry
-            if (after := self._after(state, last, reply)) is not None:
+            for after in self._after(state, last, reply):
                 yield from self._continued(after, step, others)
             if unknown and _is_applied_anew(state, step, reply):
                 lost = predict(state, step, f" of attempt {unknown}").state
@@ -109,11 +109,15 @@ class Oracle:
         if pending and list(_run_jobs(later := state.copy(), after)):
             yield from self._orders(later, pending)
 
-    def _after(self, state: State, step: Step, reply: Reply) -> State | None:
-        """The state after a step with this response; None if it is impossible."""
+    def _after(self, state: State, step: Step, reply: Reply) -> list[State]:
+        """The possible states after a step with this response."""
         errors, after, document, otherwise = predict(state, step)
+        if after and isinstance(document, Reply):  # an error after the effect, which may also come before it
+            if reply.error == document.error:
+                return [after, otherwise or state] if otherwise or reply.error in errors else [after]
+            errors, after = [*errors, document.error], None
         if reply.error and any(reply.error in (error, error[:3]) for error in errors):
-            return state
+            return [state]
         if reply.error or after is None:
             predicted = " or ".join(dict.fromkeys([*errors, *(["success"] if after else [])]))
             text = f"{reply.error or 'success'} is the result; predicted: {predicted}. {reply.message}"
@@ -122,12 +126,12 @@ class Oracle:
             if not (differs := difference(document, reply.document, learned)):
                 after = state.copy() if after is state and len(learned) > len(state.learned) else after
                 after.learned = learned
-                return after
+                return [after]
             text = f"response{differs}"
         if otherwise is not None:
             return self._after(otherwise, step, reply)
         self._mismatches.append(Mismatch(step, text))
-        return None
+        return []
 
 
 def check_late_retry(state: State, first: Observation, reply: Reply) -> None:
@@ -146,6 +150,8 @@ def _is_applied_anew(state: State, step: Step, reply: Reply) -> bool:
     reads_first = "CopySource" in step.parameters or step.name.endswith(("Tagging", "Acl", "Retention", "LegalHold"))
     if rule.is_idempotent and reply.error == EXCEEDED:
         return len(state.nodes) > 1  # there, the earlier attempt may take effect later
+    if state.forgets_registers and state.nodes[1:] and reply.error:
+        return not rule.is_read  # a fault may outlast the register that knows the first attempt
     fails_early = reply.error.startswith("403") or (bool(reply.error) and reads_first)
     return not rule.is_read and (not rule.is_idempotent or fails_early)
 

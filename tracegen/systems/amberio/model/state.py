@@ -124,6 +124,28 @@ class Attachment(NamedTuple):
     pins: frozenset[str] = frozenset()
 
 
+class Conflict(NamedTuple):
+    """Somebody else has put `theirs` at an exclusive origin, or deleted the object.
+
+    Since then, the key `is_written` in the cluster; or its evicted body `is_missed` by a request.
+    """
+
+    key: str
+    theirs: Version | None
+    is_written: bool = False
+    is_missed: bool = False
+
+
+@dataclass
+class ExclusiveOrigin(Mutable):
+    """`is_shipped` says for each key whether the origin must have its current version, or its deletion, by now."""
+
+    url: str
+    mode: str
+    is_shipped: dict[str, bool] = field(default_factory=dict)
+    conflict: Conflict | None = None
+
+
 @dataclass
 class Bucket(Mutable):
     """`objects` has the versions of each key, newest first. `settings` has documents by their subresource."""
@@ -144,6 +166,7 @@ class Bucket(Mutable):
     """When it was really created, if a backup has given it the date of another."""
     origin: Attachment | None = None
     """With one, its objects and uploads are in `State.cloud`."""
+    exclusive: ExclusiveOrigin | None = None
 
     @property
     def identity(self) -> Moment:
@@ -266,6 +289,11 @@ class State(Mutable):
     @property
     def archive_mode(self) -> str:
         return archive_mode(self.features)
+
+    @property
+    def forgets_registers(self) -> bool:
+        """If so, an object may at any time come back from its exclusive origin, with the time that it has there."""
+        return "forgotten_registers" in self.features
 
     def is_logged(self, bucket: str) -> bool:
         return "log_tier" in self.features and bucket in self.logged

@@ -28,10 +28,10 @@ class Chosen:
 
 
 class Moment(NamedTuple):
-    """A time in UTC. The run begins on day 0, and only the step PassDays changes the day."""
+    """A time in UTC. The run begins on day 0, and only the step PassDays changes the day. `second` may be a pattern."""
 
     day: int
-    second: int | Chosen = 0
+    second: Any = 0
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,12 +16,21 @@ from tracegen.faults.registry import NEMESES
 from tracegen.faults.schedule import PlannedFault
 from tracegen.systems.amberio.model.oracle import Mismatch, Observation, Oracle, check_late_retry, predict
 from tracegen.systems.amberio.model.request import RULES, is_read
+from tracegen.systems.amberio.model.rules import exclusive
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import Reply, Step
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sequences.actions.claims import check_verification
 from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.actions.table import ACTIONS, CLAIMS, EXTERNAL, ONLINE, SCRIPTS, awaits_action
+from tracegen.systems.amberio.sequences.actions.table import (
+    ACTIONS,
+    CLAIMS,
+    EXTERNAL,
+    LAZY,
+    ONLINE,
+    SCRIPTS,
+    awaits_action,
+)
 from tracegen.systems.amberio.sequences.deployment import Deployment
 from tracegen.systems.amberio.sequences.requests import NotLearned, Requests
 
@@ -89,6 +98,8 @@ class Driver:
         if is_drawn_write and "retries" in self.state.features:
             await self._retry_last_write(observed[0])
         self.deployment.targets.is_paused = False
+        if concurrent[0].api in ("origin", "conflict") or concurrent[0].name == "KeepOurs":
+            return  # ordinary reads are not predicted until the conflict is resolved
         if not all(RULES[each.step.operation].is_read for each in observed):
             await self._await_jobs(concurrent[0])
         if len(self._oracle.states) > 1:
@@ -113,7 +124,8 @@ class Driver:
     async def _retry_last_write(self, newer: Observation) -> None:
         """A retry may arrive after the next write, and must change nothing. An object that has expired forgets it."""
         last, self._last_write = self._last_write, newer
-        if last and not last.reply.error and not {"lifecycle", "collection"} <= self.state.features:
+        may_forget = {"lifecycle", "collection"} <= self.state.features or self.state.forgets_registers
+        if last and not last.reply.error and not may_forget:
             again = await self.requests.execute(last.step, self.state, invocation=last.invocation)
             check_late_retry(self.state, last, again.reply)
 
@@ -150,7 +162,7 @@ class Driver:
             return  # the manual does not allow it now
         if step.name in SCRIPTS:
             for each in list(SCRIPTS[step.name](self.state, step)):
-                await self._request([each])
+                await (self._act(each) if each.api == "operator" else self._request([each]))
             self.requests.observed.append(Observation(step, Reply()))
             await self._check_all()
             return
@@ -158,11 +170,13 @@ class Driver:
         self._background[ACTION] = asyncio.ensure_future(action)
         if not is_online:
             await self._background[ACTION]
-        if step.name in EXTERNAL and self.state.nodes[1:]:
+        if step.name in LAZY or (step.name in EXTERNAL and self.state.nodes[1:]):
             del self._background[ACTION]
         self.requests.observed.append(done := Observation(step, Reply()))
         self._oracle.observe([done])
         await self._await_jobs(step)
+        for each in exclusive.read_back(self.state) if step.name in LAZY else ():
+            await self._observe([each])
 
     async def _inject(self, step: Step) -> None:
         nemesis, spec = NEMESES[step.name], FaultSpec(step.name, **step.parameters)

@@ -163,6 +163,19 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "erasure": Feature(
         0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
     ),
+    # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
+    "exclusive_origins": Feature(
+        0.8, {"archive": {"request_lifetime_s": ARCHIVE_REQUEST_S}}, excludes=("archive", "backups", "disk_backups")
+    ),
+    "foreign_writers": Feature(0.6, needs=("exclusive_origins",)),
+    "evicted_bodies": Feature(0.6, {"cache": {"size_bytes": 1}}, is_configured=True, needs=("exclusive_origins",)),
+    "forgotten_registers": Feature(
+        0.8,
+        {"advanced": {"cache_metadata_bytes_min": 1}},
+        is_configured=True,
+        needs=("evicted_bodies",),
+        excludes=("days",),
+    ),
 }
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 from checker.operations import Operation, Outcome
 from tracegen.core.history import Recorder
 from tracegen.systems.amberio.model.oracle import Mismatch, Observation
-from tracegen.systems.amberio.model.patterns import Learned
+from tracegen.systems.amberio.model.patterns import Learned, Satisfying
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.state import State
 from tracegen.systems.amberio.model.steps import ANONYMOUS, Caller, Chosen, Content, Moment, Step
@@ -100,6 +100,8 @@ class Requests:
                 return bytes(value)
             case Moment(day, second):
                 return self._deployment.time_of(day, self._resolved(second, learned))
+            case Satisfying():
+                raise NotLearned
             case Chosen() if value not in learned:
                 raise NotLearned
             case Chosen():

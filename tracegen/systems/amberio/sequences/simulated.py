@@ -49,7 +49,9 @@ class SimDeployment(Deployment):
         self.setup = setup
         self._run_paths = run_paths
         # before the cluster, as the last one that is made times the loop's work
-        self._cloud = _cloud(setup.seed, sim, run_paths) if "origins" in setup.features else None
+        self._cloud = (
+            _cloud(setup.seed, sim, run_paths) if {"origins", "exclusive_origins"} & {*setup.features} else None
+        )
         settings = self._settings(setup.sections)
         cluster = SimCluster(
             setup.shape, run_paths, sim.loop, str(setup.seed), archive=setup.archive, settings=settings

@@ -36,7 +36,7 @@ from tracegen.systems.amberio.system import Amberio
 
 NAME: Final = "amberio_model"
 DRAWN: Final = "drawn"
-_SIMULATED: Final = ("web_identity", "directory_archive", "log_follower", "origins", "small_cache")
+_SIMULATED: Final = ("web_identity", "directory_archive", "log_follower", "origins", "exclusive_origins")
 """There is no real OpenID Connect issuer. A real directory has the nodes' time, and not one of its own.
 Only the simulator tells clients where the log ends, and has an origin that the model predicts."""
 _LACKING: Final = {"process": _SIMULATED, "docker": (*_SIMULATED, "tables", "sharing", "select")}
@@ -99,7 +99,7 @@ class SequenceSystem(Amberio):
         drawn = self.setup(scenario.seed)
         if lacking := [each for each in drawn.features if each in _LACKING[backend]]:
             notify(f"without {', '.join(lacking)}, which this backend lacks")
-        self._setup = replace(drawn, features=tuple(each for each in drawn.features if each not in lacking))
+        self._setup = replace(drawn, features=tuple(each for each in drawn.features if each not in lacking)).permitted()
         self._shape, self._archive, self.nodes = self._setup.shape, self._setup.archive, self._setup.shape.node_ids
         super().configure(scenario, backend, run_paths, notify)
 

@@ -48,6 +48,7 @@ def create_bucket(request: Request) -> Document:
 def delete_bucket(request: Request) -> None:
     bucket = authorized_bucket(request, "s3:DeleteBucket")
     request.check(not bucket.objects, "409 BucketNotEmpty")
+    request.check(not bucket.exclusive, "409 InvalidBucketState")
     del request.state.buckets[bucket.name]
 
 

@@ -1,4 +1,4 @@
-"""Which targets must get a change of an object (docs/operate/notifications.md, replication.md)."""
+"""Which targets and origins must get a change of an object (docs/operate/notifications.md, replication.md)."""
 
 from collections.abc import Iterator
 from dataclasses import replace
@@ -19,6 +19,11 @@ AMENDMENTS: Final = ("ObjectTagging", "ObjectRetention", "ObjectLegalHold")
 
 def report(request: Request, bucket: Bucket, key: str, event: str, version: Version) -> Version:
     """Add the deliveries of a change to the outbox. Returns its version with the status of replication."""
+    if origin := bucket.exclusive:
+        is_acknowledged = not event.startswith("Lifecycle") and "attempt" not in request.attempt
+        may_stay = (bucket.find(key) or version).is_imported and not event.startswith("ObjectCreated")
+        was_shipped = origin.is_shipped.get(key, False)  # not every change of an imported object is shipped
+        origin.is_shipped[key] = origin.mode == "write_through" and is_acknowledged and (was_shipped or not may_stay)
     for subscription in subscriptions(bucket):
         rules = subscription.get("Filter", {}).get("Key", {}).get("FilterRules", ())
         fits = all((key.startswith if each["Name"] == "prefix" else key.endswith)(each["Value"]) for each in rules)

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator
 
 from tracegen.systems.amberio.model.access import authorized_bucket, owner_document
-from tracegen.systems.amberio.model.patterns import Unordered
+from tracegen.systems.amberio.model.patterns import OneOf, Unordered
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.state import Bucket, State, Upload, Version
 from tracegen.systems.amberio.model.steps import Document, Step
@@ -14,11 +14,14 @@ def list_objects(request: Request) -> Document:
     bucket, is_v2 = authorized_bucket(request, "s3:ListBucket"), request.step.name.endswith("V2")
     keys, common = _rolled_up(request, filter(bucket.current, bucket.objects))
     owner = owner_document(bucket.owner) if request["FetchOwner"] or not is_v2 else None
+    entries = [{**_entry(key, bucket.objects[key][0]), "Owner": owner} for key in keys]
+    for entry in entries if bucket.exclusive and request.state.forgets_registers else ():
+        entry |= {name: OneOf((entry[name], None)) for name in ("ChecksumAlgorithm", "ChecksumType")}
     return {
         "Name": bucket.name,
         "MaxKeys": request["MaxKeys"] or 1000,
         "KeyCount": len(keys) + len(common["CommonPrefixes"]) if is_v2 else None,
-        "Contents": [{**_entry(key, bucket.objects[key][0]), "Owner": owner} for key in keys],
+        "Contents": entries,
         **common,
     }
 

@@ -30,7 +30,7 @@ def put_blob(request: Request) -> Document:
     etag = f'"{md5}"' if version.encryption else Chosen(0, f"ETag of {md5} as {layout}")  # equal for equal bodies
     version = versions.write(plain, bucket, key, replace(version, body=body, etag=etag, checksum=None))
     may_be_resealed = "key_rotation" in request.state.features and any(each.encryption for each in bucket.objects[key])
-    if not may_be_resealed:  # a rotation, even one in progress, makes a new generation
+    if not may_be_resealed and not bucket.exclusive:  # a rotation or transfer in progress makes a new generation
         bucket.generations[key] = request.chosen("Generation")
     response = {**_written(bucket, key), "slot_id": ANY, "etag": etag, "size_bytes": len(body)}
     blob_id = ANY if request.step.is_concurrent else _blob_id(version)  # there is none if it is deleted by then

@@ -52,9 +52,13 @@ def detach(request: Request) -> Document:
 
 
 @rule("admin:ListOrigins")
-def list_origins(request: Request) -> list[Document]:
+def list_origins(request: Request) -> list[object]:
     authorize_admin(request)
-    return [_shown(name, each.origin) for name, each in sorted(request.state.buckets.items()) if each.origin]
+    return [
+        _shown(name, each.origin) if each.origin else Including({"bucket": name})
+        for name, each in sorted(request.state.buckets.items())
+        if each.origin or each.exclusive
+    ]
 
 
 @rule("admin:GetCacheStatus")
@@ -110,7 +114,7 @@ def cycle_origin(request: Request) -> None:
     """A bucket is attached to an exclusive origin, moved, and detached. Nothing changes but its generations."""
     state, name = request.state, request["bucket"]
     bucket = request.require(state.buckets.get(name), "there is no such bucket")
-    request.require(not bucket.origin and not state.is_logged(name), "it cannot be attached")
+    request.require(not (bucket.origin or bucket.exclusive or state.is_logged(name)), "it cannot be attached")
     request.require(not state.is_rebuilt, "the archive may have objects of it")
     request.require(all(len(key.encode()) < 900 and ".." not in key for key in bucket.objects), "a key does not fit")
     bucket.generations.clear()
@@ -153,6 +157,7 @@ def _shown(name: str, origin: Attachment) -> Document:
         "credentials": stored if origin.key else OneOf((None, "environment")),
         "pins": sorted(origin.pins),
         "attached_ms": ANY,
+        "has_md5_etags": ANY,
         **{
             each: OneOf((None, value)) if value == _DEFAULTS[each] else value for each, value in origin.settings.items()
         },

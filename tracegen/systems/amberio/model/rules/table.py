@@ -8,6 +8,7 @@ from tracegen.systems.amberio.model.rules import (
     buckets,
     catalog,
     deliveries,
+    exclusive,
     forgeries,
     grpc,
     iceberg,
@@ -32,6 +33,7 @@ from tracegen.systems.amberio.model.rules import (
 from tracegen.systems.amberio.model.rules.iam import accounts, entities, sessions
 
 MODULES: Final = (
+    exclusive,  # first, so that a late shipment has no time to arrive
     accounts,
     entities,
     sessions,

@@ -11,7 +11,7 @@ from awscrt import checksums
 
 from tracegen.systems.amberio.model import access
 from tracegen.systems.amberio.model.access import is_allowed
-from tracegen.systems.amberio.model.patterns import OneOf
+from tracegen.systems.amberio.model.patterns import ANY, OneOf
 from tracegen.systems.amberio.model.principals import DENIED, principal_of
 from tracegen.systems.amberio.model.request import INVALID, Request
 from tracegen.systems.amberio.model.rules import events
@@ -101,9 +101,16 @@ def write(request: Request, bucket: Bucket, key: str, version: Version) -> Versi
         until = Moment(request.state.day + default["Days"], request.chosen("RetainUntil"))
         version = replace(version, retention=Retention(default["Mode"], until))
     version = replace(version, id=_new_id(request, bucket))
+    if request.state.forgets_registers:
+        version = replace(version, modified=time_of(request))
     event = f"ObjectCreated:{events.CREATIONS.get(request.step.name, 'Put')}"
     bucket.add(key, version := events.report(request, bucket, key, event, version))
     return version
+
+
+def time_of(request: Request, name: str = "Time") -> Moment:
+    """The Last-Modified of an object that is written now."""
+    return Moment(request.state.day, ANY) if request.state.forgets_registers else request.now(name)
 
 
 def amend(request: Request, bucket: Bucket, event: str, version: Version) -> None:

@@ -47,7 +47,7 @@ async def check_codes(operator: Operator) -> None:
         shards = None if code in ("none", f"replication {operator.state.factor}") else Including({"code": code})
         copies = OneOf((None, Including({"shards": shards})))  # a logged bucket has none
         for key, versions in operator.state.buckets[name].objects.items() if name in operator.state.buckets else ():
-            if any(len(each.body) > INLINE_BYTES_MAX and not each.parts for each in versions):
+            if any(len(each.body) > INLINE_BYTES_MAX and not (each.parts or each.is_imported) for each in versions):
                 await operator.poll("admin:GetObjectDurability", {"copies": copies}, path=f"{name}/{key}")
 
 

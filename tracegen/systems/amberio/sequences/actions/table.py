@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
+from tracegen.systems.amberio.model.rules.exclusive import steps_of_conflict
 from tracegen.systems.amberio.model.rules.operator import steps_of_late_attempt, steps_of_recreation
 from tracegen.systems.amberio.model.rules.origins import SHORT_TTL_S
 from tracegen.systems.amberio.model.steps import Step
@@ -23,6 +24,10 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "AwaitArchive": recovery.await_archive,
     "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
     "CycleOrigin": origins.cycle_origin,
+    "AttachExclusive": origins.attach,
+    "ChangeExclusive": origins.change,
+    "FlushExclusive": origins.flush,
+    "DetachExclusive": origins.detach,
     "PutDuringOutage": recovery.put_during_outage,
     "Rebuild": recovery.rebuild,
     "SetLoggedBuckets": recovery.set_logged_buckets,
@@ -60,7 +65,14 @@ ONLINE: Final[tuple[str, ...]] = (
 EXTERNAL: Final = ("SwitchTargets",)
 """The actions that change nothing in a cluster, which is therefore not read back after them."""
 
-SCRIPTS: Final = {"RecreateBucket": steps_of_recreation, "CheckLateAttempt": steps_of_late_attempt}
+LAZY: Final = ("AttachExclusive", "ChangeExclusive", "FlushExclusive")
+"""After these, only origins are read back: the next steps are to meet transfers, and objects that are not cached."""
+
+SCRIPTS: Final = {
+    "WriteAtOrigin": steps_of_conflict,
+    "RecreateBucket": steps_of_recreation,
+    "CheckLateAttempt": steps_of_late_attempt,
+}
 """The actions that consist of ordinary steps."""
 
 CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = (

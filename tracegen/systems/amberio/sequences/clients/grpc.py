@@ -25,7 +25,7 @@ _STATUSES: Final = {
     **{"FAILED_PRECONDITION BucketNotEmpty": 409, "FAILED_PRECONDITION MethodNotAllowed": 405},
     **{"PERMISSION_DENIED ExpiredToken": 400, "PERMISSION_DENIED InvalidToken": 400},
     **{"RESOURCE_EXHAUSTED QuotaExceeded": 403, "RESOURCE_EXHAUSTED EntityTooLarge": 400},
-    **{"RESOURCE_EXHAUSTED": 503, "UNAVAILABLE": 503},
+    **{"RESOURCE_EXHAUSTED": 503, "UNAVAILABLE": 503, "ABORTED InvalidBucketState": 409},
 }
 """The status of HTTP for one of gRPC, with or without the code."""
 

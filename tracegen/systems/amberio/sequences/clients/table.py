@@ -22,6 +22,8 @@ CLIENTS: Final[Mapping[str, Client]] = {
     "s3": s3.call,
     "shared": s3.call,
     "cloud": tiers.call_origin,
+    "origin": tiers.call_exclusive_origin,
+    "conflict": lambda sender, name, given: s3.call(sender, name, {k: v for k, v in given.items() if k != "position"}),
     "late": s3.call_late,
     "past": tiers.call_past,
     "archive": tiers.call_archive,

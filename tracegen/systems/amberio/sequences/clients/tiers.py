@@ -1,18 +1,32 @@
 """The clients of the archive's routes, of S3 at a sequence number of the log, and of an origin."""
 
+import asyncio
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import quote
 
 from tracegen.core.cluster import Response
+from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.clients import s3
 from tracegen.systems.amberio.sequences.clients.admin import json_reply
 from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
 
 ARCHIVE: Final = "/_/api/v1/archive"
-_ROUTES: Final = {"Ship": "blobs", "Retry": "retry", "Drop": "drop", "Restore": "restore"}
+_ROUTES: Final = {
+    "Ship": "blobs",
+    "Retry": "retry",
+    "Drop": "drop",
+    "Restore": "restore",
+    "KeepOurs": "keep-ours",
+    "TakeTheirs": "take-theirs",
+}
+EVICTING_S: Final = 1.0
+"""By then, an eviction has ended that the origin confirmed just before somebody wrote there."""
+_LABEL: Final = ("cluster", "generation", "ship", "etag", "write")
+_DIGESTS: Final = ("md5", "sha256")
+"""The metadata `amberio-*` by which the cluster knows its own objects. Large ones have no digests."""
 
 
 async def call_archive(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
@@ -42,6 +56,23 @@ async def call_origin(sender: Sender, name: str, parameters: dict[str, Any]) -> 
     bucket, _, prefix = parameters["Bucket"].removeprefix("s3://").partition("/")
     named = {"Bucket": bucket, "Key": prefix + parameters["Key"]}
     return await s3.call(_OriginSender(**vars(sender) | {"key": None}), name, parameters | named)
+
+
+async def call_exclusive_origin(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
+    """See `Client`. A PUT copies the label of the key `label_of`. Responses lack the cluster's own metadata."""
+    parameters["Bucket"] = parameters.pop("url")
+    copied = {f"amberio-{each}" for each in _LABEL + (_DIGESTS if parameters.pop("with_digests", False) else ())}
+    if key := parameters.pop("label_of", None):
+        found = (await call_origin(sender, "HeadObject", {"Bucket": parameters["Bucket"], "Key": key})).document or {}
+        label = {field: value for field, value in found.get("Metadata", {}).items() if field in copied}
+        parameters["Metadata"] = parameters.get("Metadata", {}) | label
+    reply = await call_origin(sender, name, parameters)
+    await asyncio.sleep(0 if is_read(name) else EVICTING_S)
+    if reply.document and (metadata := reply.document.get("Metadata")):
+        reply.document["Metadata"] = {
+            field: each for field, each in metadata.items() if not field.startswith("amberio-")
+        }
+    return reply
 
 
 class _OriginSender(Sender):

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
 from tracegen.systems.amberio.model.rules.select import FORMATS, PLAIN_LINES, Records
+from tracegen.systems.amberio.model.rules.shared import is_offered
 from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX, Bucket, State, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Content, Document, Moment, Step
 
@@ -108,7 +109,8 @@ class Draw:
             return str(self._recent["Key"])
         if bucket.objects and self.maybe(share):
             return self.pick(*bucket.objects)
-        return self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)
+        key = self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)
+        return key if is_offered(key) or "exclusive_origins" not in self.state.features else KEYS[0]
 
     def version(self) -> tuple[dict[str, Any], Version]:
         """The parameters that name an object or a version, and that version. One that does not exist is empty."""

@@ -1,0 +1,241 @@
+"""Buckets with an exclusive origin of their own (docs/operate/archive.md).
+
+Clients must not notice such an origin, so their requests have the ordinary rules. This module adds what the origin
+holds, and what follows when somebody else writes there.
+
+`origin:X` is S3's operation X from somebody else, at the origin of Bucket. `conflict:X` is a request to the cluster for
+a key that they have written. Both are steps of `operator:WriteAtOrigin`, which resolves its conflict before it ends.
+"""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from tracegen.systems.amberio.model import access
+from tracegen.systems.amberio.model.patterns import ANY, Including, Satisfying, Unordered
+from tracegen.systems.amberio.model.request import NOT_FOUND, Request, read, rule
+from tracegen.systems.amberio.model.rules import versions
+from tracegen.systems.amberio.model.rules.limits import administered_bucket
+from tracegen.systems.amberio.model.rules.recovery import archived_metadata
+from tracegen.systems.amberio.model.state import NULL, Bucket, Conflict, ExclusiveOrigin, State, Version
+from tracegen.systems.amberio.model.steps import ROOT, Reply, Step
+
+CONFLICT: Final = "409 OriginConflict"
+MISSING: Final = "404 NoSuchKey"
+
+
+@rule("operator:AttachExclusive")
+def attach(request: Request) -> None:
+    """The origin has the `existing` objects. The transfer goes on during the next steps, as does that of a move."""
+    bucket = administered_bucket(request)
+    request.check(not bucket.exclusive, "it is attached")
+    bucket.exclusive = ExclusiveOrigin(request["url"], request["mode"])
+    bucket.generations.clear()
+    for put in request["existing"] or ():
+        request.check(put["Key"] not in bucket.objects, "that would be a conflict")
+        request.check({"lifecycle", "quota"}.isdisjoint(bucket.settings), "it would count once it is looked up")
+        bucket.add(put["Key"], _foreign(request.inner("origin:PutObject", **put)))
+        bucket.exclusive.is_shipped[put["Key"]] = True
+
+
+@rule("operator:ChangeExclusive")
+def change(request: Request) -> None:
+    _, origin = _attached(request)
+    origin.mode = request["mode"] or origin.mode
+    if request["url"]:
+        origin.url, origin.is_shipped = request["url"], dict.fromkeys(origin.is_shipped, False)
+
+
+@rule("operator:FlushExclusive")
+def flush(request: Request) -> None:
+    bucket, origin = _attached(request)
+    origin.is_shipped = dict.fromkeys([*origin.is_shipped, *bucket.objects], True)
+
+
+@rule("operator:DetachExclusive")
+def detach(request: Request) -> None:
+    bucket, _ = _attached(request)
+    bucket.exclusive = None
+    if request["objects"] == "leave":
+        request.check({"object-lock", "quota"}.isdisjoint(bucket.settings), "the model does not say what is left")
+        bucket.objects = {key: own for key, own in bucket.objects.items() if not _is_plain(own)}
+
+
+@rule("origin:GetObject", "origin:GetObjectTagging")
+def read_at_origin(request: Request) -> object:
+    """It has the current version as an ordinary object; in a conflict, still the other writer's."""
+    (bucket, origin), key = _attached(request), request["Key"]
+    conflict = origin.conflict if origin.conflict and origin.conflict.key == key else None
+    if not conflict and not origin.is_shipped.get(key):
+        request.may_fail(MISSING)
+        return ANY
+    version = request.require(conflict.theirs if conflict else bucket.current(key), MISSING)
+    if request.step.name == "GetObjectTagging":
+        return {"TagSet": Unordered(access.tag_set(version.tags))}
+    ciphertext = Satisfying("ciphertext", lambda found: len(found) > len(version.body) and found != version.body)
+    metadata = {name: ANY if value.startswith("=?") else value for name, value in archived_metadata(version).items()}
+    headers = {name: version.headers.get(name) for name in versions.STORED_HEADERS if "Website" not in name}
+    body = ciphertext if version.encryption else version.body
+    return Including(headers | {"Body": body, "Metadata": metadata, "TagCount": len(version.tags) or None})
+
+
+# -- other writers
+
+
+@rule("operator:WriteAtOrigin")
+def write_at_origin(request: Request) -> None:
+    """Its effects are those of `steps_of_conflict`."""
+    bucket, _ = _attached(request)
+    rules = {"quota", "lifecycle", "notification", "replication", "object-lock"}
+    request.check(rules.isdisjoint(bucket.settings), "it has rules")
+    if not bucket.current(request["Key"]):
+        request.check(request["theirs"], "there is nothing to delete")
+        request.check({"collection", "days"}.isdisjoint(request.state.features), "a tombstone may go at any time")
+
+
+def steps_of_conflict(state: State, step: Step) -> Iterator[Step]:
+    """Somebody puts `theirs`, or deletes the object. Clients go on with `ours`, until an operator chooses a side."""
+    given = step.parameters
+    in_bucket = partial(Step, step.number, ROOT, Bucket=given["Bucket"])
+    of_key, origin = partial(in_bucket, Key=given["Key"]), state.buckets[given["Bucket"]].exclusive
+    assert origin is not None
+    flushing = Step(step.number, ROOT, "operator:FlushExclusive", bucket=given["Bucket"])
+    yield flushing.but(finalizes=True, then=given.get("then"))
+    yield of_key(
+        "origin:PutObject" if "theirs" in given else "origin:DeleteObject", url=origin.url, **given.get("theirs", {})
+    )
+    yield in_bucket("conflict:ListObjectsV2", EncodingType="url")
+    for position, (name, parameters) in enumerate(given.get("ours", ())):
+        yield of_key(f"conflict:{name}", position=position, **parameters)
+    yield flushing
+    yield of_key("origin:GetObject", url=origin.url)
+    if given.get("keeps_ours"):
+        yield of_key("archive:KeepOurs")
+    yield of_key("archive:TakeTheirs")
+    yield flushing
+
+
+@rule("origin:PutObject", "origin:DeleteObject")
+def write_theirs(request: Request) -> object:
+    _attached(request)[1].conflict = Conflict(request["Key"], _foreign(request) if request["Body"] else None)
+    return ANY
+
+
+@rule("conflict:ListObjectsV2")
+def list_either(request: Request) -> Any:
+    """Shows whether the key has a register. If not, there is no conflict: the cluster serves what the origin has."""
+    bucket, origin = _attached(request)
+    if origin.conflict:
+        own = bucket.objects.get(origin.conflict.key)
+        if not own or (_is_plain(own) and (own[0].is_imported or request.state.forgets_registers)):
+            request.otherwise = request.state.copy()
+            _adopt(request, request.otherwise.buckets[bucket.name])
+    return _by_s3(request)
+
+
+@rule("conflict:GetObject", "conflict:HeadObject")
+def read_ours(request: Request) -> Any:
+    if request.step.name == "GetObject":
+        _may_miss_body(request)
+    return _by_s3(request)
+
+
+@rule("conflict:PutObject", "conflict:DeleteObject", "conflict:PutObjectTagging", is_idempotent=True)
+def write_ours(request: Request) -> Any:
+    """With `write_through`, it fails although it has taken effect."""
+    bucket, origin = _attached(request)
+    before = bucket.objects.get(request["Key"])
+    if request.step.name == "PutObjectTagging" or bucket.versioning == "Enabled":
+        _may_miss_body(request)
+    response = _by_s3(request)
+    if not origin.conflict:
+        return response
+    if before is bucket.objects.get(request["Key"]):
+        request.may_fail(CONFLICT)  # a delete that finds a tombstone ships it again
+        return response
+    origin.conflict = origin.conflict._replace(is_written=True) if origin.conflict.theirs else None
+    return Reply(error=CONFLICT) if origin.conflict and origin.mode == "write_through" else response
+
+
+@rule("archive:KeepOurs", "archive:TakeTheirs")
+def resolve(request: Request) -> object:
+    bucket, origin = _attached(request)
+    request.require(origin.conflict, NOT_FOUND)
+    if request.step.name == "TakeTheirs":
+        _adopt(request, bucket)
+    elif _may_be_evicted(bucket):
+        request.may_fail("409 GenerationConflict")
+    origin.conflict = None
+    return ANY
+
+
+def _adopt(request: Request, bucket: Bucket) -> None:
+    """The other writer's object, or its absence, becomes the current version. A version with an id is kept."""
+    assert bucket.exclusive and bucket.exclusive.conflict
+    (key, theirs, *_), bucket.exclusive.conflict = bucket.exclusive.conflict, None
+    if (ours := bucket.find(key)) and ours.id != NULL:
+        version = theirs or Version(is_marker=True, modified=request.now("Time of the marker"))
+        bucket.add(key, replace(version, id=request.chosen("Their VersionId")))
+    elif theirs:
+        bucket.add(key, theirs)
+    elif _is_plain(bucket.objects[key]):
+        bucket.remove(key, NULL)
+    else:
+        bucket.add(key, Version(is_marker=True, modified=request.now("Time of the marker")))
+
+
+def _may_miss_body(request: Request) -> None:
+    """A request that needs an evicted body fails. Then the cluster knows of the conflict."""
+    bucket, origin = _attached(request)
+    if not origin.conflict or not _may_be_evicted(bucket):
+        return
+    if origin.conflict.is_missed:
+        request.may_fail(CONFLICT if origin.conflict.theirs else MISSING)
+    else:
+        request.otherwise = request.state.copy()
+        missed = replace(origin.copy(), conflict=origin.conflict._replace(is_missed=True))
+        request.otherwise.buckets[bucket.name].exclusive = missed
+
+
+def _may_be_evicted(bucket: Bucket) -> bool:
+    conflict = bucket.exclusive and bucket.exclusive.conflict
+    return bool(conflict and not conflict.is_written and (ours := bucket.current(conflict.key)) and ours.id == NULL)
+
+
+def _is_plain(own: tuple[Version, ...]) -> bool:
+    """Can the origin hold all of these versions?"""
+    return [(each.id, each.is_marker) for each in own] == [(NULL, False)]
+
+
+def _foreign(put: Request) -> Version:
+    """The object of a PutObject at the origin, as the cluster serves it."""
+    version = Version(
+        body=bytes(put["Body"]),
+        modified=versions.time_of(put, f"Time of {put['Key']}"),
+        headers={"ContentType": "binary/octet-stream", **put.given(*versions.STORED_HEADERS)},
+        tags=access.requested_tags(put),
+        is_imported=True,
+    )
+    return replace(version, etag=versions.etag_of(put, version, version.body))
+
+
+def _attached(request: Request) -> tuple[Bucket, ExclusiveOrigin]:
+    bucket = request.require(request.state.buckets.get(request["Bucket"] or request["bucket"]), NOT_FOUND)
+    return bucket, request.require(bucket.exclusive, "it has no exclusive origin")
+
+
+def _by_s3(request: Request) -> Any:
+    inner = request.inner(f"s3:{request.step.name}", **request.step.arguments)
+    inner.attempt += f" of request {request['position']}"
+    return inner.apply()
+
+
+def read_back(state: State) -> Iterator[Step]:
+    """All that the origins must have, or must no longer have."""
+    for bucket in state.buckets.values():
+        if origin := bucket.exclusive:
+            for key in filter(origin.is_shipped.get, origin.is_shipped):
+                yield read("origin:GetObject", Bucket=bucket.name, Key=key, url=origin.url)
+                if (version := bucket.current(key)) and version.tags:
+                    yield read("origin:GetObjectTagging", Bucket=bucket.name, Key=key, url=origin.url)

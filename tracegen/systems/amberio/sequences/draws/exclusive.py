@@ -1,0 +1,90 @@
+"""Exclusive origins, and other writers there. The requests of clients are those of any bucket."""
+
+from dataclasses import replace
+from typing import Any, Final
+
+from tracegen.systems.amberio.model.state import Bucket
+from tracegen.systems.amberio.model.steps import ROOT, Content, Document, Step
+from tracegen.systems.amberio.sequences.draws import objects
+from tracegen.systems.amberio.sequences.draws.draw import BUCKETS, DRAWS, Draw, Prerequisite, draws, without_none
+
+MODES: Final = ("write_through", "write_back")
+_IN_CONFLICTS: Final = (*3 * ("GetObject", "PutObject"), *2 * ("DeleteObject",), "HeadObject", "PutObjectTagging")
+_UNIQUE_BYTES_MIN: Final = 5
+"""The cluster cannot notice another writer who stores the same bytes."""
+
+
+@draws("operator:AttachExclusive", weight=6, feature="exclusive_origins")
+def attach(draw: Draw) -> Document:
+    names = [name for name in BUCKETS if name in draw.state.buckets]
+    if not names:
+        raise Prerequisite("s3:CreateBucket")
+    bucket = draw.state.buckets[draw.pick(*names)]
+    keys = {draw.key(bucket, 0) for _ in range(draw.pick(0, 3, 6))} - bucket.objects.keys()
+    existing = [{"Key": key, "Body": draw.content(), **_properties(draw, bucket)} for key in sorted(keys)]
+    return {"bucket": bucket.name, "url": _new_url(draw), "mode": draw.pick(*MODES), "existing": existing}
+
+
+@draws("operator:ChangeExclusive", weight=2, feature="exclusive_origins")
+def change(draw: Draw) -> Document:
+    return {"bucket": _bucket(draw).name, "url": draw.sometimes(_new_url(draw), share=0.7), "mode": draw.pick(*MODES)}
+
+
+@draws("operator:FlushExclusive", weight=5, feature="exclusive_origins")
+def flush(draw: Draw) -> Document:
+    return {"bucket": _bucket(draw).name, "finalizes": draw.maybe(0.8), "then": _steering(draw)}
+
+
+@draws("operator:DetachExclusive", weight=1.5, feature="exclusive_origins")
+def detach(draw: Draw) -> Document:
+    return {"bucket": _bucket(draw).name, "objects": draw.pick("fetch", "leave")}
+
+
+@draws("operator:WriteAtOrigin", weight=8, feature="foreign_writers")
+def write_at_origin(draw: Draw) -> Document:
+    named: dict[str, Any] = {"Bucket": (bucket := _bucket(draw)).name, "Key": draw.key(bucket)}
+    of_key = Draw(draw.rng, replace(draw.state, buckets={bucket.name: bucket}), Step(0, ROOT, "s3:GetObject", **named))
+    return named | {
+        "then": _steering(draw),
+        "theirs": _theirs(draw, bucket, named["Key"]) if draw.maybe(0.7) else None,
+        "ours": [_request(of_key, name) for name in draw.rng.choices(_IN_CONFLICTS, k=draw.pick(0, 1, 2, 3))],
+        "keeps_ours": draw.maybe(),
+    }
+
+
+def _theirs(draw: Draw, bucket: Bucket, key: str) -> Document:
+    """With `label_of`, it has the cluster's own metadata of that key, as after a copy or an edit by some tools."""
+    like = draw.pick(key, draw.key(bucket))
+    size_bytes = max(len(version.body) if (version := bucket.current(like)) else 0, _UNIQUE_BYTES_MIN)
+    label_of = draw.sometimes(like, share=0.5)
+    body = Content(draw.rng.getrandbits(32), size_bytes + (label_of == key))  # an edit is noticed by its size
+    return without_none(
+        Body=body, label_of=label_of, with_digests=label_of and draw.maybe(), **_properties(draw, bucket)
+    )
+
+
+def _request(draw: Draw, name: str) -> tuple[str, Document]:
+    drawn = without_none(**DRAWS[f"s3:{name}"].parameters(draw))
+    left_out = ("Bucket", "Key", "VersionId", "IfModifiedSince", "IfUnmodifiedSince")
+    return name, {field: value for field, value in drawn.items() if field not in left_out}
+
+
+def _properties(draw: Draw, bucket: Bucket) -> dict[str, Any]:
+    """Those that are imported."""
+    drawn = objects.properties(draw, bucket)
+    metadata = drawn.get("Metadata") and draw.pick(*objects.METADATA[:2])
+    return without_none(**{name: drawn.get(name) for name in (*objects.HEADERS, "Tagging")}, Metadata=metadata)
+
+
+def _bucket(draw: Draw) -> Bucket:
+    attached = [each for each in draw.state.buckets.values() if each.exclusive]
+    draw.needs(attached, "operator:AttachExclusive")
+    return draw.pick(*attached) if attached else draw.bucket()
+
+
+def _steering(draw: Draw) -> str | None:
+    return draw.pick(None, "EvictCache", "EvictCache", "WarmCache")
+
+
+def _new_url(draw: Draw) -> str:
+    return f"s3://sites/{draw.rng.getrandbits(32):x}/"
