@@ -106,7 +106,7 @@ class Overlay:
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
 
     async def _belongs(self, tier: ArchiveTier, path: str) -> bool:
-        if not _is_addressable(path) or not self._lookup.may_have(tier, path):
+        if not _is_addressable(path) or tier.is_probe(path) or not self._lookup.may_have(tier, path):
             return False
         return bool(tier.bucket) or (await self._resolver.route(path)).lookup is tier
 

@@ -17,6 +17,7 @@ from impl.config.tiers import DEFAULT_START, KEY_BYTES_MAX, ArchiveSettings, Mod
 from impl.errors import ArchiveError
 from impl.model import stays_in_bucket
 from impl.node.context import NodeContext
+from impl.origin import probe
 from impl.origin.definition import Origin
 from impl.storage.records import NodeRecords
 
@@ -53,6 +54,10 @@ class ArchiveTier:
         if self.origin and self.origin.merges_slashes and self.origin.may_mistake(key):
             return True
         return (self.settings.kind == "s3" and ".." in key and not stays_in_bucket(key)) or not self.key_of(path)
+
+    def is_probe(self, path: str) -> bool:
+        """May this be the temporary object of a test of the origin, as when its key is changed? Lists leave it out."""
+        return path.startswith(f"{self.bucket}/{probe.KEY_START}")
 
     def excess_bytes(self, path: str) -> int:
         """By how many bytes a path's key exceeds the limit of every origin; 0 or less if it fits."""

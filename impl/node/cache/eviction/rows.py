@@ -153,6 +153,8 @@ class RowEvictor:
         is_own = tier is not None and bool(tier.bucket)
         if head.version_ids != (NULL_VERSION,) or not (is_own or self._context.settings.init_scan.enabled):
             return False
+        if tier is not None and tier.is_probe(path):
+            return False
         if head.is_imported:  # later changes of it are not shipped
             return head.recent[-1].is_put
         return labels.is_complete(head, self._context.topology.identity.cluster_id, with_checksum=is_own)
