@@ -264,10 +264,11 @@ class Tiering(Job):
     async def verify(self, path: str, generation: int) -> bool:
         """Read the archive's copy of this generation of a path. False if the path has been changed or deleted since.
 
+        If its register was evicted meanwhile, the same object is back as an import with a later generation.
         Raises ChecksumMismatch if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
         """
         head = await self.lookup.head(path)
-        if head is None or head.deleted or head.generation != generation:
+        if head is None or head.deleted or (head.generation != generation and not head.is_imported):
             return False
         try:
             await self._fetcher.verify(path, head)
