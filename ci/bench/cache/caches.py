@@ -30,10 +30,11 @@ def origin(home: Path) -> Iterator[tuple[str, str]]:
 
 
 @contextmanager
-def amberio(count: int, home: Path, far: str) -> Iterator[str]:
-    """A cluster with a shared bucket."""
+def amberio(count: int, mode: str, home: Path, far: str) -> Iterator[str]:
+    """A cluster with the bucket attached in this mode."""
     keys = (account_key("AKIAROOT", "root"), {"access_key_id": KEY_ID, "secret": SECRET, "root": True})
-    settings = {"url": f"s3://{NAME}", "endpoint_url": f"http://{far}", "ttl_s": 3600}
+    settings = {"url": f"s3://{NAME}", "endpoint_url": f"http://{far}", "mode": mode, "ttl_s": 3600}
+    settings["accepts_ignored_conditions"] = True  # MinIO ignores If-Match on DELETE
     with running(Nodes(home, count, preset=Preset(keys))) as nodes:
         body = json.dumps(settings | {"access_key_id": KEY_ID, "secret_access_key": SECRET}).encode()
         reply = nodes.request(f"PUT /_admin/v1/buckets/{NAME}/origin", body)

@@ -1,12 +1,16 @@
-"""`python -m ci.bench cache`: a shared bucket beside direct access, rclone and SeaweedFS, behind one slow link.
+"""`python -m ci.bench cache`: an attached bucket beside direct access, rclone and SeaweedFS, behind one slow link.
 
 The origin is MinIO. Everything shares this machine's cores. It needs wrk, and the three programs or micromamba. The
 peers acknowledge a write before the origin has it, so writes and SlateDB are compared with direct access only.
+
+For a part of the table: `python -m ci.bench.cache.peers --rows 'GET 1|PUT' --columns 'exclusive|rclone'`.
 """
 
 import http.client
 import json
 import os
+import re
+import secrets
 import subprocess
 import tempfile
 import time
@@ -14,12 +18,13 @@ from collections.abc import Callable
 from contextlib import closing, nullcontext
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import pyarrow
 import pyarrow.compute
 import pyarrow.fs
 import pyarrow.parquet
+import typer
 
 from ci.bench.cache import caches, link
 from ci.bench.load import KEY_ID, REGION, SECRET, Load, send_once, signed, wrk
@@ -29,74 +34,118 @@ from integration.support.clients import installed
 
 SIZES: Final = {"4 KiB": 4 * KIB, "1 MiB": MIB}
 OBJECTS: Final = 40
+LARGE_PUTS: Final = 3
 ROWS: Final = 4_000_000
+LARGE: Final = f"{BUCKET}/large"
 TABLE: Final = f"{caches.NAME}/table.parquet"
 CACHES: Final = {
     "direct": lambda home, far: nullcontext(far),
-    "1 node": partial(caches.amberio, 1),
-    "3 nodes": partial(caches.amberio, 3),
+    "1 node": partial(caches.amberio, 1, "shared"),
+    "3 nodes": partial(caches.amberio, 3, "shared"),
+    "1 node, exclusive": partial(caches.amberio, 1, "write_through"),
+    "3 nodes, exclusive": partial(caches.amberio, 3, "write_through"),
     "rclone": caches.rclone,
     "SeaweedFS": caches.remote_mount,
 }
-WRITING_THROUGH: Final = ("direct", "1 node", "3 nodes")
+WRITING_BACK: Final = ("rclone", "SeaweedFS")
+
+Figures = dict[str, float]
 
 
-def main() -> None:
-    """Print each figure, with its ratio to direct access."""
-    columns = {}
+class _Workload(NamedTuple):
+    """Both functions take a `host:port`. `fill` gives the origin what is read; a workload without it writes."""
+
+    measure: Callable[[str], Figures]
+    fill: Callable[[str], object] | None = None
+
+
+def main(rows: str = "", columns: str = "") -> None:
+    """Print each figure, with its ratio to direct access. Regular expressions select the workloads and the caches."""
+    if not (workloads := [each for name, each in _workloads().items() if re.search(rows, name)]):
+        raise SystemExit(f"bench: {rows!r} matches none of: {'; '.join(_workloads())}")
+    table = {name: Figures() for name in CACHES if name == "direct" or re.search(columns, name)}
     with tempfile.TemporaryDirectory() as home, caches.origin(Path(home)) as (near, far):
-        _fill(near)
-        for name, start in CACHES.items():
-            with tempfile.TemporaryDirectory() as own, start(Path(own), far) as host:
-                os.sync()  # or this cache would wait for what the last one wrote
-                columns[name] = _reads(host) | (_writes(host) if name in WRITING_THROUGH else {})
+        for fill in filter(None, (each.fill for each in workloads)):
+            fill(near)
+        for name, figures in table.items():
+            with tempfile.TemporaryDirectory() as own, CACHES[name](Path(own), far) as host:
+                for workload in workloads:
+                    if workload.fill or name not in WRITING_BACK:
+                        os.sync()  # or it would wait for what the last one wrote
+                        figures.update(workload.measure(host))
     print(f"{1000 * link.ROUND_TRIP_S:g} ms round trip, {link.BYTES_PER_S / 1e6:g} MB/s for each connection\n")
-    print(f"| | {' | '.join(columns)} |\n|---|{'---|' * len(columns)}")
-    for row, direct in columns["direct"].items():
-        cells = (f"{each[row]:,.1f} ({each[row] / direct:.2f}×)" if row in each else "" for each in columns.values())
+    print(f"| | {' | '.join(table)} |\n|---|{'---|' * len(table)}")
+    for row, direct in table["direct"].items():
+        cells = (f"{each[row]:,.1f} ({each[row] / direct:.2f}×)" if row in each else "" for each in table.values())
         print(f"| {row} | {' | '.join(cells)} |")
 
 
-def _fill(host: str) -> None:
-    for size_bytes in SIZES.values():
-        send_once(host, Load("PUT", _targets("read", size_bytes), size_bytes))
-    send_once(host, Load("PUT", [f"{BUCKET}/large"], GIB))
+def _workloads() -> dict[str, _Workload]:
+    workloads = {}
+    for name, size_bytes in SIZES.items():
+        targets = _targets("read", size_bytes)
+        read = partial(_cold_and_warm, f"GET {name}, median ms", partial(_median_ms, Load("GET", targets, 0, 1)))
+        workloads[f"GET {name}"] = _Workload(read, _filling(targets, size_bytes))
+    return workloads | {
+        "Parquet query": _Workload(partial(_cold_and_warm, "Parquet query, ms", _query_ms), _write_table),
+        "GET 1 GiB": _Workload(partial(_cold_and_warm, "GET 1 GiB, MB/s", _large_mb_per_s), _filling([LARGE], GIB)),
+        "GET 4 KiB, 16 clients": _Workload(_under_load, _filling(_targets("loaded", 4 * KIB), 4 * KIB)),
+        **{f"PUT {name}": _Workload(partial(_put, name, size_bytes, OBJECTS)) for name, size_bytes in SIZES.items()},
+        "PUT 64 MiB": _Workload(partial(_put, "64 MiB", 64 * MIB, LARGE_PUTS)),
+        "SlateDB": _Workload(_slatedb),
+    }
+
+
+def _filling(targets: list[str], size_bytes: int) -> Callable[[str], object]:
+    return partial(send_once, load=Load("PUT", targets, size_bytes))
+
+
+def _cold_and_warm(row: str, measure: Callable[[str], float], host: str) -> Figures:
+    return {f"{state} {row}": measure(host) for state in ("cold", "warm")}
+
+
+def _median_ms(load: Load, host: str) -> float:
+    return send_once(host, load).p50_ms
+
+
+def _under_load(host: str) -> Figures:
+    send_once(host, load := Load("GET", _targets("loaded", 4 * KIB)))
+    loaded = wrk(host, load, 4)
+    assert not loaded.errors, loaded
+    return {"warm GET 4 KiB, 16 clients, per s": loaded.per_s}
+
+
+def _put(name: str, size_bytes: int, count: int, host: str) -> Figures:
+    """To new keys, so that no cache meets what another one wrote."""
+    targets = _targets(secrets.token_hex(4), size_bytes)[:count]
+    return {f"PUT {name}, median ms": _median_ms(Load("PUT", targets, size_bytes, connections=1), host)}
+
+
+def _slatedb(host: str) -> Figures:
+    command = [installed("engines") / "engines/bin/python", "-I", Path(__file__).with_name("on_slatedb.py")]
+    return Figures(json.loads(subprocess.check_output([*command, host, caches.NAME, KEY_ID, SECRET])))
+
+
+def _large_mb_per_s(host: str) -> float:
+    buffer, began_s = bytearray(MIB), time.perf_counter()
+    with closing(http.client.HTTPConnection(host, timeout=600)) as connection:
+        connection.request("GET", LARGE, headers=signed(host, "GET", LARGE))
+        assert sum(iter(partial(connection.getresponse().readinto, buffer), 0)) == GIB
+    return GIB / 1e6 / (time.perf_counter() - began_s)
+
+
+def _write_table(host: str) -> None:
     values = {name: pyarrow.compute.random(ROWS, initializer=ord(name)) for name in "abcd"}
     table = pyarrow.table({"id": range(ROWS), **values})
     pyarrow.parquet.write_table(table, TABLE, filesystem=_files(host), row_group_size=ROWS // 32)
 
 
-def _reads(host: str) -> dict[str, float]:
-    figures = {}
-    for state in ("cold", "warm"):
-        for name, size_bytes in SIZES.items():
-            load = Load("GET", _targets("read", size_bytes), connections=1)
-            figures[f"{state} GET {name}, median ms"] = send_once(host, load).p50_ms
-        figures[f"{state} Parquet query, ms"] = 1000 * _seconds(_query, host)
-        figures[f"{state} GET 1 GiB, MB/s"] = GIB / 1e6 / _seconds(_read_large, host)
-    loaded = wrk(host, Load("GET", _targets("read", 4 * KIB)), 4)
-    assert not loaded.errors, loaded
-    return figures | {"warm GET 4 KiB, 16 clients, per s": loaded.per_s}
-
-
-def _writes(host: str) -> dict[str, float]:
-    loads = {name: Load("PUT", _targets("written", size), size, connections=1) for name, size in SIZES.items()}
-    figures = {f"PUT {name}, median ms": send_once(host, load).p50_ms for name, load in loads.items()}
-    command = [installed("engines") / "engines/bin/python", "-I", Path(__file__).with_name("on_slatedb.py")]
-    return figures | json.loads(subprocess.check_output([*command, host, caches.NAME, KEY_ID, SECRET]))
-
-
-def _read_large(host: str) -> None:
-    buffer, target = bytearray(MIB), f"{BUCKET}/large"
-    with closing(http.client.HTTPConnection(host, timeout=600)) as connection:
-        connection.request("GET", target, headers=signed(host, "GET", target))
-        assert sum(iter(partial(connection.getresponse().readinto, buffer), 0)) == GIB
-
-
-def _query(host: str) -> None:
+def _query_ms(host: str) -> float:
     """One of five columns, in a quarter of the row groups."""
+    began_s = time.perf_counter()
     found = pyarrow.parquet.read_table(TABLE, filesystem=_files(host), columns=["c"], filters=[("id", "<", ROWS // 4)])
     assert len(found) == ROWS // 4
+    return 1000 * (time.perf_counter() - began_s)
 
 
 def _files(host: str) -> pyarrow.fs.S3FileSystem:
@@ -109,7 +158,5 @@ def _targets(folder: str, size_bytes: int) -> list[str]:
     return [f"{BUCKET}/{folder}/{size_bytes}-{number}" for number in range(OBJECTS)]
 
 
-def _seconds(work: Callable[[str], None], host: str) -> float:
-    began_s = time.perf_counter()
-    work(host)
-    return time.perf_counter() - began_s
+if __name__ == "__main__":
+    typer.run(main)
