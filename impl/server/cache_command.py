@@ -6,6 +6,7 @@ renewed. A later start sends only the settings that differ, and needs the origin
 
 import os
 import shlex
+import shutil
 import sysconfig
 from collections.abc import Mapping
 from pathlib import Path
@@ -21,7 +22,7 @@ from impl.api.admin.origins import Attachment, OriginSettings, edited
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
 from impl.cli.output import size
-from impl.cli.program import NODE_EXIT_CODES, Host, NodeCount, Port, epilog, unwrapped
+from impl.cli.program import NODE_EXIT_CODES, Host, NodeCount, Port, epilog, unwrapped, warn
 from impl.cli.session import Session
 from impl.errors import ConfigError
 from impl.host.progress import progress
@@ -85,11 +86,14 @@ def cache(
         raise ConfigError(f"{trial.configuration} names no root key; add one, or give another --data")
     if location.endpoint_url in trial.urls or os.environ.get("AWS_ACCESS_KEY_ID") == key.identity.access_key_id:
         raise ConfigError("the AWS key or endpoint is the cache's own; start it in a shell that has the origin's")
+    shortage = _shortage_of_space(trial, trial.settings.cache.directory or data)  # before the nodes change any file
 
     def attach_and_greet() -> str:
         with progress(f"attaching {url}"):
             origin = _attach(_session(trial, key), bucket, fields, default_region)
         options.warn_of_ignored_conditions(origin)
+        if shortage:
+            warn(shortage)
         return _greeting(trial, key, bucket, origin)
 
     raise typer.Exit(quickstart.run_nodes(trial, attach_and_greet))
@@ -111,6 +115,22 @@ def _select_profile(profile: str | None) -> tuple[str | None, str | None]:
         return options.configured_endpoint(aws, os.environ), region or None
     except BotoCoreError as error:
         raise ConfigError(f"{error}; see aws configure list-profiles") from None
+
+
+def _shortage_of_space(trial: TrialDirectory, directory: Path) -> str | None:
+    """A warning if the disk cannot hold the limit."""
+    limit_bytes = trial.settings.cache.size_bytes * len(trial.settings.nodes)
+    try:
+        if (space_bytes := shutil.disk_usage(directory).free) < limit_bytes:
+            space_bytes += sum(file.lstat().st_size for file in directory.rglob("*"))
+    except OSError:
+        return None  # the nodes report a directory that they cannot use
+    if space_bytes >= limit_bytes:
+        return None
+    return (
+        f"warning: --size is {size(limit_bytes)}, but {directory} has space for {size(space_bytes)}, so the cache will "
+        "nearly fill that disk; give a lower --size or another --data"
+    )
 
 
 def _edited(origin: Origin, fields: Mapping[str, object]) -> Origin:

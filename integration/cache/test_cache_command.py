@@ -70,6 +70,7 @@ def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
 ) -> None:
     with cache(tmp_path, cloud, "--size 100M --download-limit 8M") as (client, printed):
         assert "up to 100.0 MiB" in printed and client.get("2026/cat.jpg") == b"cat"
+        assert "nearly fill" not in printed
         client.put("dog.jpg", b"dog")
         assert cloud.get("dog.jpg") == b"dog"
     assert not any(ORIGIN_SECRET.encode() in file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
@@ -106,7 +107,8 @@ def test_a_mistake_is_one_line_and_does_not_hinder_the_next_start(
     assert "cannot be reached" in mistake(tmp_path, "s3://photos --endpoint-url http://127.0.0.1:1")
     monkeypatch.delenv("AWS_ACCESS_KEY_ID")
     assert "no AWS credentials" in mistake(tmp_path, f"s3://{cloud.bucket}")
-    with cache(tmp_path, cloud, "--no-sign-request") as (client, printed):
+    with cache(tmp_path, cloud, "--no-sign-request --size 900P") as (client, printed):
+        assert "nearly fill that disk" in printed
         assert "read-only" in printed and client.get("2026/cat.jpg") == b"cat"
 
 
