@@ -68,6 +68,17 @@ def test_objects_pass_in_both_directions(bucket: Attached, size_bytes: int) -> N
     assert [client.get(key) for key in keys] == [bucket.origin.get(f"p/{key}") for key in keys] == [None] * 3
 
 
+def test_a_part_that_is_copied_from_elsewhere_has_the_checksum_of_its_upload(bucket: Attached) -> None:
+    client, local = bucket.clients[0], BucketClient(bucket.clients[0].s3, f"local-{bucket.name}")
+    local.create_bucket()
+    local.put("source", BODY[:MIB])
+    upload = {"Key": "sum", "UploadId": client.create_multipart_upload(Key="sum", ChecksumAlgorithm="SHA1")["UploadId"]}
+    part = client.upload_part_copy(**upload, PartNumber=1, CopySource=f"{local.bucket}/source")["CopyPartResult"]
+    del part["LastModified"]
+    client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part | {"PartNumber": 1}]})
+    assert bucket.origin.get("p/sum") == BODY[:MIB]
+
+
 def test_no_failed_condition_changes_an_object(bucket: Attached) -> None:
     client, etag = bucket.clients[0], bucket.origin.put("p/guarded", b"theirs")
     client.put("source", b"ours")

@@ -23,8 +23,9 @@ from impl.node.cache.misses import CHECKSUM_START, object_headers
 from impl.node.cache.shared import SharedBucket, WrittenObject
 from impl.origin.client import OriginResponse
 from impl.origin.definition import Origin, StoredKey
-from impl.origin.requests import OriginRequest
+from impl.origin.requests import OriginRequest, text_of
 from impl.protocol.cache import Description
+from impl.s3_errors import OriginRefusal
 from impl.services.objects.spool import spooled
 
 _SOURCE: Final = "x-amz-copy-source"
@@ -88,7 +89,8 @@ async def copy_part(call: S3Call) -> Response:
         request = OriginRequest("PUT", call.key, query_of(call), headers_of(call) | {_SOURCE: _named(*source)})
         return passed_on(call, await shared_bucket(call).call(request))
     _, content = await objects.source_of(call)
-    response = await _put_part(call, _without_source(headers_of(call)), multipart.copied_range(call, content, None))
+    body = multipart.copied_range(call, content, await _algorithm_of_upload(call))
+    response = await _put_part(call, _without_source(headers_of(call)), body)
     return xml_response(
         CopyPartResult(call.buckets.clock.now_ms(), response.etag, _checksum_in(response)),
         _headers_of_copy(call, response, content.head),
@@ -115,6 +117,19 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
 async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
     request = await OutgoingBody(body).attached_to(OriginRequest("PUT", call.key, query_of(call), headers))
     return (await shared_bucket(call).call(request))[0]
+
+
+async def _algorithm_of_upload(call: S3Call) -> Algorithm | None:
+    """The checksum that the origin expects of each part; None also if it does not show that to the cache."""
+    query = {"uploadId": query_of(call)["uploadId"], "max-parts": "1"}
+    headers = {name: value for name, value in headers_of(call).items() if name in sse.CUSTOMER}
+    try:
+        _, document = await shared_bucket(call).call(OriginRequest("GET", call.key, query, headers))
+    except OriginRefusal as refusal:
+        if refusal.status not in (403, 501):
+            raise
+        return None
+    return next((each for each in Algorithm if each == text_of("ChecksumAlgorithm", document)), None)
 
 
 def _written(call: S3Call, sent: dict[str, str], body: OutgoingBody, response: OriginResponse) -> WrittenObject:
