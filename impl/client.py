@@ -4,6 +4,7 @@ The HTTP layer sets the address, and an API sets the account once a request is v
 own background work has neither.
 """
 
+from collections.abc import Callable
 from contextvars import ContextVar
 from typing import Final
 
@@ -45,6 +46,27 @@ class Arrival(msgspec.Struct):
 
     at_ms: int
     is_get: bool = False
+    has_missed: bool = False
+    """Whether the request has had to wait for an origin."""
+    on_miss: tuple[Callable[[], None], ...] = ()
 
 
 ARRIVAL: Final[ContextVar[Arrival | None]] = ContextVar("arrival", default=None)
+
+
+def note_miss() -> None:
+    """The current request has to wait for an origin."""
+    if (arrival := ARRIVAL.get()) is not None and not arrival.has_missed:
+        arrival.has_missed = True
+        for count in arrival.on_miss:
+            count()
+
+
+def if_missed(count: Callable[[], None]) -> None:
+    """Call `count` once if the current request has missed, or when it does: that may be while its body is sent."""
+    if (arrival := ARRIVAL.get()) is None:
+        return
+    if arrival.has_missed:
+        count()
+    else:
+        arrival.on_miss += (count,)

@@ -303,6 +303,8 @@ ACCESS_LOG_RECORDS: Final = Counter(
 
 CACHE_READS: Final = Counter("amberio_cache_reads", "Reads of objects in attached buckets.", ("bucket",))
 CACHE_READ_BYTES: Final = Counter("amberio_cache_read_bytes", "Bytes that those reads asked for.", ("bucket",))
+CACHE_MISSES: Final = Counter("amberio_cache_misses", "Reads that had to wait for the origin.", ("bucket",))
+CACHE_MISSED_BYTES: Final = Counter("amberio_cache_missed_bytes", "Bytes that those misses asked for.", ("bucket",))
 CACHE_STALE_READS: Final = Counter("amberio_cache_stale_reads", "Reads served beyond their TTL.", ("bucket",))
 CACHE_FETCHES: Final = Counter("amberio_cache_fetches", "Reads of objects that went to the origin.", ("bucket",))
 CACHE_FETCHED_BYTES: Final = Counter("amberio_cache_fetched_bytes", "Bytes of objects fetched.", ("bucket",))

@@ -141,7 +141,7 @@ _ARCHIVE: Final = (
     Panel("Open requests", "none", {"sent": value(m.ARCHIVE_IN_FLIGHT), "waiting": value(m.ARCHIVE_WAITING)}),
 )
 _CACHE: Final = (
-    _stat("Hit ratio", "percentunit", f"clamp_min(1 - {rate(m.CACHE_FETCHES)} / {rate(m.CACHE_READS)}, 0)"),
+    _stat("Hit ratio", "percentunit", f"clamp_min(1 - {rate(m.CACHE_MISSES)} / {rate(m.CACHE_READS)}, 0)"),
     _stat("Saved", "Bps", f"clamp_min({rate(m.CACHE_READ_BYTES)} - {rate(m.CACHE_FETCHED_BYTES)}, 0)"),
     _stat("Cached", "bytes", value(m.CACHE_USED_BYTES)),
     _stat("Stale reads", "reqps", rate(m.CACHE_STALE_READS)),

@@ -6,6 +6,7 @@ retried here; the protocol above knows what a retry means.
 """
 
 import asyncio
+import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -145,11 +146,17 @@ class Peers:
         """Send a call, and return its response; a brief one does not wait behind parts. Raises PeerError."""
         return await (self._control if is_brief else self._bulk)[node].call(FrameKind.SHARDS, payload, bytes, timeout_s)
 
-    async def call_cache(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> bytes:
-        """The same for a call to a node's cache."""
-        return (await (self._control if is_brief else self._bulk)[node].converse(FrameKind.CACHE, payload, timeout_s))[
-            2
-        ]
+    async def call_cache(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> tuple[bytes, bytes]:
+        """The same for a call to a node's cache. Also returns the pages that follow the response, verified."""
+        channel = (self._control if is_brief else self._bulk)[node]
+        kind, _, response, chunks = await channel.converse(FrameKind.CACHE, payload, timeout_s)
+        if kind is not FrameKind.PART_FOLLOWS:
+            return response, b""
+        header, pages = wire.decode(response, type=wire.PartHeader), b"".join(chunks)
+        if hashlib.sha256(pages).hexdigest() != header.digest:
+            channel.distrust(reason := f"pages from {node} do not match their digest")
+            raise PeerError(reason)
+        return header.cache_response, pages
 
     def distrust(self, node: str, reason: str) -> None:
         """Disconnect after a digest mismatch: nodes verify what they send, so it was corrupted in transit."""

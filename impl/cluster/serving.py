@@ -1,6 +1,7 @@
 """The server side of peer links: handles each frame of an initialised node. How links open: listener.py."""
 
 import asyncio
+import hashlib
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple, Protocol
@@ -65,7 +66,7 @@ class NodeHandlers(NamedTuple):
     on_recall: Callable[[str], None]
     on_call: Callable[[bytes], Awaitable[bytes]]
     shards: ShardHandlers
-    on_cache_call: Callable[[bytes], Awaitable[bytes]]
+    on_cache_call: Callable[[bytes], Awaitable[tuple[bytes, bytes]]]
 
 
 class PeerServer:
@@ -190,7 +191,14 @@ class PeerServer:
         self._respond(link, request_id, await handler())
 
     async def _serve_cache(self, link: Link, request_id: int, payload: bytes) -> None:
-        await link.send_large(FrameKind.RESPONSE, request_id, await self._node.on_cache_call(payload))
+        response, pages = await self._node.on_cache_call(payload)
+        if not pages:
+            await link.send_large(FrameKind.RESPONSE, request_id, response)
+            return
+        header = wire.PartHeader(0, hashlib.sha256(pages).hexdigest(), len(pages), cache_response=response)
+        await link.send_part(
+            FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(pages, self._advanced.piece_bytes)
+        )
 
     async def _digests(self, _: None) -> dict[int, int]:
         return dict(self._registers.digests())

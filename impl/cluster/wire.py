@@ -95,7 +95,7 @@ class FrameKind(IntEnum):
     FENCE_DISK = 24  # FenceDisk -> the receiver's trace event, once the fence is durable
     KNOWN = 25  # AskKnown -> KnownPage
     # the cache
-    CACHE = 26  # see impl/node/cache/calls.py
+    CACHE = 26  # see impl/node/cache/calls.py; a response with pages is PART_FOLLOWS
 
 
 Deletions = list[tuple[str, Ballot]]
@@ -137,7 +137,10 @@ class Behind(msgspec.Struct, frozen=True, array_like=True):
 
 
 class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=True):
-    """A part, or the `shard` with this name, whose seal is then the digest; `task` is the one that stores it."""
+    """A part, or the `shard` with this name, whose seal is then the digest; `task` is the one that stores it.
+
+    Cached pages travel as a part of no slot, with the rest of their `cache_response`.
+    """
 
     slot: int
     digest: str
@@ -145,6 +148,7 @@ class PartHeader(msgspec.Struct, frozen=True, array_like=True, omit_defaults=Tru
     shard: str = ""
     task: Task | None = None
     is_of_upload: bool = False
+    cache_response: bytes = b""
 
 
 class Sender(msgspec.Struct, frozen=True, array_like=True):

@@ -3,6 +3,7 @@
 Reads are retried. Writes never are: that is up to the client, which learns that the outcome is unknown.
 """
 
+import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from contextlib import aclosing, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
@@ -11,6 +12,7 @@ from typing import Final
 import msgspec
 import structlog
 
+from impl.client import if_missed
 from impl.environment import Clock
 from impl.errors import AmberioError, OriginUnavailable
 from impl.origin.definition import AccessKey, Origin
@@ -38,6 +40,8 @@ class Traffic(msgspec.Struct):
 
     reads: int = 0
     read_bytes: int = 0
+    misses: int = 0
+    missed_bytes: int = 0
     stale_reads: int = 0
     fetches: int = 0
     fetched_bytes: int = 0
@@ -45,6 +49,17 @@ class Traffic(msgspec.Struct):
     sent_bytes: int = 0
     trouble: str | None = None
     """Why the last request to the origin failed; None if it was answered."""
+
+    def count(self, *, reads: int = 0, size_bytes: int = 0) -> None:
+        """Count what the current request reads; also as missed, if it waits for the origin at any time."""
+
+        def count_miss() -> None:
+            self.misses += reads
+            self.missed_bytes += size_bytes
+
+        self.reads += reads
+        self.read_bytes += size_bytes
+        if_missed(count_miss)
 
 
 class Bandwidth:
@@ -69,6 +84,21 @@ class Breaker:
         self._clock = clock
         self._waiting = 0
         self._silent_since_s = self._sent_s = 0.0
+        self._has_timed_out = False
+
+    @property
+    def is_silent(self) -> bool:
+        """Has the origin left a request unanswered for long, and answered none since?"""
+        is_overdue = self._waiting > 0 and self._clock.monotonic_s() - self._silent_since_s > SILENT_AFTER_S
+        return self._has_timed_out or is_overdue
+
+    def answered(self) -> None:
+        """The origin has answered a request."""
+        self._silent_since_s, self._has_timed_out = self._clock.monotonic_s(), False
+
+    def unanswered(self, sent_s: float) -> None:
+        """A request has failed without an answer."""
+        self._has_timed_out |= self._clock.monotonic_s() - max(sent_s, self._silent_since_s) > SILENT_AFTER_S
 
     @contextmanager
     def waiting(self) -> Iterator[None]:
@@ -82,7 +112,6 @@ class Breaker:
         self._waiting, self._sent_s = self._waiting + 1, now_s
         try:
             yield
-            self._silent_since_s = self._clock.monotonic_s()
         finally:
             self._waiting -= 1
 
@@ -111,6 +140,8 @@ class OriginClient:
 
         Raises OriginRefusal, OriginUnavailable, OutcomeUnknown (only for writes), and what reading the body raises.
         """
+        if not request.is_read and self.link.breaker.is_silent:
+            await self._require_answer()
         began_s = self.clock.monotonic_s()
         for delay_s in RETRY_DELAYS_S if request.is_read and self.link.traffic.trouble is None else ():
             try:
@@ -132,6 +163,14 @@ class OriginClient:
             raise failure_of(request, "the origin's response is not one of S3", was_sent=True)
         return response, document
 
+    async def _require_answer(self) -> None:
+        """Test a silent origin with a read. A write would wait for a minute, and then have an unknown outcome."""
+        with suppress(AmberioError, TimeoutError):
+            async with asyncio.timeout(SILENT_AFTER_S):
+                (await self._attempt(OriginRequest("HEAD"))).close()
+        if self.link.breaker.is_silent:
+            raise OriginUnavailable("the origin does not answer; nothing was written; try again")
+
     async def _attempt(self, request: OriginRequest) -> "OriginResponse":
         traffic = self.link.traffic
         sent = signed(request, self.origin.location, self.key, self.clock.now_ms())
@@ -140,12 +179,17 @@ class OriginClient:
             await self._before_sending(sent.body)
         else:
             sent = msgspec.structs.replace(sent, body=self._metered(sent.body, body_errors))
+        sent_s = self.clock.monotonic_s()
         try:
             with self.link.breaker.waiting() if request.is_read else nullcontext():
                 traffic.requests += 1
                 response = OriginResponse(self, request, await self.transport.send(sent))
         except TransportError as error:
-            raise (body_errors[0] if body_errors else self.failed(request, error)) from None
+            if body_errors:
+                raise body_errors[0] from None
+            self.link.breaker.unanswered(sent_s)
+            raise self.failed(request, error) from None
+        self.link.breaker.answered()
         has_failed = response.status >= 500 and response.status != 501
         traffic.fetches += request.is_read and request.key is not None and not has_failed
         traffic.trouble = f"it answers {response.status}" if has_failed else None

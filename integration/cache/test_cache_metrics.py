@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import jsonschema
+import pytest
 
 from impl import metrics
 from impl.config.schema import MIB
@@ -24,6 +25,8 @@ def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document
             node.scrape(),
             metrics.CACHE_READS,
             metrics.CACHE_READ_BYTES,
+            metrics.CACHE_MISSES,
+            metrics.CACHE_MISSED_BYTES,
             metrics.CACHE_FETCHES,
             metrics.CACHE_FETCHED_BYTES,
             metrics.ORIGIN_UP,
@@ -41,3 +44,19 @@ def test_each_metric_of_the_cache_moves_and_its_status_fits_the_openapi_document
             schema = document["paths"][path]["get"]["responses"]["200"]["content"]["application/json"]["schema"]
             found = node.request(f"GET {path.format(bucket=bucket.name)}").json
             jsonschema.validate(found, schema | {"components": document["components"]})
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_through"])
+def test_a_read_is_a_hit_unless_it_needs_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
+    bucket, sizes = attached(nodes, moto, mode=mode), {"warmed": MIB, "small": 100, "large": 9 * MIB}
+    for key, size_bytes in sizes.items():
+        bucket.origin.put(key, bytes(size_bytes))
+    bucket.admin("POST cache/warm", prefix="warmed")
+    reads = []
+    for client in bucket.clients:
+        for key, last in (("warmed", ""), ("small", ""), ("large", 4 * MIB - 1), ("large", "")):
+            moto.reset()
+            reads.append((len(client.get(key, Range=f"bytes=0-{last}") or b""), not moto.seen))
+    status, hits = bucket.admin("GET cache"), [size_bytes for size_bytes, is_hit in reads if is_hit]
+    assert status["hit_ratio"] == len(hits) / len(reads) == 0.75
+    assert status["byte_hit_ratio"] == pytest.approx(sum(hits) / sum(size_bytes for size_bytes, _ in reads))

@@ -93,7 +93,7 @@ def test_cold_readers_fetch_only_what_they_read_and_only_once(nodes: Nodes, moto
     moto.reset()
     assert all(client.get("k") == LARGE for client in bucket.clients) and moto.seen == []
     status = bucket.admin("GET cache")
-    assert status["cached_bytes"] <= 1.1 * len(LARGE) and status["byte_hit_ratio"] > 0.9
+    assert status["cached_bytes"] <= 1.1 * len(LARGE) and status["saved_bytes"] > 13.5 * len(LARGE)
     assert not any(part["is_here"] for item in index(bucket) for part in item["ranges"])
 
 

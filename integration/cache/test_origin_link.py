@@ -11,7 +11,7 @@ import pytest
 from impl.config.schema import KIB, MIB
 from impl.environment import RealClock
 from impl.errors import OriginUnavailable
-from impl.origin.client import OriginClient, OriginLink
+from impl.origin.client import SILENT_AFTER_S, OriginClient, OriginLink
 from impl.origin.definition import Location, Origin
 from impl.origin.requests import OriginRequest
 from impl.origin.transport import HttpRequest, Transport, TransportError
@@ -121,5 +121,24 @@ def test_reads_do_not_pile_up_at_a_silent_origin_and_its_return_is_noticed() -> 
         await wire.download()
         await asyncio.gather(wire.download(), wire.download())
         await asyncio.gather(*reads, return_exceptions=True)
+
+    run(main)
+
+
+@pytest.mark.parametrize(("first", "after_s"), [("download", 6), ("download", 100), ("upload", 100)])
+def test_no_write_is_sent_to_an_origin_that_is_known_to_be_silent_until_it_returns(first: str, after_s: int) -> None:
+    async def main() -> None:
+        wire = Wire()
+        wire.is_silent = True
+        unanswered = asyncio.gather(getattr(wire, first)(), return_exceptions=True)
+        await asyncio.sleep(after_s)
+        with pytest.raises(OriginUnavailable, match="nothing was written"):
+            await asyncio.wait_for(wire.upload(), SILENT_AFTER_S + 1)
+        wire.is_silent = False
+        await wire.upload()
+        before = wire.requests
+        await wire.upload()
+        assert wire.requests == before + 1
+        await unanswered
 
     run(main)

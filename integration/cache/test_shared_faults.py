@@ -40,6 +40,12 @@ def test_an_error_of_the_origin_is_never_a_500(
         assert client.get("cached") == b"cached"
 
 
+def test_the_origins_retry_after_reaches_the_client_through_any_node(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    moto.trouble = lambda _: "throttle"
+    assert {nodes.request(f"GET /{bucket.name}/k", at=node).headers.get("retry-after") for node in nodes.names} == {"0"}
+
+
 def test_the_status_follows_the_origin_without_any_client(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     moto.trouble = lambda _: "cut"

@@ -105,8 +105,8 @@ class Attachment(msgspec.Struct, frozen=True):
 class CacheStatus(Attachment, frozen=True):
     """The figures are sums over the `nodes` that answered, each since its start; `silent` says why others did not.
 
-    What is saved is what clients have read less what was fetched, warming and read-ahead included. The ratios are its
-    share of what clients have read; null before the first read.
+    What is saved is what clients have read less what was fetched, warming and read-ahead included. A hit is a read
+    that did not wait for the origin. The ratios are the hits' share of all reads; null before the first read.
     """
 
     cached_bytes: int
@@ -208,8 +208,8 @@ class OriginsAdmin:
             pinned_bytes=sum(report.usage.pinned_bytes for report in nodes.values()),
             saved_requests=saved_requests,
             saved_bytes=saved_bytes,
-            hit_ratio=saved_requests / reads if reads else None,
-            byte_hit_ratio=saved_bytes / read_bytes if read_bytes else None,
+            hit_ratio=1 - sum(each.misses for each in traffic) / reads if reads else None,
+            byte_hit_ratio=1 - sum(each.missed_bytes for each in traffic) / read_bytes if read_bytes else None,
             nodes=dict(sorted(nodes.items())),
             silent=silent,
             transfer=await self._transfers.progress(params.bucket),

@@ -87,6 +87,5 @@ class _Reader(NamedTuple):
     found: Found
 
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncGenerator[bytes, None]:
-        self.shared.traffic.reads += 1
-        self.shared.traffic.read_bytes += end - start
+        self.shared.traffic.count(reads=1, size_bytes=end - start)
         return self.shared.read(self.key, self.found, start, end)

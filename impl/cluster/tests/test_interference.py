@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import example, given, settings
@@ -197,6 +198,17 @@ def test_a_part_that_was_altered_on_its_way_is_not_kept_and_ends_the_link() -> N
         with pytest.raises(PeerError, match="connection to n2 is gone"):
             await peers.put_part("n2", 1, sha256((part,)), [part], 5.0)
         assert not responder.parts.parts and responder.counters.refused["forged"] == 1
+
+    play(scenario)
+
+
+def test_cached_pages_arrive_as_they_were_sent_or_not_at_all() -> None:
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
+        responder.handlers.on_cache_call = AsyncMock(return_value=(sent := (b"response", bytes(200_000))))
+        assert await peers.call_cache("n2", b"", 5.0, is_brief=False) == sent
+        between.to_dialler = lambda data: data.replace(bytes(1000), b"x" * 1000)
+        with pytest.raises(PeerError, match="do not match their digest"):
+            await peers.call_cache("n2", b"", 5.0, is_brief=False)
 
     play(scenario)
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from impl.config.limits import AdvancedSettings
 from impl.errors import AmberioError, OriginUnavailable, Overloaded, ReplacedMeanwhile
-from impl.node.cache.calls import Body, CacheCalls, PutPages, ReadPages
+from impl.node.cache.calls import Body, CacheCalls, PagesRead, PutPages, ReadPages
 from impl.node.cache.origins import Origins
 from impl.origin.requests import OriginRequest
 from impl.s3_errors import OriginRefusal
@@ -59,7 +59,7 @@ class Blocks:
         """The pages of all fetches, until the store has them."""
         self._fetches: dict[str, asyncio.Semaphore] = {}
 
-    async def read(self, call: ReadPages) -> bytes:
+    async def read(self, call: ReadPages) -> PagesRead:
         """Returns once these bytes are here, even if their fetch goes on. Raises Overloaded, and as `FetchRange`."""
         names = self._names(call.body, call.start, call.stop)
         first, stop = names[0], self._end(call.body, names[-1])
@@ -67,7 +67,7 @@ class Blocks:
         pending = {name: self._pending[name] for name in names if name in self._pending}
         cached = {} if len(pending) == len(names) else await self._store.read(first, stop, is_hit=not call.is_prefetch)
         if len(whole := cached.get(first, b"")) == stop - first.start:
-            return whole[wanted]
+            return PagesRead(whole[wanted], is_hit=True)
         pages = dict(self._pages_in(cached))
         missing = [name for name in names if name not in pages and name not in pending]
         for run in self._consecutive([name for name in missing if name not in self._pending]):
@@ -75,13 +75,14 @@ class Blocks:
                 raise Overloaded("too many reads wait for an origin; slow down")
             self._begin(call.body, run, None)
         pending |= {name: self._pending[name] for name in missing}
+        is_hit = all(page.done() for page in pending.values())
         if call.is_prompt and pending and (await asyncio.wait(pending.values(), timeout=PROMPT_S))[1]:
-            return b""
+            return PagesRead(b"", is_hit=False)
         for name, page in reversed(pending.items()):  # the last one first, to wake up only once
             if isinstance(result := await asyncio.shield(page), AmberioError):
                 raise result
             pages[name] = result
-        return b"".join(map(pages.__getitem__, names))[wanted]
+        return PagesRead(b"".join(map(pages.__getitem__, names))[wanted], is_hit)
 
     async def small_body(self, body: Body) -> bytes | None:
         """The whole body, if it is one page and cached."""

@@ -12,7 +12,7 @@ from impl.errors import AmberioError, OriginUnavailable
 from impl.node.context import NodeContext
 from impl.origin.client import Traffic
 from impl.protocol.cache import Description, Note, ranked
-from impl.s3_errors import OriginRefusal
+from impl.s3_errors import OriginRefusal, Pairs
 from impl.storage.cache_file import Usage
 
 BRIEF_S: Final = 3.0
@@ -58,6 +58,13 @@ class Found(msgspec.Struct, frozen=True, array_like=True):
     age_s: float = 0.0
     is_hit: bool = False
     is_stale: bool = False
+
+
+class PagesRead(msgspec.Struct, frozen=True, array_like=True):
+    """The result of `ReadPages`. It is a hit if none of them had to come from the origin."""
+
+    content: bytes
+    is_hit: bool
 
 
 class OriginLag(msgspec.Struct, frozen=True):
@@ -126,7 +133,7 @@ class Invalidate(_Call, frozen=True):
 
 
 class ReadPages(_Call, frozen=True):
-    """Returns the bytes [start, stop), which are in one block. A prefetch returns none.
+    """Returns `PagesRead` with the bytes [start, stop), which are in one block. A prefetch gets no bytes.
 
     Nor does a call that `is_prompt`, if the origin keeps it waiting; the fetch goes on.
     """
@@ -170,6 +177,7 @@ class _Failure(msgspec.Struct, frozen=True, array_like=True):
     status: int
     code: str
     text: str
+    headers: Pairs
 
 
 class CacheCalls:
@@ -197,12 +205,13 @@ class CacheCalls:
             return cast(T, await self._respond(call))
         timeout_s = LONG_S if isinstance(call, Lookup | ReadPages | Drop | Report) else BRIEF_S
         is_brief = not isinstance(call, ReadPages | PutPages)
-        payload = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
+        payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])
         if failure is None:
-            return wire.decode(response, type=response_type)
+            result = wire.decode(response, type=response_type)
+            return cast(T, PagesRead(pages, result.is_hit)) if isinstance(result, PagesRead) else result
         if failure.kind == OriginRefusal.__name__:
-            raise OriginRefusal(failure.status, failure.code, failure.text)
+            raise OriginRefusal(failure.status, failure.code, failure.text, failure.headers)
         raise getattr(errors, failure.kind, OriginUnavailable)(failure.text)
 
     async def ask_each(
@@ -221,14 +230,19 @@ class CacheCalls:
         await asyncio.gather(*map(ask, calls))
         return responses, failures
 
-    async def serve(self, payload: bytes) -> bytes:
-        """Answer another node."""
+    async def serve(self, payload: bytes) -> tuple[bytes, bytes]:
+        """Answer another node. Pages are returned apart, as each layer of encoding would copy them."""
         try:
-            return wire.encode((None, await self._respond(_decode_call(payload))))
+            result = await self._respond(_decode_call(payload))
         except (errors.NotReady, errors.NoQuorum, errors.DiskFailed, errors.KeyUnavailable):
             raise  # this node cannot serve: the caller gets a PeerError, and turns to another
         except AmberioError as error:
-            return wire.encode((_Failure(type(error).__name__, error.status, error.code, str(error)), None))
+            headers = error.headers if isinstance(error, OriginRefusal) else ()
+            failure = _Failure(type(error).__name__, error.status, error.code, str(error), headers)
+            return wire.encode((failure, None)), b""
+        if isinstance(result, PagesRead):
+            return wire.encode((None, PagesRead(b"", result.is_hit))), result.content
+        return wire.encode((None, result)), b""
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Run work that several requests may wait for, or none. Its AmberioError is of interest only to them."""

@@ -14,6 +14,7 @@ from prometheus_client.registry import Collector
 
 from impl import metrics
 from impl.archive import labels
+from impl.client import note_miss
 from impl.errors import (
     ArchiveChanged,
     ArchiveCorrupted,
@@ -116,6 +117,7 @@ class Fetcher(Collector):
     async def _part(self, path: str, head: Head, offsets: Mapping[str, int], ref: PartRef) -> bytes:
         if ref.digest not in offsets:
             raise NotInArchive(f"part {ref.digest} is not of the current version of {path!r}")
+        note_miss()
         offset = offsets[ref.digest]
         return await self._once((path, f"{ref.digest} {offset}"), self._fetch, path, head, ref, offset)
 

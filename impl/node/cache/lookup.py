@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from impl.archive import labels
 from impl.archive.interface import ArchivedObject
-from impl.client import ARRIVAL
+from impl.client import ARRIVAL, note_miss
 from impl.errors import ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Register, present
 from impl.node.cache.resolver import Resolver, Route
@@ -140,6 +140,7 @@ class Lookup:
             since_s = self._missing_since_s.get((tier.id, path), asked.get(tier.id, -math.inf))
             if self._clock.monotonic_s() - since_s < min(self.valid_s, MISSING_S):
                 return head, since_s + self.valid_s
+            note_miss()
             if path in self._asking and not attempt and timeout_s is None:
                 await self._asking[path].wait()
                 continue

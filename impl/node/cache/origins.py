@@ -102,6 +102,8 @@ class Origins(Job):
         traffic = {(bucket,): link.traffic for bucket, link in self.links.items()}.items()
         yield metrics.CACHE_READS.by({labels: its.reads for labels, its in traffic})
         yield metrics.CACHE_READ_BYTES.by({labels: its.read_bytes for labels, its in traffic})
+        yield metrics.CACHE_MISSES.by({labels: its.misses for labels, its in traffic})
+        yield metrics.CACHE_MISSED_BYTES.by({labels: its.missed_bytes for labels, its in traffic})
         yield metrics.CACHE_STALE_READS.by({labels: its.stale_reads for labels, its in traffic})
         yield metrics.CACHE_FETCHES.by({labels: its.fetches for labels, its in traffic})
         yield metrics.CACHE_FETCHED_BYTES.by({labels: its.fetched_bytes for labels, its in traffic})

@@ -15,8 +15,9 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.budget import Budget
+from impl.client import note_miss
 from impl.errors import AmberioError, PeerError
-from impl.node.cache.calls import Body, CacheCalls, PutPages, ReadPages
+from impl.node.cache.calls import Body, CacheCalls, PagesRead, PutPages, ReadPages
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import MID_STREAM_WAIT_S, LentPart
 from impl.protocol.cache import partition_of
@@ -108,7 +109,7 @@ class Pages:
         try:
             while True:
                 for span in islice(spans, width - len(window)):
-                    part = _LentBlock(self.budget, ReadPages(body, span.start, span.stop), self._ask)
+                    part = _LentBlock(self.budget, ReadPages(body, span.start, span.stop), self._read_block)
                     window.append((span, part))
                     part.read_ahead()
                 if not window:
@@ -141,12 +142,22 @@ class Pages:
         """The node that keeps the block at an offset, and its substitutes."""
         return self._calls.by_preference(partition_of(body.origin_id, body.key, offset // self.block_bytes))
 
-    async def _ask(self, call: ReadPages) -> bytes:
+    async def _read_block(self, call: ReadPages) -> bytes:
+        try:
+            result = await self._ask(call)
+        except AmberioError:
+            note_miss()
+            raise
+        if not result.is_hit:
+            note_miss()
+        return result.content
+
+    async def _ask(self, call: ReadPages) -> PagesRead:
         *others, last = self.nodes_for(call.body, call.start)
         for node in others:
             with suppress(PeerError):
-                return await self._calls.ask(node, call, bytes)
-        return await self._calls.ask(last, call, bytes)
+                return await self._calls.ask(node, call, PagesRead)
+        return await self._calls.ask(last, call, PagesRead)
 
     def _follow(self, body: Body, start: int, stop: int) -> None:
         """If a client reads range after range, stay ahead of it by as much as it has read."""

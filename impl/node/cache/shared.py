@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
+from impl.client import note_miss
 from impl.errors import AmberioError, OutcomeUnknown, ReplacedMeanwhile
 from impl.node.cache.calls import Found, Key, Lookup, Publish, TakeNote, Wanted
 from impl.node.cache.misses import body_of
@@ -53,6 +54,7 @@ class SharedBucket:
     async def bypass(self, request: OriginRequest) -> OriginResponse:
         """Pass on a read of one object. Later reads are not older than what it shows."""
         assert request.key is not None
+        note_miss()
         is_current = "versionId" not in request.query
         try:
             response = await (await self.origins.client(self.name, self.origin)).open(request)
@@ -74,9 +76,17 @@ class SharedBucket:
         ttl_s = self.origin.ttl_s if max_age_s is None else min(max_age_s, self.origin.ttl_s)
         named, may_be_stale = self._key(key), self.origin.serves_stale and max_age_s is None
         begun = self._begin(named)
-        found = await self.owners.ask(
-            begun, named, lambda term: Lookup(named, term, ttl_s, may_be_stale, wanted, needs_checksum, begun), Found
-        )
+
+        def call_in(term: int) -> Lookup:
+            return Lookup(named, term, ttl_s, may_be_stale, wanted, needs_checksum, begun)
+
+        try:
+            found = await self.owners.ask(begun, named, call_in, Found)
+        except AmberioError:
+            note_miss()
+            raise
+        if not found.is_hit:
+            note_miss()
         self.trace.emit("Answer", named, found.description, request=begun, is_stale=found.is_stale)
         return found
 

@@ -210,8 +210,7 @@ async def _content(
     status = 200 if span is None or start == end else 206
     if call.found.origin is not None:
         traffic = call.backend.cache.origins.links[call.bucket].traffic
-        traffic.reads += 1
-        traffic.read_bytes += 0 if call.request.method == "HEAD" else end - start
+        traffic.count(reads=1, size_bytes=0 if call.request.method == "HEAD" else end - start)
     if call.request.method == "HEAD" or end == start:
         return Response(status, about, b"", end - start)
     if head.body is not None and key is None:

@@ -30,7 +30,7 @@ _MAX_AGE: Final = re.compile(r"max-age=([0-9]{1,9})\b")
 async def get(call: S3Call) -> Response:
     """Every byte of a response is of the version that its ETag names; if that is gone midway, the connection breaks."""
     shared, query = shared_bucket(call), forwarding.query_of(call)
-    shared.traffic.reads += 1
+    shared.traffic.count(reads=1)
     if "partNumber" not in query and call.headers.keys().isdisjoint(sse.CUSTOMER):
         for _ in range(ATTEMPTS_MAX):
             if (found := await _lookup(call, shared)) is None:
@@ -79,7 +79,7 @@ async def _from_cache(call: S3Call, shared: SharedBucket, found: Found) -> Respo
     if call.request.method == "HEAD" or start == stop:
         return Response(code, pairs, b"", stop - start)
     body = await begun(shared.read(call.key, found, start, stop)) if found.body is None else found.body[start:stop]
-    shared.traffic.read_bytes += stop - start
+    shared.traffic.count(size_bytes=stop - start)
     return Response(code, pairs, body, stop - start)
 
 
@@ -92,7 +92,7 @@ async def _past_cache(call: S3Call, shared: SharedBucket, query: dict[str, str])
     if request.method == "HEAD" or not size_bytes:
         response.close()
         return Response(response.status, pairs, b"", size_bytes)
-    shared.traffic.read_bytes += size_bytes
+    shared.traffic.count(size_bytes=size_bytes)
     return Response(response.status, pairs, await begun(response.pieces()), size_bytes)
 
 

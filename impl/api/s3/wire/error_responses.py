@@ -85,7 +85,7 @@ def describe(error: Exception) -> ErrorDescription:
         row = next(NODE_ERRORS[base] for base in type(error).__mro__ if base in NODE_ERRORS)
     if isinstance(error, node.MethodNotAllowed):
         headers += (("allow", ", ".join(error.allowed)),)
-    if error.retry_after_s is not None:
+    if error.retry_after_s is not None and "retry-after" not in dict(headers):
         headers += (("retry-after", str(error.retry_after_s)),)
     if error.outcome is not None:
         headers += (("x-amberio-outcome", error.outcome),)
