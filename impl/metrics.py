@@ -332,9 +332,7 @@ PARTS_BYTES: Final = Gauge("amberio_parts_bytes", "Bytes of parts on this node; 
 EVICTED_PARTS: Final = Counter("amberio_evicted_parts", "Parts evicted from this node, as the archive has them.")
 EVICTED_BYTES: Final = Counter("amberio_evicted_bytes", "Bytes of parts and inline bodies evicted.")
 EVICTED_REGISTERS: Final = Counter("amberio_evicted_registers", "Registers of clean objects that this node evicted.")
-DIRTY_BYTES: Final = Gauge(
-    "amberio_dirty_bytes", "Bytes of cached objects here that are not finalized at their origin."
-)
+DIRTY_BYTES: Final = Gauge("amberio_dirty_bytes", "Bytes of cached objects here that their origin does not have yet.")
 FETCHED_PARTS: Final = Counter("amberio_fetched_parts", "Parts, or runs of pages, read from the archive.")
 FETCHED_BYTES: Final = Counter("amberio_fetched_bytes", "Bytes of parts and pages read from the archive.")
 FETCHES_SHARED: Final = Counter("amberio_fetches_shared", "Reads served by a fetch that another read had begun.")

@@ -193,6 +193,28 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     is_imported: bool = False
 
 
+class Fingerprint(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Enough of a body to tell most others from it. Only checksums of the same `method` can be compared."""
+
+    size_bytes: int | None
+    method: int = 0
+    checksum: int = 0
+
+
+class Lineage(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What may have been sent to the origin before a head, since its register began (impl/protocol/lineage.py).
+
+    `earlier` counts those heads; `has_deletion` and `has_multipart` say which requests they took besides PutObject.
+    `former` are the bodies that were replaced. `has_returned`: the head's body may be one of them, after another.
+    """
+
+    earlier: int = 0
+    has_deletion: bool = False
+    has_multipart: bool = False
+    former: tuple[Fingerprint, ...] = ()
+    has_returned: bool = False
+
+
 class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The current metadata record of a path, the value that the register agrees on. Spec: Heads.tla.
 
@@ -230,6 +252,7 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     origin: str = ""
     origin_etag: str = ""
     unseen_before_ms: int = 0
+    lineage: Lineage | None = None
 
     @property
     def current(self) -> Version | None:

@@ -266,7 +266,7 @@ def evict(session: Session, keys: Keys) -> None:
     dropped = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/cache/evict", prefix=prefix), Dropped)
     session.show(dropped, f"{size(dropped.size_bytes)} evicted")
     if not dropped.size_bytes:
-        warn("nothing is cached there, or it is pinned, or not finalized at the origin yet")
+        warn("nothing is cached there, or it is pinned, or not safe at the origin yet")
     warn(*(f"{node} keeps its pages: {reason}" for node, reason in dropped.silent.items()))
     raise typer.Exit(1 if dropped.silent else 0)
 

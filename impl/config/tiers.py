@@ -28,6 +28,7 @@ from impl.model import BUCKETS_START, PATH_BYTES_MAX, SYSTEM_START, UPLOAD_PARTS
 
 DEFAULT_START: Final = "archive-"
 """The prefix of the ids of default origins: those that the section `archive` defines, or once defined."""
+LOOKUP_LIFETIME_S_MAX: Final = 60.0
 KEY_BYTES_MAX: Final = 1024
 """The longest key of any archive, as in S3."""
 EVERY_BUCKET: Final = "*"
@@ -125,6 +126,11 @@ class ArchiveSettings(Section, frozen=True):
             s3=self.s3 if self.kind == "s3" else None,
             directory=self.directory if self.kind == "directory" else None,
         )
+
+    @property
+    def lookup_lifetime_s(self) -> float:
+        """By how long a register outlasts the last change at its origin (spec: Lifetime of Lookup.tla)."""
+        return min(self.request_lifetime_s, LOOKUP_LIFETIME_S_MAX)
 
     def is_cache(self, origin: str) -> bool:
         """May the objects of the origin with this id be evicted?"""

@@ -284,7 +284,7 @@ def _build_tiering(
     )
     discovery = Discovery(context, resolver.default, reader, requests.coordinator, on_bucket)
     lookup = Lookup(context, resolver, reader, requests.coordinator)
-    confirmation = Confirmation(resolver, shipper, context.settings.advanced.job_concurrency)
+    confirmation = Confirmation(context, resolver, shipper)
     rows = RowEvictor(context, resolver, confirmation, reader, requests.coordinator)
     limit = CacheLimit(context, resolver, confirmation, rows, requests.lister)
     paged = PagedBodies(context, resolver, fetcher, requests.uploads, cache.pages)

@@ -24,6 +24,7 @@ from impl.model import (
     head_of,
 )
 from impl.protocol.events import ConditionKind, Operation, Outcome
+from impl.protocol.lineage import admitting, following
 from impl.protocol.retention import NO_CLEARANCE, NO_LOCK, Clearance, ObjectLock, lock_of, may_relock, may_remove
 from impl.protocol.write_ids import Attempt, remember
 
@@ -57,8 +58,8 @@ class Change(msgspec.Struct, frozen=True):
     that it finds replaces the head's origin.
 
     `origin_etag` replaces that of the head; a read sets it, too, if its condition holds. A write that could not look
-    its path up has the time in `unseen_before_ms`. A read that `evicts` leaves an inline body to the origin, and such a
-    delete the whole object; the caller has checked that for the generation in its condition.
+    its path up has the time in `unseen_before_ms`. A read that `evicts` leaves an inline body or a deletion to the
+    origin, and such a delete the whole object; the caller has checked that for the generation in its condition.
 
     `staged` is as in `Stored`.
     """
@@ -134,7 +135,7 @@ def apply(change: Change, found: Head | None) -> Result:
     change = resolved(change, found)
     if change.operation == "read":
         if (change.origin_etag or change.evicts) and found and not found.is_vacant and holds(change, found):
-            found = _evicted(found) if change.evicts else _with_admitted(change, found, found)
+            found = _evicted(found) if change.evicts else admitting(_with_admitted(change, found, found))
         return Result(_reassigned(change, _recoded(found, change.parts)), "unchanged", None)
     earlier = recorded(found, change.write_id)
     if earlier is not None:
@@ -149,7 +150,9 @@ def apply(change: Change, found: Head | None) -> Result:
     head = _with_origin(change, found, _written(change, found))
     head = _with_admitted(change, found, head)
     if change.evicts:
-        head = msgspec.structs.replace(head, is_imported=True, origin="")
+        head = _dropped(head)
+    else:
+        head = admitting(following(found, head)) if change.origin_etag else following(found, head)
     assert head.generation == (found.generation if found else 0) + 1, "each change makes the next generation"
     assert 0 < len(head.recent) <= RECENT_WRITES_MAX, "a head remembers its last writes, and no more"
     return Result(head, "applied", head.recent[-1], lock)
@@ -271,10 +274,16 @@ def _recoded(found: Head | None, parts: tuple[PartRef, ...]) -> Head | None:
 
 def _evicted(found: Head) -> Head:
     """A body of our own becomes a part, so that it is verified when it is fetched, and brought back when needed."""
+    if not found.version_ids:
+        return _dropped(found)
     if not found.body:
         return found
     parts = () if found.is_imported else (inline_part(found.body),)
     return msgspec.structs.replace(found, body=None, parts=parts)
+
+
+def _dropped(tombstone: Head) -> Head:
+    return msgspec.structs.replace(tombstone, is_imported=True, origin="", lineage=None)
 
 
 def _with_admitted(change: Change, found: Head | None, head: Head) -> Head:

@@ -451,11 +451,13 @@ class Invalidate(Kept, frozen=True, tag="Invalidate", kw_only=True):
 class Evict(Kept, frozen=True, tag="Evict", kw_only=True):
     """This replica deletes the parts of the current version, or proposes to evict its inline body or its register.
 
-    `is_uploading`: does an unfinished upload refer to one of them?
+    `is_uploading`: does an unfinished upload refer to one of them? `has_returned`: may the origin have had these bytes
+    before, with others in between?
     """
 
     generation: Count
     is_uploading: bool
+    has_returned: bool
     was_generation: Count
 
 

@@ -3,9 +3,9 @@
 For each path, the archive holds one object or none. Shipments are conditional: the archive must still hold what the
 sender saw there, so one of two concurrent shipments is refused. An object states its generation, but the condition
 compares the ETag of its bytes. The same bytes may be written again, and then the condition of a delayed request may
-hold. So what is recorded as archived may be evicted only once no older request can be alive (`is_finalized`): at once
-for a path's first generation, for others after a second probe, one maximum request lifetime later. A request's lifetime
-begins when the head that it ships is read.
+hold. So bytes that have returned (`lineage.py`) may be evicted, and a register forgotten, only once no older request
+can be alive (`is_finalized`): at once for a register's first shipment, for others after a second probe, one maximum
+request lifetime later. A request's lifetime begins when the head that it ships is read.
 
 A shipment replaces only an object that this register's own writes made, or the one that its head has admitted. Any
 other is a conflict.
@@ -29,6 +29,7 @@ from impl.model import (
 )
 from impl.protocol import events
 from impl.protocol.acceptor import Step
+from impl.protocol.lineage import lineage_of
 
 
 class Seen(msgspec.Struct, frozen=True):
@@ -105,7 +106,7 @@ def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
     """
     if head.deleted or head.size_bytes > PRESUMED_BYTES_MAX or archived >= head.generation:
         return None
-    if not archived:
+    if archived < head.generation - lineage_of(head).earlier:  # a condition must name what the lineage has
         return Seen(True, 0, head.origin_etag) if head.origin_etag else NOTHING
     shipped = next((each for each in head.recent if each.generation == archived), None)
     if shipped is not None and shipped.deleted:
@@ -133,13 +134,13 @@ def on_confirm(
     generation: int,
     by: Literal["ship", "probe", "learned"],
     cause: str,
-    was_reported_finalized: bool = False,
+    is_finalized: bool = False,
 ) -> Step:
     """Record that the archive holds this generation, unless that is recorded already (spec: Confirm).
 
+    It `is_finalized` if another replica has reported that, or if it is the register's first shipment.
     Nothing is recorded where only a floor is left: the path is forgotten, and nothing would ever remove the record.
     """
-    is_finalized = was_reported_finalized or generation == 1  # nothing older than the first one was ever shipped
     if register.is_floor or (generation, is_finalized) <= (register.archived, register.is_finalized):
         return Step(register, False, None)
     confirm = events.Confirm(
@@ -216,7 +217,8 @@ def may_evict(register: Register) -> bool:
     """
     if register.head is None or register.head.version != NULL_VERSION:
         return False
-    return 0 < register.generation <= register.archived and register.is_finalized
+    is_safe = register.is_finalized or not lineage_of(register.head).has_returned
+    return 0 < register.generation <= register.archived and is_safe
 
 
 def eviction_of(path: str, register: Register, is_uploading: bool) -> events.Evict:
@@ -225,6 +227,7 @@ def eviction_of(path: str, register: Register, is_uploading: bool) -> events.Evi
         path=path,
         generation=register.generation,
         is_uploading=is_uploading,
+        has_returned=register.head is not None and lineage_of(register.head).has_returned,
         was_generation=register.generation,
         was_archived=register.archived,
         was_finalized=register.is_finalized,

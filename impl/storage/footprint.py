@@ -20,7 +20,7 @@ PART_REF_BYTES: Final = 75
 
 
 class Totals(msgspec.Struct):
-    """`dirty_bytes` are the objects, with their rows, that are not finalized at their origin.
+    """`dirty_bytes` are the objects, with their rows, that their origin does not have yet.
 
     `other_part_bytes` are the parts of objects that are not cached, but stored for good.
     """
@@ -39,9 +39,9 @@ def inline_bytes(head: Head) -> int:
 
 
 def is_clean(register: Register) -> bool:
-    """Does the origin hold this register's head for good?"""
+    """Does the origin hold this register's head?"""
     is_imported = register.head is not None and register.head.is_imported
-    return is_imported or (register.archived >= register.generation and register.is_finalized)
+    return is_imported or register.archived >= register.generation
 
 
 class Footprint:
@@ -78,7 +78,7 @@ class Footprint:
 
     def _add(self, totals: Totals, path: str, register: Register, sign: int) -> None:
         head = register.head
-        if head is None or register.is_tombstone or path.startswith(UPLOAD_PARTS_START):
+        if head is None or path.startswith(UPLOAD_PARTS_START):
             return
         if not self._is_cache(head.origin):
             parts = {ref for version in head.versions for ref in replicated(version.parts)}

@@ -84,6 +84,7 @@ def without_body(head: Head) -> Head:
         origin=head.origin,
         origin_etag=head.origin_etag,
         unseen_before_ms=head.unseen_before_ms,
+        lineage=head.lineage,
     )
 
 

@@ -1,6 +1,7 @@
 """What an exclusive bucket costs, counted at its origin and on the disks, and what its objects look like there."""
 
 import random
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -58,28 +59,28 @@ def cold(nodes: Nodes, moto: Moto, writer: str, body: bytes = LARGE) -> Attached
     return bucket
 
 
-def on_disk(nodes: Nodes) -> int:
+def on_disk(nodes: Nodes, name: str) -> int:
     size_bytes = 0
     for pattern in ("**/*.db", "slots/*/parts/*"):
-        for file in nodes.disk("n1").glob(pattern):
+        for file in nodes.disk(name).glob(pattern):
             with suppress(FileNotFoundError):
                 size_bytes += file.stat().st_size
     return size_bytes
 
 
-def test_a_small_write_takes_two_requests_with_its_lookup_or_its_finalization(tmp_path: Path, moto: Moto) -> None:
-    """On one node: with replicas, timing now and then costs another HEAD."""
-    with running(cluster(tmp_path, 1, 6)) as own:
-        bucket = attached(own, moto, mode="write_back")
+@pytest.mark.parametrize("mode", ["write_back", "write_through"])
+def test_a_small_write_takes_two_requests_with_its_lookup_or_its_finalization(
+    tmp_path: Path, moto: Moto, mode: str
+) -> None:
+    with running(cluster(tmp_path, 3, 6)) as own:
+        bucket = attached(own, moto, mode=mode)
+        bucket.origin.put("0", b"theirs")
         for body in (b"new", b"overwritten"):
             moto.reset()
             for number, client in enumerate(bucket.clients * 6):
                 client.put(f"{number}", body)
-            until_finalized(bucket, 6)
-            assert (
-                sorted(line.split()[0] for line in moto.seen if f"{bucket.origin.bucket}/" in line)
-                == ["HEAD"] * 6 + ["PUT"] * 6
-            )
+            until_finalized(bucket, 18)
+            assert Counter(line.split()[0] for line in moto.seen) == {"HEAD": 18, "PUT": 18}
 
 
 @pytest.mark.parametrize("writer", ["origin", "cluster"])
@@ -161,19 +162,31 @@ def test_an_operator_resolves_conflicts_either_way(nodes: Nodes, moto: Moto) -> 
 def test_the_disk_holds_the_limit_after_several_times_as_much(
     tmp_path: Path, moto: Moto, size_bytes: int, is_small: bool
 ) -> None:
+    """With the default request lifetime, which does not pass. Each key is written twice, and some are then deleted."""
+
+    def fits() -> bool:
+        return max(on_disk(own, name) for name in own.names) <= 1.2 * limit_bytes + OVERHEAD_BYTES
+
     limit_bytes = 8 * MIB
-    bodies = {
-        f"{at:04}": LARGE[at : at + size_bytes] for at in range((2 if is_small else 6) * limit_bytes // size_bytes)
-    }
-    with running(cluster(tmp_path, 1, 900, limit_bytes)) as own:
-        (client,) = attached(own, moto, mode="write_through").clients
-        etags = {key: client.put(key, body) for key, body in bodies.items()}
-        assert on_disk(own) <= 1.2 * limit_bytes + OVERHEAD_BYTES
-        for key in list(bodies)[::3]:
-            found = client.get_object(Key=key)
-            assert (found["ETag"], found["Body"].read()) == (etags[key], bodies[key])
-        own.stop("n1")  # which moves the logs into the files
-        assert on_disk(own) <= 1.2 * limit_bytes + OVERHEAD_BYTES
+    keys = (3 if is_small else 6) * limit_bytes // size_bytes // 2
+    with running(cluster(tmp_path, 3, 900, limit_bytes)) as own:
+        clients, written = attached(own, moto, mode="write_through").clients, {}
+        moto.reset()
+        for at in range(2 * keys):
+            key, body = f"{at % keys:04}", LARGE[at : at + size_bytes]
+            written[key] = clients[at % 3].put(key, body), body
+        wait_until(fits)
+        assert len(moto.seen) <= 2 * (2 * keys)
+        for key in list(written)[::10]:
+            clients[0].delete_object(Key=key)
+            del written[key]
+        for key in list(written)[::3]:
+            found = clients[1].get_object(Key=key)
+            assert (found["ETag"], found["Body"].read()) == written[key]
+        wait_until(fits)
+        for name in own.names:
+            own.stop(name)  # which moves the logs into the files
+        assert fits()
 
 
 def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto) -> None:

@@ -316,7 +316,7 @@ def used_before(site: Site) -> Any:
 IS_SEEN_BY_ITS_ETAG: Final = "found.present = (found.etag # 0)"
 UNCONDITIONAL: Final = "condition = Unchanged(probed[n].found)"
 KNOWN: Final = 'by # "learned" => generation = knows[n]'
-FIRST: Final = 'by # "learned" => isFinalized = (generation = 1)'
+FIRST: Final = 'by # "learned" => isFinalized = isFirst'
 
 NOTHING_TO_SHIP: Final = "archived[n] = 0 => (generation = 0 \\/ ~isTiered)"
 
@@ -459,5 +459,8 @@ ALTERATIONS: Final[list[Alteration]] = [
     *stated("Invalidate", "was_archived", "was_finalized"),
     *stated("Evict", "was_archived", "was_finalized", "was_generation", "generation"),
     Alteration("Evict", "is_uploading", "an upload needs it", lambda _: True, "~isUploading"),
+    Alteration("Evict", "has_returned", "they have", lambda _: True, "hasReturned => finalized[n]").where(
+        with_fields(was_finalized=False)
+    ),
     *carried("Respond", "generation"),
 ]

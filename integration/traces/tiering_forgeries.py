@@ -140,7 +140,7 @@ def a_record_that_no_node_sent(trace: TraceBuilder) -> None:
     trace.confirm("n2", confirm, generation=2)
 
 
-@_against("Confirm", 'by # "learned" => isFinalized = (generation = 1)')
+@_against("Confirm", 'by # "learned" => isFinalized = isFirst')
 def a_record_that_is_finalized_by_a_response(trace: TraceBuilder) -> None:
     ship, _ = trace.archive(trace.write(A))
     shipped = trace.shipped(trace.request("n1", trace.write(B), ship))
@@ -237,7 +237,7 @@ def a_disk_without_what_is_not_archived(trace: TraceBuilder) -> None:
     trace.evict("n1")
 
 
-@_against("Evict", "finalized[n]")
+@_against("Evict", "hasReturned => finalized[n]")
 def a_disk_without_what_is_not_finalized(trace: TraceBuilder) -> None:
     _second_shipped(trace)
     trace.evict("n1")

@@ -267,7 +267,7 @@ class TraceBuilder:
     def evict(self, node: str, **instead: Any) -> TraceEntry:
         generation = self.nodes[node].generation
         fields = {"generation": generation, "is_uploading": False, "was_generation": generation, **self._record(node)}
-        return self.add(node, "Evict", **{**fields, **instead})
+        return self.add(node, "Evict", **{**fields, "has_returned": generation > 1, **instead})
 
     def respond(self, acknowledge: TraceEntry, known: TraceEntry, **instead: Any) -> TraceEntry:
         fields = {"generation": acknowledge.fields["generation"], **instead}

@@ -70,9 +70,11 @@ def test_every_spec_mutant_changes_exactly_one_line() -> None:
 
 
 def test_every_model_of_tiering_checks_every_invariant() -> None:
-    """Except for the one with another writer, who may destroy the only copy of a body."""
-    models = [each for each in SUITES["tiering"].models if each.module.stem == "TieringMC" and each.name != "foreign"]
-    assert len({bounded.invariants for bounded in models}) == 1
+    """Except for the one with another writer, who may destroy the only copy of a body; and the one in which
+    requests outlive their register, and may undo a later deletion for a while.
+    """
+    models = [each for each in SUITES["tiering"].models if each.module.stem == "TieringMC"]
+    assert len({each.invariants for each in models if each.name not in ("foreign", "dropped")}) == 1
 
 
 def test_every_model_of_the_register_checks_every_invariant() -> None:

@@ -9,7 +9,7 @@
 (* The archive identifies an object by the etag of its bytes, and the same *)
 (* bytes may come again.  So the condition of a long-delayed request may   *)
 (* hold by accident, and an old body replace a new one that has the bytes  *)
-(* of a still older one.  Hence a body may be evicted from the disks only  *)
+(* of a still older one.  Hence such a body is evicted from the disks only *)
 (* when its archive record is finalized: no older request can be alive.  A *)
 (* request's lifetime begins when its head is read, and not at the probe:  *)
 (* a node that read a head long ago and probes only now would send an old  *)
@@ -153,14 +153,14 @@ Shipped(n, generation) ==
 
 -----------------------------------------------------------------------------
 (* Record what the archive holds, because of a response, a probe, or another node's   *)
-(* record.  Nothing came before the first generation, so no older request can be      *)
+(* record.  Nothing came before a register's first shipment, so no older request is   *)
 (* alive.  And what is finalized once is finalized for all nodes, as nothing older is *)
 (* ever sent again.  A record only grows, because reports from other nodes may be     *)
 (* late.                                                                              *)
-Confirm(n, generation, by, isFinalized) ==
+Confirm(n, generation, by, isFinalized, isFirst) ==
     /\ by = "learned" => [generation |-> generation, finalized |-> isFinalized] \in recorded
     /\ by # "learned" => generation = knows[n]
-    /\ by # "learned" => isFinalized = (generation = 1)
+    /\ by # "learned" => isFinalized = isFirst
     /\ generation > archived[n] \/ (generation = archived[n] /\ isFinalized /\ ~finalized[n])
     /\ archived' = [archived EXCEPT ![n] = generation]
     /\ finalized' = [finalized EXCEPT ![n] = isFinalized]
@@ -195,9 +195,11 @@ Invalidate(n) ==
 (* has agreed on is ever shipped, so this body is no longer needed.  But   *)
 (* if a part of it was copied for an upload, both are one file, and it     *)
 (* stays until the upload is over: the archive has nothing for the upload. *)
-Evict(n, generation, isUploading) ==
+(* A late request names older bytes in its condition, so only a body whose *)
+(* bytes have returned must wait until no such request is alive.           *)
+Evict(n, generation, hasReturned, isUploading) ==
     /\ archived[n] >= generation
-    /\ finalized[n]
+    /\ hasReturned => finalized[n]
     /\ ~isUploading
     /\ UNCHANGED tieringVars
 
@@ -246,7 +248,8 @@ ForgetAll(n) ==
 
 -----------------------------------------------------------------------------
 (* Nodes are those that have a record.  A node that says that it has waited may be wrong here: *)
-(* whether it is right depends on the requests that are alive (TieringMC).                     *)
+(* whether it is right depends on the requests that are alive (TieringMC).  So may one that    *)
+(* says that a head is the first, or that its bytes have not returned.                         *)
 TieringNext ==
     \E n \in DOMAIN archived :
         \/ \E read \in HeadRead, found \in ObjectFound :
@@ -254,10 +257,12 @@ TieringNext ==
         \/ \E read \in HeadRead : Stage(read.generation)
         \/ Ship(n, Unchanged(probed[n].found), TRUE)
         \/ Shipped(n, shipping[n]) \/ GiveUp(n)
-        \/ \E by \in {"ship", "probe"} : Confirm(n, knows[n], by, knows[n] = 1)
-        \/ \E record \in recorded : Confirm(n, record.generation, "learned", record.finalized)
+        \/ \E by \in {"ship", "probe"}, isFirst \in BOOLEAN :
+               Confirm(n, knows[n], by, isFirst, isFirst)
+        \/ \E record \in recorded :
+               Confirm(n, record.generation, "learned", record.finalized, FALSE)
         \/ Finalize(n, archived[n], TRUE) \/ Invalidate(n)
-        \/ Evict(n, archived[n], FALSE) \/ Respond(n, knows[n])
+        \/ Evict(n, archived[n], FALSE, FALSE) \/ Respond(n, knows[n])
         \/ ForgetRecord(n, archived[n], TRUE) \/ LoseRecord(n)
         \/ Forget(n) \/ ForgetAll(n)
 

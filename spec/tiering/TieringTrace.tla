@@ -53,10 +53,21 @@ ReplayShip(e) ==
 ReplayShipped(e) ==
     /\ Shipped(Shipped_node(e), Shipped_generation(e))
 
+(* A trace does not show when a register was evicted.  So a node's claim that a later *)
+(* generation is a first shipment is refuted only if an object was shipped before it. *)
+ClaimsFirst(generation, isFinalized) ==
+    \/ generation = 1
+    \/ /\ isFinalized
+       /\ generation \in sent
+       /\ \/ \A record \in recorded : record.generation # generation - 1
+          \/ \E b \in DOMAIN proposed :
+                 proposed[b].head.generation = generation - 1 /\ Deleted(proposed[b].head)
+
 ReplayConfirm(e) ==
     /\ Confirm_was_archived(e) = archived[Confirm_node(e)]
     /\ Confirm_was_finalized(e) = finalized[Confirm_node(e)]
-    /\ Confirm(Confirm_node(e), Confirm_generation(e), Confirm_by(e), Confirm_is_finalized(e))
+    /\ Confirm(Confirm_node(e), Confirm_generation(e), Confirm_by(e), Confirm_is_finalized(e),
+               ClaimsFirst(Confirm_generation(e), Confirm_is_finalized(e)))
 
 ReplayFinalize(e) ==
     /\ Finalize_was_archived(e) = archived[Finalize_node(e)]
@@ -77,7 +88,7 @@ ReplayEvict(e) ==
     /\ Evict_was_generation(e) = head[Evict_node(e)].generation
     /\ Evict_generation(e) = head[Evict_node(e)].generation
     /\ Current(head[Evict_node(e)]).id = NullVersion
-    /\ Evict(Evict_node(e), Evict_generation(e), Evict_is_uploading(e))
+    /\ Evict(Evict_node(e), Evict_generation(e), Evict_has_returned(e), Evict_is_uploading(e))
 
 ReplayRespond(e) ==
     /\ Respond(Respond_node(e), Respond_generation(e))

@@ -1,7 +1,7 @@
 """Looks up at the origin a path that has no register, and imports the object's head. Spec: Lookup.tla.
 
 The registers are an overlay over the origin. They are forgotten again, so "no register" does not show that nothing has
-happened since the origin was asked. But a register outlasts the last change of its object at the origin by a request
+happened since the origin was asked. But a register outlasts the last change of its object at the origin by a lookup
 lifetime. So a response is still true if, less than that after the request began, the path is found without a register.
 """
 
@@ -26,8 +26,6 @@ from impl.node.coordinator.reader import Reader
 from impl.protocol.change import Change, Condition
 
 ATTEMPTS_MAX: Final = 4
-MISSING_S: Final = 60.0
-"""For how long a missing key is remembered, at most."""
 OPTIONAL_S: Final = 3.0
 """How long a write waits for a lookup that it can do without."""
 
@@ -57,7 +55,7 @@ class Lookup:
         self._missing_max = context.settings.advanced.grace_timers_max
         log_tier = context.settings.log
         self._reserved = () if log_tier.backend == "none" else (log_tier.prefix,)  # its files are not objects
-        self.valid_s = context.settings.archive.request_lifetime_s / 2
+        self.valid_s = context.settings.archive.lookup_lifetime_s / 2
         """For how long a response counts, from before its request. The other half allows for the rates of clocks."""
         self._missing_since_s: OrderedDict[tuple[str, str], float] = OrderedDict()
         self._asking: dict[str, asyncio.Event] = {}
@@ -113,10 +111,7 @@ class Lookup:
 
     def too_slow(self, path: str) -> ArchiveUnavailable:
         """The error for a path or prefix whose responses keep expiring."""
-        return ArchiveUnavailable(
-            f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again, or raise "
-            "archive.request_lifetime_s"
-        )
+        return ArchiveUnavailable(f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again")
 
     async def try_to_find(self, tier: ArchiveTier, path: str) -> tuple[Head | None, float] | None:
         """An overwrite should know which object it replaces, but must go on in an outage."""
@@ -138,7 +133,7 @@ class Lookup:
             if decides(route, head):
                 return head, -math.inf
             since_s = self._missing_since_s.get((tier.id, path), asked.get(tier.id, -math.inf))
-            if self._clock.monotonic_s() - since_s < min(self.valid_s, MISSING_S):
+            if self._clock.monotonic_s() - since_s < self.valid_s:
                 return head, since_s + self.valid_s
             note_miss()
             if path in self._asking and not attempt and timeout_s is None:

@@ -32,6 +32,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.protocol import events
+from impl.protocol.lineage import is_first
 from impl.protocol.messages import Archived
 from impl.protocol.tiering import (
     NOTHING,
@@ -52,7 +53,7 @@ from impl.storage.steps import Committed
 PROBES_MAX: Final = 8
 """How often one shipment probes the archive, if others write there at the same time."""
 PRESUME_WITHIN_S: Final = 1.0
-"""A head that was read longer ago is not sent without a probe, which would show that a newer one has overtaken it."""
+"""A head that was read longer ago is read again, or else probed: a newer one may have overtaken it."""
 
 
 class ShipResult(msgspec.Struct, frozen=True):
@@ -107,14 +108,19 @@ class Shipper:
         self.objects = 0
         self.size_bytes = 0
 
-    async def ship(self, path: str, may_send: bool = True) -> ShipResult | None:
+    async def ship(self, path: str, may_send: bool = True, *, trusts_record: bool = False) -> ShipResult | None:
         """Make the archive hold the path's head; None if it does not, and `may_send` is false.
+
+        With `trusts_record`, a head that is recorded as shipped takes no request.
 
         Raises what Archive does, and what reading the head and the body does. After ArchiveUnavailable the head may
         have been stored, or may still arrive. Raises OriginConflict if another writer's object is in its place.
         """
         async with self._turn(path):
-            return await self._ship(path, None, may_send)
+            known = await self._known(path)
+            if trusts_record and known.head and known.head.origin and await self._is_recorded(path, known.head):
+                return ShipResult(known.head.generation, "")
+            return await self._ship(path, known, may_send)
 
     async def resolve(self, path: str) -> None:
         """Have a head that only a minority has accepted either chosen or replaced. Raises what a write does."""
@@ -180,7 +186,7 @@ class Shipper:
         is_in_doubt = False
         upload: StagedUpload | None = None
         for attempt in range(PROBES_MAX):
-            if known is None or self._left_s(known.began_s) <= 0:  # it expired while waiting in the queue
+            if known is None or self._is_stale(known) or self._left_s(known.began_s) <= 0:  # as after a slow lookup
                 known = await self._known(path)
             if known.head is None:
                 return ShipResult(0, "")
@@ -195,7 +201,7 @@ class Shipper:
             if probed is None:
                 continue
             if probed.is_held:
-                return await self._confirm(path, probed.head.generation, "probe", probed.event)
+                return await self._confirm(path, probed.head, "probe", probed.event)
             if is_conflict(probed.head, probed.seen):
                 if was_there_before(probed.head, probed.seen):
                     await self._assigner.admit(path, probed.seen.etag or "")
@@ -253,6 +259,12 @@ class Shipper:
         own = present((await self._registers.read(path)).head)
         return await self._reader.chosen_again(path) if own is not None and own.deleted else known
 
+    async def _is_recorded(self, path: str, head: Head) -> bool:
+        return (await self._registers.read(path)).archived >= head.generation
+
+    def _is_stale(self, known: ChosenHead) -> bool:
+        return self._clock.monotonic_s() - known.began_s > PRESUME_WITHIN_S
+
     def _left_s(self, began_s: float) -> float:
         """How long a head read at `began_s` may still be sent. Half a request lifetime later, no request is left."""
         return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
@@ -260,11 +272,13 @@ class Shipper:
     async def _presume(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the archive presumably holds, if the head can be sent without a probe."""
         register = await self._registers.read(path)
-        is_stale = self._clock.monotonic_s() - known.began_s > PRESUME_WITHIN_S
-        has_record = self._node_id in self._locate(path)[1].nodes or len(head.recent) == 1
+        has_record = self._node_id in self._locate(path)[1].nodes or is_first(head)
         seen = presumed(head, register.archived, self._has_our_etags.get(head.origin, True))
-        if seen is None or is_stale or not has_record or register.quarantined is not None:
+        if seen is None or self._is_stale(known) or not has_record or register.quarantined is not None:
             return None
+        age_s = abs(self._clock.now_ms() - head.recent[-1].at_ms) / 1000
+        if seen.is_present and age_s > self._settings.lookup_lifetime_s:
+            return None  # another node may have shipped it, and the request must not outlive the register
         event = self._tracer.emit(
             events.Presume(
                 path=path,
@@ -345,7 +359,7 @@ class Shipper:
         self.objects += 1
         self.size_bytes += head.size_bytes
         done = self._tracer.emit(events.Shipped(path=path, cause=(ship,) if ship else (), generation=head.generation))
-        shipped = await self._confirm(path, head.generation, "ship", done)
+        shipped = await self._confirm(path, head, "ship", done)
         if upload is not None:
             await self.stager.forget(upload)
         return shipped
@@ -372,15 +386,17 @@ class Shipper:
         if head.size_bytes <= PRESUMED_BYTES_MAX:
             self._has_our_etags[head.origin] = etag == head.etag
 
-    async def _confirm(self, path: str, generation: int, by: Literal["ship", "probe"], event: str) -> ShipResult:
-        """Record, here and on the other replicas, that the archive holds a generation."""
+    async def _confirm(self, path: str, head: Head, by: Literal["ship", "probe"], event: str) -> ShipResult:
+        """Record, here and on the other replicas, that the archive holds a head."""
         slot, group = self._locate(path)
         if self._node_id in group.nodes:
-            decide = partial(on_confirm, path=path, generation=generation, by=by, cause=event)
+            decide = partial(
+                on_confirm, path=path, generation=head.generation, by=by, cause=event, is_finalized=is_first(head)
+            )
             committed = await self._registers.apply(path, slot, decide)
             if committed.taken:
                 self._report(path, committed)
-        return ShipResult(generation, event)
+        return ShipResult(head.generation, event)
 
     def _report(self, path: str, committed: Committed) -> None:
         register = committed.register

@@ -19,6 +19,7 @@ from impl.model import stays_in_bucket
 from impl.node.context import NodeContext
 from impl.origin import probe
 from impl.origin.definition import Origin
+from impl.protocol.lineage import PUT
 from impl.storage.records import NodeRecords
 
 PROBE_EVERY_S: Final = 5.0
@@ -43,6 +44,12 @@ class ArchiveTier:
     def mode_of(self, path: str) -> Mode:
         """When a write to this path is shipped."""
         return self.settings.mode_of(path)
+
+    def checks_conditions(self, operations: set[str]) -> bool:
+        """Does it check the conditions of these S3 operations? The default origin is not tested, and many do not."""
+        if self.origin is None:
+            return self.settings.kind != "s3" or operations <= {PUT}
+        return operations.isdisjoint(name.split()[0] for name in self.origin.ignored_conditions)
 
     def key_of(self, path: str) -> str:
         """The key of a path at the origin."""

@@ -242,7 +242,7 @@ class WriteBackScheduler:
             if 0 < generation <= register.archived:
                 return  # it was shipped while the queue was read
             # the node that should ship may not have this head, if it was down when it was written
-            shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left)
+            shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left, trusts_record=True)
             if shipped is not None and shipped.generation < generation:
                 await self._resolve_if_abandoned(path, generation)
         except Exception as error:  # a failure of one path must not block the others
@@ -321,6 +321,7 @@ class WriteBackScheduler:
         seen: set[str] = set()
         while True:
             page = await self._store.queries.unfinalized(after, self._advanced.job_page_rows)
+            due = []
             for path, archived in page:
                 if not await self._may_finalize(path):
                     continue
@@ -331,18 +332,23 @@ class WriteBackScheduler:
                     if since is not None or len(self._confirmed_since) < self._advanced.grace_timers_max:
                         self._confirmed_since[path] = archived, now_s
                 elif now_s - since[1] >= self._settings.request_lifetime_s:
-                    try:
-                        await self._finalize(path, archived, now_s - since[1])
-                    except (ArchiveUnavailable, ArchiveThrottled):
-                        raise
-                    except Exception as error:  # a failure of one path must not block the others
-                        is_unexpected = not isinstance(error, AmberioError)
-                        log.warning("not finalized", path=path, error=str(error), exc_info=is_unexpected)
+                    due.append((path, archived, now_s - since[1]))
+            for first in range(0, len(due), self._settings.ship_concurrency):
+                await self._finalize_all(due[first : first + self._settings.ship_concurrency])
             if len(page) < self._advanced.job_page_rows:
                 break
             after = page[-1][0]
         for gone in self._confirmed_since.keys() - seen:
             del self._confirmed_since[gone]
+
+    async def _finalize_all(self, due: list[tuple[str, int, float]]) -> None:
+        errors = await asyncio.gather(*(self._finalize(*each) for each in due), return_exceptions=True)
+        for (path, _, _), error in zip(due, errors, strict=True):
+            if isinstance(error, ArchiveUnavailable | ArchiveThrottled):
+                raise error
+            if error is not None:  # a failure of one path must not block the others
+                unexpected = None if isinstance(error, AmberioError) else error
+                log.warning("not finalized", path=path, error=str(error), exc_info=unexpected)
 
     async def _may_finalize(self, path: str) -> bool:
         try:

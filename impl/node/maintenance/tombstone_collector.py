@@ -1,8 +1,8 @@
 """Collecting tombstones: this node forgets a deletion once no replica needs to learn of it any more.
 
 Each node collects independently. It asks every replica for what it would report to a reader, and the replies decide
-(`impl/protocol/garbage.py`). The minimum age of a tombstone is for clients' retries; safety does not depend
-on it. A replica that is down keeps all others from forgetting what it may hold. Spec: Collect.
+(`impl/protocol/garbage.py`). The minimum age of a tombstone is for clients' retries, and for late requests to
+an origin. A replica that is down keeps all others from forgetting what it may hold. Spec: Collect.
 """
 
 import asyncio
@@ -147,7 +147,9 @@ class TombstoneCollector(Job):
             since_s = now_s
         if len(self._seen_s) < self._advanced.grace_timers_max:
             self._seen_s[path] = (register.accepted, since_s)
-        return now_s - since_s >= self._grace_s
+        # a register must outlast its requests (spec: NamesNoBytes of TieringMC.tla)
+        lifetime_s = self._context.settings.archive.request_lifetime_s if register.origin else 0.0
+        return now_s - since_s >= max(self._grace_s, lifetime_s)
 
     async def _collect(self, path: str, accepted: Ballot) -> bool:
         try:

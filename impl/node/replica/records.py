@@ -25,7 +25,7 @@ def take_over(registers: Registers, path: str, slot: int, states: Iterable[State
                 generation=state.archived,
                 by="learned",
                 cause=state.event,
-                was_reported_finalized=state.is_finalized,
+                is_finalized=state.is_finalized,
             )
             registers.apply_then(path, slot, decide, lambda _: None)
         if state.quarantined is not None and state.head is not None:

@@ -135,7 +135,7 @@ class Replica(Job):
             generation=archived.generation,
             by="learned",
             cause=archived.event,
-            was_reported_finalized=archived.is_finalized,
+            is_finalized=archived.is_finalized,
         )
         self._store.registers.apply_then(archived.path, self._slot_of(archived.path), decide, lambda _: None)
 

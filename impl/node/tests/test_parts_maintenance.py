@@ -30,6 +30,7 @@ from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
+from impl.protocol.tiering import may_evict
 from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore
 from impl.storage.store import Store
@@ -121,10 +122,10 @@ class Node:
             lister,
             bounds=lambda: (self.parts.used_bytes, 1),
             confirm=self.confirm,
-            is_pinned=lambda _: False,
+            may_evict=lambda _, register: may_evict(register),
         )
 
-    async def confirm(self, heads: Mapping[str, Head]) -> Confirmed:
+    async def confirm(self, heads: Mapping[str, Head], trusts_recent: bool) -> Confirmed:
         return {path: NOT_HELD if path in self.not_archived else ArchiveEntry(path, 0, "", 0) for path in heads}
 
     def file_of(self, path: str) -> Path:

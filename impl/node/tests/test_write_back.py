@@ -28,7 +28,7 @@ class Here(Others):
     def first_live(self, nodes: object) -> str:
         return "n1"
 
-    async def ship(self, path: str, may_send: bool) -> None:
+    async def ship(self, path: str, may_send: bool, trusts_record: bool) -> None:
         self.tried_s.append(self.now_s)
         if self.now_s < self._full_s:
             raise DiskFull("the disk is full")
@@ -136,14 +136,15 @@ def test_a_path_that_cannot_be_finalized_keeps_no_other_from_it(tmp_path: Path, 
 @pytest.mark.parametrize("error", [ArchiveUnavailable("no answer"), ArchiveThrottled("slow down")])
 def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
     async def scenario(store: Store) -> None:
-        await archive(store, "a", "b", "c")
+        concurrent = ["a" * (1 + number) for number in range(ArchiveSettings().ship_concurrency)]
+        await archive(store, *concurrent, "b", "c")
         here = Finalizer(store, {"a": error})
         finalizer = write_back(store, here, here)
         await finalizer.finalize_due()
         here.now_s += LIFETIME_S
         with pytest.raises(type(error)):
             await finalizer.finalize_due()
-        assert here.probed == ["a"]
+        assert here.probed == concurrent
 
     run(tmp_path, scenario)
 

@@ -4,7 +4,7 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.model import NO_BALLOT, Ballot, Head, Register
+from impl.model import NO_BALLOT, Ballot, Head, Lineage, Register
 from impl.protocol.change import Change, apply
 from impl.protocol.tiering import (
     NOTHING,
@@ -86,7 +86,7 @@ def test_what_is_on_record_only_grows_until_it_is_invalidated(
     assert (after.promised, after.accepted, after.head) == (register.promised, register.accepted, register.head)
     assert step.taken == (after != register) == (step.event is not None)
     if step.taken:
-        assert after.is_finalized == (finalized or generation == 1)
+        assert after.is_finalized == finalized
     invalidated = on_invalidate(after, "p", after.archived, "")
     assert (invalidated.register.archived, invalidated.register.is_finalized) == (0, False)
     assert on_confirm(invalidated.register, "p", generation, "ship", "").taken
@@ -99,12 +99,15 @@ def test_only_what_is_on_record_is_finalized(register: Register, generation: int
     assert step.register.archived == register.archived
 
 
-@given(registers)
-def test_only_the_finalized_null_version_is_evicted(register: Register) -> None:
-    head = register.head
-    assert head is not None
-    if may_evict(register):
-        assert register.archived >= head.generation and register.is_finalized and head.version == 0
+@given(registers, st.booleans())
+def test_only_the_shipped_null_version_is_evicted_and_bytes_that_have_returned_only_once_finalized(
+    register: Register, has_returned: bool
+) -> None:
+    assert register.head is not None
+    head = msgspec.structs.replace(register.head, lineage=Lineage(has_returned=has_returned))
+    is_held = register.archived >= head.generation and head.version == 0
+    must_wait = has_returned and not register.is_finalized
+    assert may_evict(msgspec.structs.replace(register, head=head)) == (is_held and not must_wait)
     written = msgspec.structs.replace(register, head=msgspec.structs.replace(head, generation=register.archived + 1))
     assert not may_evict(written), "a newer head is not in the archive yet"
 

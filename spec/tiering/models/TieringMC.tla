@@ -48,7 +48,8 @@ VARIABLES
     evicted,       \* [Node -> BOOLEAN]: whether its body is gone from this replica
     copied,        \* [Node -> generation]: of the body that shares a file with an unfinished upload
                    \* on this replica; 0 for none
-    forgot,        \* [Node -> generation]: of the last tombstone that the replica has forgotten
+    forgot,        \* [Node -> generation]: of the last head that the replica has forgotten
+    ended,         \* the generations that were forgotten before the next one was written
     archive,       \* the object, or NoObject
     requests,      \* those in progress
     round,         \* [Node -> [generation, since]]: a head that was read; since: the nodes that
@@ -62,7 +63,7 @@ VARIABLES
                    \* generation
 
 history == <<newest, has, evicted, forgot, archive, requests, round, calm, reached, undone, early>>
-allVars == <<tieringVars, history, copied>>
+allVars == <<tieringVars, history, copied, ended>>
 
 Deleted == 0
 IsDeleted(generation) == generation > 0 /\ Heads[generation] = Deleted
@@ -78,6 +79,19 @@ Highest(generations) == CHOOSE g \in generations : \A other \in generations : ot
 Held(object, upTo) ==
     IF object.present THEN object.generation ELSE Highest({0} \cup { g \in 1..upTo : IsDeleted(g) })
 
+(* A head knows only the heads since its register was last forgotten, and the *)
+(* object that a lookup then found.  impl/protocol/lineage.py computes these. *)
+Forgotten == { forgot[n] : n \in Node } \ {0}
+Began(generation) == Highest({0} \cup { g \in ended : g < generation })
+
+IsFirst(generation) == generation = Began(generation) + 1 /\ ~IsDeleted(generation)
+
+HasReturned(generation) ==
+    \E between \in (Began(generation) + 1)..(generation - 1) :
+        /\ Heads[between] # Heads[generation]
+        /\ \/ Heads[generation] \in admitted
+           \/ \E g \in Max(Began(generation), 1)..(between - 1) : Heads[g] = Heads[generation]
+
 MCInit ==
     /\ TieringInit(Node)
     /\ newest = 0
@@ -85,6 +99,7 @@ MCInit ==
     /\ evicted = [n \in Node |-> FALSE]
     /\ copied = [n \in Node |-> 0]
     /\ forgot = [n \in Node |-> 0]
+    /\ ended = {}
     /\ archive \in Found
     /\ requests = {}
     /\ round = [n \in Node |-> NoRound]
@@ -194,7 +209,7 @@ NoteRecord(n, waits) ==
 
 MCConfirm(n, generation, by, isFinalized) ==
     /\ by = "learned" => Notifies
-    /\ Confirm(n, generation, by, isFinalized)
+    /\ Confirm(n, generation, by, isFinalized, IsFirst(generation))
     /\ NoteRecord(n, ~isFinalized)
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
 
@@ -212,7 +227,7 @@ MCEvict(n) ==
     /\ has[n] > 0
     /\ ~IsDeleted(has[n])
     /\ ~evicted[n]
-    /\ Evict(n, has[n], copied[n] = has[n])
+    /\ Evict(n, has[n], HasReturned(has[n]), copied[n] = has[n])
     /\ evicted' = [evicted EXCEPT ![n] = TRUE]
     /\ UNCHANGED <<newest, has, forgot, archive, requests, round, calm, reached, undone, early>>
 
@@ -251,10 +266,19 @@ MCAdopt(n) ==
     /\ UNCHANGED <<tieringVars, newest, forgot, archive, requests, round,
                    calm, reached, undone, early>>
 
+(* No request up to this generation names any bytes, which later heads would not know. *)
+(* That holds a lifetime after it was finalized, and always if it created the object.  *)
+NamesNoBytes(generation) ==
+    /\ \A r \in requests : r.head.generation <= generation => r.condition = Absent
+    /\ \A n \in Node :
+           probed[n].head.generation <= generation /\ probed[n].found.present =>
+               probed[n].found.generation >= probed[n].head.generation
+
 MCCollect(n) ==
     /\ Collects
     /\ IsDeleted(has[n])
     /\ \A m \in Node : Max(has[m], forgot[m]) >= has[n]
+    /\ NamesNoBytes(has[n])
     /\ ForgetRecord(n, has[n], TRUE)
     /\ has' = [has EXCEPT ![n] = 0]
     /\ forgot' = [forgot EXCEPT ![n] = has[n]]
@@ -301,25 +325,43 @@ MCStep ==
                          MCConfirm(n, generation, by, isFinalized)
 
 MCNext ==
-    \/ MCStep /\ UNCHANGED copied
-    \/ \E n \in Node : CopyPart(n) \/ EndUpload(n)
+    /\ \/ MCStep /\ UNCHANGED copied
+       \/ \E n \in Node : CopyPart(n) \/ EndUpload(n)
+    /\ ended' = IF newest' > newest /\ newest \in Forgotten THEN ended \cup {newest} ELSE ended
 
 MCSpec == MCInit /\ [][MCNext]_allVars
 
 (* A node presumes that the archive is empty, or holds any object that it may replace. *)
+(* The latter only for a recent head, and of the objects that this head knows of.      *)
 MCPresume(n) ==
     /\ round[n] # NoRound
     /\ probed[n] = NoProbe
     /\ \E found \in {NoObject} \cup { Object(0, etag) : etag \in admitted }
                                \cup { Object(generation, Heads[generation]) : generation \in sent } :
-           Presume(n, HeadOf(round[n].generation), found)
+           /\ found.present => /\ round[n].generation > Highest(Forgotten \cup {0})
+                               /\ found.generation >= Began(round[n].generation)
+           /\ Presume(n, HeadOf(round[n].generation), found)
     /\ calm' = [calm EXCEPT ![n] = Waits(n) /\ ~AliveBefore(n)]
-    /\ UNCHANGED <<newest, has, evicted, copied, forgot, archive, requests,
+    /\ UNCHANGED <<newest, has, evicted, copied, forgot, ended, archive, requests,
                    round, reached, undone, early>>
 
 PresumingNext == MCNext \/ \E n \in Node : MCPresume(n)
 
 PresumingSpec == MCInit /\ [][PresumingNext]_allVars
+
+(* The register of a clean object is evicted from all replicas.  Its requests for an absent *)
+(* object may live on, and undo a later deletion until that is finalized.                   *)
+Drop(n) ==
+    /\ has[n] = newest /\ newest > 0 /\ ~IsDeleted(newest)
+    /\ NamesNoBytes(newest)
+    /\ ForgetRecord(n, newest, TRUE)
+    /\ has' = [m \in Node |-> 0]
+    /\ evicted' = [m \in Node |-> FALSE]
+    /\ forgot' = [m \in Node |-> newest]
+    /\ NoteRecord(n, FALSE)
+    /\ UNCHANGED <<newest, copied, ended, archive, reached, undone, early>>
+
+DroppingSpec == MCInit /\ [][PresumingNext \/ \E n \in Node : Drop(n)]_allVars
 
 (* Another writer puts an object there, at any time.  No head has its bytes.  It may destroy  *)
 (* the only copy of a body, so of the promises below, only ForeignIsKept holds in spite of it. *)
@@ -327,7 +369,7 @@ ForeignEtags == {8, 9}
 
 ForeignWrite ==
     /\ \E etag \in ForeignEtags \ admitted : archive' = Object(0, etag)
-    /\ UNCHANGED <<tieringVars, newest, has, evicted, copied, forgot, requests,
+    /\ UNCHANGED <<tieringVars, newest, has, evicted, copied, forgot, ended, requests,
                    round, calm, reached, undone, early>>
 
 ForeignSpec == MCInit /\ [][PresumingNext \/ ForeignWrite]_allVars
@@ -351,9 +393,15 @@ AcknowledgedIsArchived == ~early
 IsFinal(generation) ==
     /\ Held(archive, newest) >= generation
     /\ \A r \in requests : r.head.generation >= generation
-    /\ \A n \in Node : round[n] # NoRound => round[n].generation >= generation
+    /\ \A n \in Node :
+           round[n] # NoRound =>
+               round[n].generation >= generation \/ round[n].generation \in Forgotten
 
-EvictedOnlyFinalized == \A n \in Node : evicted[n] => IsFinal(has[n])
+(* No request can take away the newest body, once any replica has evicted it. *)
+EvictedStays ==
+    (\E n \in Node : evicted[n] /\ has[n] = newest) =>
+        /\ archive.etag = Heads[newest]
+        /\ \A r \in requests : Satisfies(r.condition) => r.head.etag = Heads[newest]
 
 (* An upload can be completed: the parts that were acknowledged are on the disks that got them. *)
 CopiedIsKept == \A n \in Node : copied[n] > 0 /\ copied[n] = has[n] => ~evicted[n]
@@ -382,7 +430,7 @@ THEOREM TheArchiveNeverGoesBackInTime == MCSpec => []NothingUndone
 THEOREM AWriteThroughIsAcknowledgedOnceArchived == MCSpec => []AcknowledgedIsArchived
 
 THEOREM WhatIsFinalizedInTheArchiveStaysThere ==
-    MCSpec => [](FinalizedStays /\ EvictedOnlyFinalized /\ ForgottenIsFinal)
+    MCSpec => [](FinalizedStays /\ EvictedStays /\ ForgottenIsFinal)
 
 THEOREM PartsOfAnUploadAreKeptUntilItEnds == MCSpec => []CopiedIsKept
 
@@ -390,14 +438,19 @@ THEOREM WhatOthersWroteIsNeverSilentlyDestroyed == ForeignSpec => []ForeignIsKep
 
 THEOREM NoPromiseNeedsAProbeBeforeAPut ==
     PresumingSpec => [](/\ NothingLost /\ NothingUndone /\ AcknowledgedIsArchived
-                        /\ FinalizedStays /\ EvictedOnlyFinalized /\ ForgottenIsFinal
+                        /\ FinalizedStays /\ EvictedStays /\ ForgottenIsFinal
                         /\ CopiedIsKept /\ ConvergesWhenQuiet)
+
+THEOREM EvictingARegisterLosesNothing ==
+    DroppingSpec => [](NothingLost /\ EvictedStays /\ ConvergesWhenQuiet)
 
 THEOREM TheArchiveCatchesUp == MCSpec => []ConvergesWhenQuiet
 
 -----------------------------------------------------------------------------
 (* What the models begin with, and what is written in them. *)
 SameBytesAgain == <<1, 2, 1>>
+AgainAndGone == <<1, 2, 1, Deleted>>
+UnchangedBytes == <<1, 1, 1>>
 DeletedAndAgain == <<1, Deleted, 1>>
 WrittenAndDeleted == <<1, Deleted>>
 GoneInTheEnd == <<1, 2, Deleted>>
@@ -415,7 +468,7 @@ SomeObjects ==
 
 (* Values that no longer matter do not distinguish states. *)
 View ==
-    <<probed, shipping, knows, archived, finalized, newest, has, evicted, copied, forgot,
+    <<probed, shipping, knows, archived, finalized, newest, has, evicted, copied, forgot, ended,
       archive, requests, round, calm, undone, early, admitted,
       IF Notifies THEN recorded ELSE {}, IF Responses THEN reached ELSE 0>>
 =============================================================================

@@ -54,7 +54,11 @@ class CacheLimit(Job):
         self._pages = context.cache_store
         self._rows = rows
         self.parts = PartEvictor(
-            context, lister, bounds=self._bounds_of_parts, confirm=confirmation.confirm, is_pinned=self._stays_pinned
+            context,
+            lister,
+            bounds=self._bounds_of_parts,
+            confirm=confirmation.confirm,
+            may_evict=lambda path, register: confirmation.may_evict(path, register) and not self._stays_pinned(path),
         )
         self._footprint = Footprint(context.settings.archive.is_cache, self._changed)
         self.begin = self._footprint.is_needed.set
@@ -73,7 +77,7 @@ class CacheLimit(Job):
         """Wait for eviction if writes have outrun it. Raises Overloaded while dirty data fills the cache."""
         if (dirty_bytes := self._footprint.totals.dirty_bytes) > self._full_bytes:
             raise Overloaded(
-                f"{dirty_bytes} bytes cannot be evicted, as their origins do not have them for good yet, and "
+                f"{dirty_bytes} bytes cannot be evicted, as their origins do not have them yet, and "
                 f"cache.size_bytes is {self._limit_bytes}; nothing was written; try again later"
             )
         with suppress(TimeoutError):

@@ -31,7 +31,7 @@ from impl.node.cache.eviction.confirmation import NOT_HELD, Confirmed
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.node.maintenance.garbage_collector import uploaded
-from impl.protocol.tiering import evict_after_ms, eviction_of, may_evict
+from impl.protocol.tiering import evict_after_ms, eviction_of
 from impl.storage.uses import Part
 
 BACKOFF_FACTOR: Final = 10
@@ -73,8 +73,8 @@ class PartEvictor(Collector):
         lister: Lister,
         *,
         bounds: Callable[[], tuple[int, int]],
-        confirm: Callable[[Mapping[str, Head]], Awaitable[Confirmed]],
-        is_pinned: Callable[[str], bool],
+        confirm: Callable[[Mapping[str, Head], bool], Awaitable[Confirmed]],
+        may_evict: Callable[[str, Register], bool],
     ) -> None:
         self._advanced = context.settings.advanced
         self._is_cache = context.settings.archive.is_cache
@@ -83,7 +83,7 @@ class PartEvictor(Collector):
         self._slots = context.topology.stored_slots  # parts of slots that have moved away take space until collected
         self._bounds = bounds
         self._confirm = confirm
-        self._is_pinned = is_pinned
+        self._may_evict = may_evict
         self._reported = ""
         self._store = context.store
         self._parts = context.parts
@@ -129,7 +129,7 @@ class PartEvictor(Collector):
             excess_bytes = size_bytes - int(limit_bytes * LOW_MARK)
             sizes = await self._sample(SAMPLE_FACTOR * excess_bytes * self._parts.used_bytes / size_bytes)
             async with self._evicting:
-                await self._evict_among(sizes, excess_bytes)
+                await self._evict_among(sizes, excess_bytes, trusts_recent=True)
 
     async def evict_selected(self, select: Callable[[str, Head], bool]) -> bool:
         """Evict about `parts_batch` parts of the selected heads, whatever the limit; False if none could go."""
@@ -139,21 +139,21 @@ class PartEvictor(Collector):
             page = await self._store.queries.registers_with_parts(after, self._advanced.scan_page_rows)
             after = page.next_after
             for path, slot, register in page.registers:
-                if (head := register.head) and may_evict(register) and select(path, head):
+                if (head := register.head) and self._may_evict(path, register) and select(path, head):
                     gone = set(await self._parts.missing(slot, [ref.digest for ref in head.parts]))
                     sizes |= {(slot, ref.digest): ref.size_bytes for ref in head.parts if ref.digest not in gone}
             await self._clock.sleep(PAGE_PAUSE_S)
         evicted = self._evicted
         if sizes:
             async with self._evicting:
-                await self._evict_among(sizes, sum(sizes.values()))
+                await self._evict_among(sizes, sum(sizes.values()), trusts_recent=False)
         return self._evicted > evicted
 
     def _is_transitioned(self, path: str, head: Head) -> bool:
         from_ms = evict_after_ms(head.attributes)
         return from_ms is not None and from_ms <= self._clock.now_ms()
 
-    async def _evict_among(self, sizes: dict[Part, int], too_many_bytes: int) -> None:
+    async def _evict_among(self, sizes: dict[Part, int], too_many_bytes: int, *, trusts_recent: bool) -> None:
         oldest_first = self._parts.uses.oldest_first(sizes)
         candidates = {part: _Candidate(sizes[part], set()) for part in oldest_first}
         # from here on, any use of a candidate takes it off the list
@@ -165,7 +165,7 @@ class PartEvictor(Collector):
         uploading = await self._uploading(going) if going else set()
         for (_, digest), candidate in candidates.items():
             candidate.is_uploading = digest in uploading
-        await self._evict(candidates, oldest_first, too_many_bytes)
+        await self._evict(candidates, oldest_first, too_many_bytes, trusts_recent)
 
     async def _uploading(self, digests: set[str]) -> set[str]:
         """Those of these parts that an unfinished upload may refer to."""
@@ -201,7 +201,7 @@ class PartEvictor(Collector):
             for path, slot, register in page.registers:
                 if register.head is None or path.startswith(UPLOAD_PARTS_START):
                     continue
-                may_go = may_evict(register) and self._is_cache(register.origin) and not self._is_pinned(path)
+                may_go = self._may_evict(path, register) and self._is_cache(register.origin)
                 current = {(slot, ref.digest) for ref in register.head.parts}
                 for part in current & candidates.keys():
                     candidates[part].paths.add(path)
@@ -213,7 +213,7 @@ class PartEvictor(Collector):
             candidate.may_go &= slot not in unreadable  # a corrupt row may name it, too
 
     async def _evict(
-        self, candidates: dict[Part, _Candidate], oldest_first: Sequence[Part], too_many_bytes: int
+        self, candidates: dict[Part, _Candidate], oldest_first: Sequence[Part], too_many_bytes: int, trusts_recent: bool
     ) -> None:
         count = 0
         freed_bytes = 0
@@ -230,7 +230,7 @@ class PartEvictor(Collector):
                     break
                 following = (candidates[part] for part in going[at : at + self._advanced.job_page_rows])
                 paths = sorted(_paths_of(following, too_many_bytes - freed_bytes) - asked)
-                unconfirmed |= await self._why_unconfirmed(paths)
+                unconfirmed |= await self._why_unconfirmed(paths, trusts_recent)
                 asked.update(paths)
             if NOT_HELD in map(unconfirmed.get, candidate.paths):
                 self._parts.uses.used((slot, digest))  # or every pass would begin with it, and get no further
@@ -249,10 +249,10 @@ class PartEvictor(Collector):
             log.warning("recorded as archived, but not evicted", path=first, reason=unconfirmed[first])
         self._reported = first
 
-    async def _why_unconfirmed(self, paths: Sequence[str]) -> dict[str, str]:
+    async def _why_unconfirmed(self, paths: Sequence[str], trusts_recent: bool) -> dict[str, str]:
         """Those of the paths whose heads their origins do not confirm, and why."""
         heads = {path: head for path in paths if (head := (await self._store.registers.read(path)).head) is not None}
-        confirmed = await self._confirm(heads)
+        confirmed = await self._confirm(heads, trusts_recent)
         return {path: reason for path in paths if isinstance(reason := confirmed.get(path, NOT_HELD), str)}
 
     async def _still(self, candidate: _Candidate, traced: set[tuple[str, bool]]) -> bool:
@@ -265,7 +265,7 @@ class PartEvictor(Collector):
         return True
 
     def _lets_go(self, path: str, is_uploading: bool, traced: set[tuple[str, bool]], register: Register) -> bool:
-        if register.head is None or not may_evict(register):
+        if register.head is None or not self._may_evict(path, register):
             return False
         if (path, is_uploading) not in traced:
             traced.add((path, is_uploading))

@@ -24,7 +24,8 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.protocol.change import Change, Condition
-from impl.protocol.tiering import eviction_of, may_evict
+from impl.protocol.lineage import only_creates, own_operations
+from impl.protocol.tiering import eviction_of
 from impl.storage.footprint import PART_REF_BYTES, inline_bytes, is_clean
 
 Kind = Literal["bodies", "registers"]
@@ -51,7 +52,7 @@ class RowEvictor:
         self._reader = reader
         self._coordinator = coordinator
         self._hands: dict[Kind, str] = {"bodies": "", "registers": ""}
-        self._first_seen_s: dict[str, float] = {}
+        self._final_since: dict[str, tuple[int, float]] = {}
         self.evicted: dict[Kind, int] = {"bodies": 0, "registers": 0}
         self.evicted_bytes = 0
 
@@ -72,11 +73,13 @@ class RowEvictor:
             after = await self._evict_page("bodies", after, lambda: False, select)
 
     def changed(self, path: str, register: Register) -> None:
-        """Note when a first generation is recorded as shipped: it alone is finalized without a wait."""
-        if register.generation != 1 or not may_evict(register):
-            self._first_seen_s.pop(path, None)
-        elif len(self._first_seen_s) < self._advanced.grace_timers_max:
-            self._first_seen_s.setdefault(path, self._context.clock.monotonic_s())
+        """Note when a head is finalized."""
+        if register.head is None or not _is_final(register):
+            self._final_since.pop(path, None)
+        elif (known := self._final_since.get(path)) is None or known[0] != register.generation:
+            self._final_since.pop(path, None)
+            if len(self._final_since) < self._advanced.grace_timers_max and self._comes_back(path, register.head):
+                self._final_since[path] = register.generation, self._context.clock.monotonic_s()
 
     async def _evict_page(self, kind: Kind, after: str, is_enough: Callable[[], bool], select: Select) -> str | None:
         """Returns the path after which to continue; None at the end."""
@@ -94,13 +97,13 @@ class RowEvictor:
                 heads[path] = head
 
         await self._for_each(list(due), read, is_enough)
-        confirmed = await self._confirmation.confirm(heads)
+        objects = {path: head for path, head in heads.items() if not head.deleted}
+        confirmed = await self._confirmation.confirm(objects, trusts_recent=False)
 
         async def evict(path: str) -> None:
-            if isinstance(entry := confirmed[path], ArchiveEntry):
-                await (
-                    self._evict_body(path, heads[path]) if kind == "bodies" else self._drop(path, heads[path], entry)
-                )
+            if isinstance(entry := confirmed.get(path), str):
+                return
+            await (self._evict_body(path, heads[path]) if kind == "bodies" else self._drop(path, heads[path], entry))
 
         stopped_at = await self._for_each(sorted(heads), evict, is_enough)
         await self._context.clock.sleep(PAGE_PAUSE_S)
@@ -125,11 +128,12 @@ class RowEvictor:
     def _is_candidate(self, path: str, register: Register) -> bool:
         """A slot without a quorum is passed over, as each of its paths would take a whole time-out."""
         context, head = self._context, register.head
-        if head is None or head.deleted or head.version != NULL_VERSION or register.quarantined is not None:
+        if head is None or head.marker or head.version != NULL_VERSION or register.quarantined is not None:
             return False
         group = context.topology.locate(path)[1]
         has_quorum = group.is_quorum({node for node in group.nodes if context.liveness.first_live((node,))})
-        return context.settings.archive.is_cache(head.origin) and is_clean(register) and has_quorum
+        is_safe = head.is_imported or self._confirmation.may_evict(path, register)
+        return context.settings.archive.is_cache(head.origin) and is_safe and has_quorum
 
     def _has_body(self, path: str, register: Register) -> bool:
         """With a code, the part would be fetched again, to become a stripe."""
@@ -137,24 +141,31 @@ class RowEvictor:
         return register.head is not None and inline_bytes(register.head) > PART_REF_BYTES and not is_coded
 
     def _may_drop(self, path: str, register: Register) -> bool:
-        """The register must outlast its last shipment by a request lifetime (spec: Forget of Lookup.tla)."""
-        head = register.head
-        if head is None or not self._comes_back(path, head):
+        """The register must outlast the lookups before its last shipment (spec: Forget of Lookup.tla), and those of
+        its requests that could replace an object (spec: NamesNoBytes of TieringMC.tla).
+        """
+        head, settings = register.head, self._context.settings.archive
+        if head is None:
             return False
-        if head.is_imported or head.generation > 1:
-            return True
+        if head.is_imported and head.lineage is None:
+            return self._comes_back(path, head)
         self.changed(path, register)  # it may be older than this process
-        now_s = self._context.clock.monotonic_s()
-        return now_s - self._first_seen_s.get(path, now_s) >= self._context.settings.archive.request_lifetime_s
+        if path not in self._final_since:
+            return False
+        is_harmless = only_creates(head) and self._confirmation.checks_conditions(path, head, own_operations(head))
+        wait_s = settings.lookup_lifetime_s + (0 if is_harmless else settings.request_lifetime_s)
+        return self._context.clock.monotonic_s() - self._final_since[path][1] >= wait_s
 
     def _comes_back(self, path: str, head: Head) -> bool:
         """Would a lookup make the same head, if the origin's object has the same ETag?"""
         tier = self._resolver.latest(path)
         is_own = tier is not None and bool(tier.bucket)
-        if head.version_ids != (NULL_VERSION,) or not (is_own or self._context.settings.init_scan.enabled):
+        if not (is_own or self._context.settings.init_scan.enabled):
             return False
         if tier is not None and tier.is_probe(path):
             return False
+        if head.deleted or head.version_ids != (NULL_VERSION,):
+            return not head.version_ids
         if head.is_imported:  # later changes of it are not shipped
             return head.recent[-1].is_put
         return labels.is_complete(head, self._context.topology.identity.cluster_id, with_checksum=is_own)
@@ -168,19 +179,32 @@ class RowEvictor:
             self.evicted["bodies"] += 1
             self.evicted_bytes += len(head.body)
 
-    async def _drop(self, path: str, head: Head, entry: ArchiveEntry) -> None:
+    async def _drop(self, path: str, head: Head, entry: ArchiveEntry | None) -> None:
+        """`entry` is None for a tombstone."""
         context, route = self._context, await self._resolver.route(path)
         is_looked_up = route.lookup is not None and route.lookup.id == head.origin and not route.transfer
-        if not is_looked_up or entry.etag != head.etag or not self._comes_back(path, head):
-            self._first_seen_s.pop(path, None)  # for those that can use a timer
+        if not is_looked_up or (entry and entry.etag) != head.etag or not self._comes_back(path, head):
+            self._final_since.pop(path, None)  # for those that can use a timer
             return
         if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):
             same = Condition("generation_is", generation=head.generation)
             change = Change("delete", context.random.token(), same, updated_at_ms=context.clock.now_ms(), evicts=True)
-            self.evicted["registers"] += (await self._coordinator.run(path, change)).outcome == "applied"
+            if head.deleted:
+                change = Change("read", condition=same, evicts=True)
+            left = (await self._coordinator.run(path, change)).result.head
+            self.evicted["registers"] += left is not None and left.is_dropped
 
     def _lets_go(self, path: str, head: Head, register: Register) -> bool:
-        if register.generation != head.generation or not may_evict(register):
+        if register.head is None or register.head.recent != head.recent:
+            return False
+        if not self._confirmation.may_evict(path, register):
             return False
         self._context.tracer.emit(eviction_of(path, register, is_uploading=False))
         return True
+
+
+def _is_final(register: Register) -> bool:
+    """An import has no record. It waits only if it has replaced a write of ours."""
+    if register.head is not None and register.head.is_imported:
+        return register.head.lineage is not None
+    return register.is_finalized and is_clean(register)

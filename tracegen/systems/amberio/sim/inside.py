@@ -129,7 +129,8 @@ class Inside:
                 continue
             head = register.head
             has_own_origin = bool(head.origin) and not head.origin.startswith(DEFAULT_START)
-            is_archived = not head.version and register.is_finalized and register.archived >= head.generation
+            is_safe = register.is_finalized or not (head.lineage and head.lineage.has_returned)
+            is_archived = not head.version and is_safe and register.archived >= head.generation
             for ref in replicated(head.parts):
                 uses.setdefault((at, ref.digest), []).append(PartUse(path, is_archived, has_own_origin))
             for ref in (ref for version in head.older for ref in replicated(version.parts)):

@@ -179,8 +179,8 @@ class Tiering:
                 return 'by = "learned" => [generation |-> generation, finalized |-> isFinalized] \\in recorded'
         elif event.generation != self.knows.get(event.node, 0):
             return 'by # "learned" => generation = knows[n]'
-        elif event.is_finalized != (event.generation == 1):
-            return 'by # "learned" => isFinalized = (generation = 1)'
+        elif event.is_finalized != self._claims_first(event.generation, event.is_finalized):
+            return 'by # "learned" => isFinalized = isFirst'
         if not new > old:
             return "generation > archived[n] \\/ (generation = archived[n] /\\ isFinalized /\\ ~finalized[n])"
         self.record[event.node] = new
@@ -232,12 +232,18 @@ class Tiering:
         archived, finalized = self._record(event.node)
         if not archived >= generation:
             return "archived[n] >= generation"
-        if not finalized:
-            return "finalized[n]"
+        if event.has_returned and not finalized:
+            return "hasReturned => finalized[n]"
         return "~isUploading" if event.is_uploading else ""
 
     def respond(self, event: Record) -> str:
         return "" if self.knows.get(event.node, 0) >= event.generation else "knows[n] >= generation"
+
+    def _claims_first(self, generation: int, is_finalized: bool) -> bool:
+        if generation == 1 or not is_finalized or generation not in self.sent:
+            return generation == 1
+        follows_deletion = any(each[0][:2] == (generation - 1, True) for each in self._register.proposed.values())
+        return follows_deletion or all(recorded != generation - 1 for recorded, _ in self.recorded)
 
     def _record(self, node: str) -> tuple[int, bool]:
         return self.record.get(node, (0, False))

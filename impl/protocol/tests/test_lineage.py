@@ -1,0 +1,74 @@
+"""A head's lineage, against the definition in TieringMC.tla, which sees all earlier bodies."""
+
+import hashlib
+from itertools import combinations
+
+from hypothesis import given
+from hypothesis import strategies as st
+from msgspec.structs import replace
+
+from impl.model import Head
+from impl.protocol.change import Change, apply, inline_part
+from impl.protocol.lineage import DELETE, FORMER_MAX, earlier_operations, is_first, lineage_of, only_creates
+
+BODIES = st.sampled_from([b"aaaa", b"bbbb", b"cccc", b"longer"])
+
+
+def put(body: bytes, cut: int = 0) -> Change:
+    """With a `cut`, as an upload of two parts."""
+    change = Change("put", etag=hashlib.md5(body).hexdigest(), size_bytes=len(body), body=body, origin="o")
+    parts = inline_part(body[:cut]), inline_part(body[cut:])
+    return replace(change, etag=f"{change.etag}{cut}-2", body=None, parts=parts) if cut else change
+
+
+def imported(body: bytes, cut: int = 0) -> Change:
+    return replace(put(body, cut), body=None, parts=(), is_imported=True)
+
+
+def after(*changes: Change) -> Head:
+    head = None
+    for change in changes:
+        head = apply(change, head).head
+    assert head is not None
+    return head
+
+
+def has_returned(bodies: list[bytes | None]) -> bool:
+    return any(first == bodies[-1] != between for first, between in combinations(bodies[:-1], 2))
+
+
+@given(BODIES, st.booleans(), st.lists(st.none() | BODIES, max_size=6), BODIES, st.data())
+def test_bytes_that_return_are_noticed_however_they_are_stored(
+    first: bytes, is_imported: bool, between: list[bytes | None], last: bytes, data: st.DataObject
+) -> None:
+    cuts = st.integers(0, 2)
+    changes = [(imported if is_imported else put)(first, data.draw(cuts))]
+    for body in (*between, last):
+        changes.append(put(body, data.draw(cuts)) if body else Change("delete"))
+        if body:
+            changes += data.draw(st.lists(st.sampled_from([Change("amend"), Change("read", evicts=True)]), max_size=2))
+    head = after(*changes)
+    assert lineage_of(head).has_returned >= has_returned([first, *between, last])
+    assert (DELETE in earlier_operations(head)) == (None in between)
+
+
+@given(st.lists(BODIES, min_size=1, max_size=30), st.integers(0, 1))
+def test_no_others_wait_among_bodies_that_are_stored_alike(bodies: list[bytes], cut: int) -> None:
+    assert lineage_of(after(*(put(body, cut) for body in bodies))).has_returned == has_returned([*bodies])
+
+
+def test_a_lineage_is_bounded_and_forgets_no_body() -> None:
+    lineage = lineage_of(after(*(put(b"%d" % number) for number in (*range(3 * FORMER_MAX), 0))))
+    assert lineage.has_returned and len(lineage.former) <= FORMER_MAX
+
+
+def test_an_object_that_was_not_looked_up_may_have_any_bytes() -> None:
+    assert lineage_of(after(replace(put(b"a"), unseen_before_ms=1), put(b"b"))).has_returned
+    assert lineage_of(after(put(b"a"), Change("read", origin_etag="theirs"), put(b"b"))).has_returned
+
+
+def test_an_evicted_register_begins_again_with_a_put_but_not_with_a_delete() -> None:
+    again = put(b"a"), Change("delete", evicts=True), imported(b"a")
+    assert only_creates(after(put(b"a"))) and not only_creates(after(*again, put(b"b")))
+    assert is_first(after(*again, put(b"b")))
+    assert not is_first(after(*again, Change("delete"))) and not is_first(after(*again, put(b"b"), put(b"c")))
