@@ -61,7 +61,7 @@ ENVELOPE: Final = STATE_START + "envelope"
 STORED_BYTES: Final = STATE_START + "stored-bytes"
 """The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
 ARCHIVED_ETAG: Final = STATE_START + "archived-etag"
-"""The attribute with the archive's etag of an encrypted body that was imported; a head's `etag` is the client's."""
+"""The attribute with the archive's etag of an imported body that is encrypted or a copy; `etag` is the client's."""
 ARCHIVED_SHA256: Final = STATE_START + "archived-sha256"
 """The attribute with the digest of an imported body, if the archive has one."""
 COPIED_FROM: Final = STATE_START + "copied-from"
@@ -309,6 +309,11 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return self.deleted and self.is_imported
 
     @property
+    def is_pending_copy(self) -> bool:
+        """Is its body only in an upload at the origin, which is not known to be completed? (spec: Staging.tla)"""
+        return self.is_imported and not self.origin_etag and bool(self.recent and self.recent[-1].staged)
+
+    @property
     def last_write_id(self) -> str | None:
         return self.recent[-1].write_id if self.recent else None
 
@@ -357,6 +362,7 @@ class Stored(msgspec.Struct, frozen=True):
     """A body that is durable, or inline in the head (`body`); `etag` is the default unless the API sets another.
 
     `staged` is the token in the label of an upload at the origin that has received the body, too; "" for none.
+    With a `pending_generation`, only that upload has it, and its label names this generation (`Head.is_pending_copy`).
     """
 
     body: bytes | None
@@ -364,6 +370,7 @@ class Stored(msgspec.Struct, frozen=True):
     size_bytes: int
     etag: str
     staged: str = ""
+    pending_generation: int = 0
 
 
 class Quarantine(msgspec.Struct, frozen=True, array_like=True):

@@ -10,6 +10,7 @@ from impl.config.tiers import Mode
 from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
+    Applied,
     Attributes,
     DiskStatus,
     Head,
@@ -194,6 +195,38 @@ class Streaming(Protocol):
         """Discard what the origin has of a client's upload."""
 
 
+class SourceRange(msgspec.Struct, frozen=True):
+    """Some bytes of the current version of a path."""
+
+    path: str
+    head: Head
+    span: range
+
+
+class CopiedPart(msgspec.Struct, frozen=True):
+    """A part that an origin has copied; `attributes` must go into its record. If it `needs_body`, store that, too."""
+
+    etag: str
+    attributes: Attributes
+    needs_body: bool
+
+
+class Copying(Protocol):
+    """Has an origin copy unencrypted bodies. After None, the caller must read and store the bytes itself.
+
+    A `Stored` from here has no bytes, and is only for a write without versioning.
+    """
+
+    async def copy(self, new: NewObject, source: SourceRange) -> Stored | None:
+        """Copy a whole body that is not cached. It keeps its etag."""
+
+    async def copy_part(self, new: NewObject, upload_id: str, number: int, source: SourceRange) -> CopiedPart | None:
+        """Copy a part of a client's upload."""
+
+    async def assemble(self, path: str, upload_id: str, parts: Sequence[tuple[int, Head]], etag: str) -> Stored | None:
+        """The body that the parts with these numbers and records make up at the origin."""
+
+
 class ObjectWriter(Protocol):
     """All changes of objects, and the read that they are based on."""
 
@@ -290,10 +323,11 @@ class ObjectNode(Node, Protocol):
     async def check_free_space(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
     async def streaming(self, path: str) -> Streaming | None: ...
+    async def copying(self, path: str) -> Copying | None: ...
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
         """After the record of an upload's part is written: make sure that its bytes were not evicted before."""
 
-    async def await_archive(self, path: str, head: Head) -> None:
+    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
         """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
 
 

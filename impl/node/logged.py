@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from impl.config.tiers import names_a_bucket
 from impl.errors import HistoryExpired, InvalidArgument, NeverWritten
 from impl.logtier.interface import VIEWPOINT, Viewpoint
-from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Head, Stored
+from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, LOGS_START, Applied, Head, Stored
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.coordinator import locks
@@ -64,9 +64,9 @@ class LoggedNode(Node):
             return await super().store(path, body, inline_bytes_max)
         return await self.log.objects.store(body, inline_bytes_max)
 
-    async def await_archive(self, path: str, head: Head) -> None:
+    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
         if not self.is_logged(path):
-            await super().await_archive(path, head)
+            await super().await_archive(path, head, applied)
 
     async def restore(self, path: str) -> int:
         if not self.is_logged(path):

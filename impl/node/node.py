@@ -31,7 +31,17 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister, summarised
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import ChosenHead, Reader
-from impl.node.interface import BodySource, Lag, Listing, MemberStatus, NewObject, ObjectListing, Streaming, Written
+from impl.node.interface import (
+    BodySource,
+    Copying,
+    Lag,
+    Listing,
+    MemberStatus,
+    NewObject,
+    ObjectListing,
+    Streaming,
+    Written,
+)
 from impl.node.parts.uploads import Uploads, inline, unless_replaced
 from impl.protocol import events
 from impl.protocol.change import Change, Condition, Result, holds, is_attempt_of, resolved
@@ -151,6 +161,10 @@ class Node:
             return None
         return self._tiering.streams
 
+    async def copying(self, path: str) -> Copying | None:
+        """What has a path's exclusive origin copy bodies; None if it has none."""
+        return self._tiering.copies if self._tiering is not None and await self.streaming(path) else None
+
     def is_logged(self, path: str) -> bool:
         """Does an ordered log decide this path, in place of a register? See logged.py."""
         return False
@@ -229,6 +243,8 @@ class Node:
             attributes=attributes,
             versioned=versioned,
             staged=stored.staged,
+            pending_generation=stored.pending_generation,
+            is_imported=bool(stored.pending_generation),
         )
         return await self._change(path, await self._bring_back(path, change))
 
@@ -317,13 +333,13 @@ class Node:
         except ChecksumMismatch as error:
             raise NotReady("the part was evicted while it was being stored; upload it again") from error
 
-    async def await_archive(self, path: str, head: Head) -> None:
+    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
         """Call this before answering a retry from `head.recent`: with write-through, it waits as the write did.
 
         Raises OutcomeUnknown, NotArchived.
         """
         if self._tiering is not None:
-            await self._tiering.through_again(path, head)
+            await self._tiering.through_again(path, head, applied)
 
     async def _bring_back(self, path: str, change: Change) -> Change:
         """Before a new version is written, bring back the current body if only the archive may hold it.

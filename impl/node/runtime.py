@@ -23,6 +23,7 @@ from impl.node.cache.paged import PagedBodies
 from impl.node.cache.refusals import ArchiveQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
+from impl.node.cache.staging.copies import Copies
 from impl.node.cache.staging.records import StagingRecords
 from impl.node.cache.staging.stager import Stager
 from impl.node.cache.staging.streams import Streams
@@ -283,8 +284,8 @@ def _build_tiering(
         uploads=requests.uploads,
     )
     discovery = Discovery(context, resolver.default, reader, requests.coordinator, on_bucket)
-    lookup = Lookup(context, resolver, reader, requests.coordinator)
     confirmation = Confirmation(context, resolver, shipper)
+    lookup = Lookup(context, resolver, reader, requests.coordinator, shipper)
     rows = RowEvictor(context, resolver, confirmation, reader, requests.coordinator)
     limit = CacheLimit(context, resolver, confirmation, rows, requests.lister)
     paged = PagedBodies(context, resolver, fetcher, requests.uploads, cache.pages)
@@ -302,4 +303,5 @@ def _build_tiering(
         limit,
         paged,
         streams,
+        Copies(context, streams, stager, lookup, requests.uploads),
     )

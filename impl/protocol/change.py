@@ -22,6 +22,8 @@ from impl.model import (
     Version,
     attribute,
     head_of,
+    present,
+    with_attribute,
 )
 from impl.protocol.events import ConditionKind, Operation, Outcome
 from impl.protocol.lineage import admitting, following
@@ -61,7 +63,7 @@ class Change(msgspec.Struct, frozen=True):
     its path up has the time in `unseen_before_ms`. A read that `evicts` leaves an inline body or a deletion to the
     origin, and such a delete the whole object; the caller has checked that for the generation in its condition.
 
-    `staged` is as in `Stored`.
+    `staged` and `pending_generation` are as in `Stored`.
     """
 
     operation: Operation
@@ -86,11 +88,12 @@ class Change(msgspec.Struct, frozen=True):
     unseen_before_ms: int = 0
     evicts: bool = False
     staged: str = ""
+    pending_generation: int = 0
 
     @property
     def admits(self) -> str:
         """The etag of the origin's object that it records in the head, or ""."""
-        if self.is_imported and not self.origin_etag:
+        if self.is_imported and not self.origin_etag and not self.pending_generation:
             return attribute(self.attributes, ARCHIVED_ETAG) or self.etag or ""
         return self.origin_etag
 
@@ -221,6 +224,32 @@ def buries_import(change: Change, found: Head | None) -> bool:
     return change.versioned and found is not None and found.is_imported and not found.deleted
 
 
+def is_copy_overtaken(change: Change, found: Head | None) -> bool:
+    """Is it a pending copy whose path was written since its upload began? (spec: WriteCopy of Staging.tla)"""
+    is_as_expected = present(found) is None and _generation_after(found) == change.pending_generation
+    return bool(change.pending_generation) and not is_as_expected
+
+
+def awaits_copy(change: Change, found: Head | None) -> bool:
+    """Must a pending copy be finished before this change is decided? Only undoing it need not wait."""
+    return found is not None and found.is_pending_copy and change.write_id != _undo_id(found.recent[-1])
+
+
+def undoing(head: Head, now_ms: int) -> Change:
+    """The change that takes back a pending copy, and leaves its path to the origin again (spec: Undo)."""
+    same = Condition("generation_is", generation=head.generation)
+    return Change("delete", _undo_id(head.recent[-1]), same, updated_at_ms=now_ms, evicts=True)
+
+
+def was_undone(applied: Applied, head: Head) -> bool:
+    """Has this recent write of the head been taken back?"""
+    return recorded(head, _undo_id(applied)) is not None
+
+
+def _undo_id(applied: Applied) -> str:
+    return f"undo {applied.generation} {applied.staged}"
+
+
 def inline_part(body: bytes) -> PartRef:
     """The part that an inline body becomes when it is evicted."""
     return PartRef(hashlib.sha256(body).hexdigest(), len(body))
@@ -287,7 +316,11 @@ def _dropped(tombstone: Head) -> Head:
 
 
 def _with_admitted(change: Change, found: Head | None, head: Head) -> Head:
-    """The head with what it may replace at the origin."""
+    """The head with what it may replace at the origin. For a pending copy, that is its own object."""
+    if head.is_pending_copy and change.origin_etag:
+        head = msgspec.structs.replace(
+            head, attributes=with_attribute(head.attributes, ARCHIVED_ETAG, change.origin_etag)
+        )
     etag = change.admits or (found.origin_etag if found else "")
     is_first = found is None or found.is_vacant or found.is_dropped
     before_ms = change.unseen_before_ms if found is None or is_first or change.admits else found.unseen_before_ms

@@ -60,12 +60,13 @@ def test_objects_pass_in_both_directions(bucket: Attached, size_bytes: int) -> N
     writer.upload_fileobj(io.BytesIO(body), bucket.name, f"{folder}ours", {"Metadata": {"a": "b"}})
     bucket.origin.put(f"p/{folder}theirs", body)
     client.copy_object(Key=f"{folder}copy", CopySource={"Bucket": bucket.name, "Key": f"{folder}theirs"})
-    keys = [folder + name for name in ("copy", "ours", "theirs")]
+    client.copy(Key=f"{folder}managed", CopySource={"Bucket": bucket.name, "Key": f"{folder}theirs"})
+    keys = [folder + name for name in ("copy", "managed", "ours", "theirs")]
     assert client.listed(Prefix=folder, PaginationConfig={"PageSize": 2}) == keys
     assert all(client.get(key) == bucket.origin.get(f"p/{key}") == body for key in keys)
     assert bucket.origin.head_object(Key=f"p/{folder}ours")["Metadata"]["a"] == "b"
     client.delete_objects(Delete={"Objects": [{"Key": key} for key in keys]})
-    assert [client.get(key) for key in keys] == [bucket.origin.get(f"p/{key}") for key in keys] == [None] * 3
+    assert [client.get(key) for key in keys] == [bucket.origin.get(f"p/{key}") for key in keys] == [None] * 4
 
 
 def test_a_part_that_is_copied_from_elsewhere_has_the_checksum_of_its_upload(bucket: Attached) -> None:

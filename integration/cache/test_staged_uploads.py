@@ -147,3 +147,80 @@ def test_a_copy_of_a_cached_object_transfers_none_of_it(nodes: Nodes, moto: Moto
     bucket.clients[1].copy_object(Key="copy", CopySource={"Bucket": bucket.name, "Key": "a +é"})
     assert moto.sent_bytes + moto.received_bytes < XML_BYTES
     assert bucket.origin.get("copy") == body
+
+
+def with_source(
+    nodes: Nodes, moto: Moto, state: str, mode: str = "write_back", body: bytes = BODY[:100_000]
+) -> Attached:
+    """A bucket whose origin has the object `a`, which is cached, evicted or imported."""
+    bucket = attached(nodes, moto, mode=mode)
+    (bucket.origin if state == "imported" else bucket.clients[0]).put("a", body, Metadata={"note": "kept"})
+    wait_until(lambda: all(item["is_finalized"] for item in bucket.index()) and bucket.origin.listed())
+    if state == "evicted":
+        bucket.evict_all()
+    moto.reset()
+    return bucket
+
+
+def is_completion(request: dict[str, Any]) -> bool:
+    return request["REQUEST_METHOD"] == "POST" and "uploadId" in request["QUERY_STRING"]
+
+
+@pytest.mark.parametrize("mode", ["write_through", "write_back"])
+@pytest.mark.parametrize("state", ["imported", "evicted"])
+def test_renaming_an_uncached_object_transfers_none_of_it(nodes: Nodes, moto: Moto, state: str, mode: str) -> None:
+    bucket = with_source(nodes, moto, state, mode)
+    etag = bucket.clients[0].head_object(Key="a")["ETag"]
+    for client, old, new in zip(bucket.clients, "ab", "bc", strict=False):
+        client.copy_object(Key=new, CopySource=f"{bucket.name}/{old}")
+        client.delete_object(Key=old)
+    assert moto.sent_bytes + moto.received_bytes < XML_BYTES
+    found = bucket.clients[2].get_object(Key="c")
+    assert (found["ETag"], found["Metadata"], found["Body"].read()) == (etag, {"note": "kept"}, BODY[:100_000])
+    assert bucket.origin.head_object(Key="c")["Metadata"]["note"] == "kept"
+    wait_until(lambda: bucket.origin.listed() == ["c"])
+
+
+@pytest.mark.parametrize("state", ["cached", "imported", "evicted"])
+def test_a_managed_copy_in_parts_transfers_none_of_it(nodes: Nodes, moto: Moto, state: str) -> None:
+    bucket = with_source(nodes, moto, state, body=BODY)
+    bucket.clients[1].copy(CopySource={"Bucket": bucket.name, "Key": "a"}, Key="b")
+    bucket.clients[1].delete_object(Key="a")
+    wait_until(lambda: any(line.startswith("POST") and "uploadId" in line for line in moto.seen))
+    assert moto.sent_bytes + moto.received_bytes < XML_BYTES
+    assert bucket.clients[2].get("b") == BODY
+    wait_until(lambda: bucket.origin.get("b") == BODY)
+
+
+def test_copied_parts_are_fetched_if_their_key_is_written_meanwhile(nodes: Nodes, moto: Moto) -> None:
+    bucket = with_source(nodes, moto, "imported", "write_through")
+    client = bucket.clients[0]
+    upload = {"Key": "b", "UploadId": client.create_multipart_upload(Key="b")["UploadId"]}
+    source = {"CopySource": f"{bucket.name}/a", "CopySourceIfMatch": client.head_object(Key="a")["ETag"]}
+    part = client.upload_part_copy(PartNumber=1, CopySourceRange="bytes=5-70004", **upload, **source)["CopyPartResult"]
+    client.put("b", b"in between")
+    client.complete_multipart_upload(MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}, **upload)
+    assert client.get("b") == bucket.origin.get("b") == BODY[5:70_005] and not has_uploads(bucket)
+
+
+@pytest.mark.parametrize(
+    ("then", "expected"),
+    [("nothing", BODY[:100_000]), ("lost", None), ("written", b"new")],
+    ids=["made", "lost", "written"],
+)
+def test_any_node_completes_or_undoes_an_interrupted_copy(
+    nodes: Nodes, moto: Moto, then: str, expected: bytes | None
+) -> None:
+    def copy() -> int:
+        headers = {"x-amz-copy-source": f"{bucket.name}/a", "amz-sdk-invocation-id": "7" * 32}
+        return nodes.request(f"PUT /{bucket.name}/b", b"", **headers).status
+
+    bucket = with_source(nodes, moto, "imported")
+    moto.trouble = lambda request: "throttle" if is_completion(request) else None
+    assert copy() == 503
+    moto.trouble = lambda request: "no-upload" if then == "lost" and is_completion(request) else None
+    if then == "written":
+        bucket.clients[1].put("b", b"new")
+    assert bucket.clients[2].get("b") == expected
+    assert copy() == (503 if then == "lost" else 200)
+    wait_until(lambda: bucket.origin.get("b") == expected and not has_uploads(bucket))

@@ -13,6 +13,7 @@ from impl.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
     UNPROMISED,
+    Applied,
     Attributes,
     DiskStatus,
     Head,
@@ -167,6 +168,9 @@ class NodeDouble:
     async def streaming(self, path: str) -> None:
         return None
 
+    async def copying(self, path: str) -> None:
+        return None
+
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
         whole = b"".join([piece async for piece in _pieces(body)])
         digest = hashlib.sha256(whole).hexdigest()
@@ -218,7 +222,7 @@ class NodeDouble:
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
         """Nothing is evicted."""
 
-    async def await_archive(self, path: str, head: Head) -> None:
+    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
         """There is no archive."""
 
     async def amend(

@@ -19,6 +19,7 @@ from impl.client import ARRIVAL, note_miss
 from impl.errors import ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Register, present
 from impl.node.cache.resolver import Resolver, Route
+from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
@@ -45,7 +46,10 @@ def decides(route: Route, head: Head | None) -> bool:
 class Lookup:
     """Reads and changes paths as if every object of their origin had a register."""
 
-    def __init__(self, context: NodeContext, resolver: Resolver, reader: Reader, coordinator: Coordinator) -> None:
+    def __init__(
+        self, context: NodeContext, resolver: Resolver, reader: Reader, coordinator: Coordinator, shipper: Shipper
+    ) -> None:
+        self._shipper = shipper
         self._resolver = resolver
         self._reader = reader
         self._coordinator = coordinator
@@ -66,7 +70,7 @@ class Lookup:
 
     async def head(self, path: str) -> Head | None:
         """The head of a path. For a GET, a small body comes with it. Raises NoQuorum, ArchiveError."""
-        if not self._resolver.is_in_memory(path) and (head := await self._reader.head(path)) and head.version_ids:
+        if not self._resolver.is_in_memory(path) and (head := await self._read(path)) and head.version_ids:
             return head  # it does not depend on the slot of its bucket
         arrival = ARRIVAL.get()
         return (await self._find(path, with_body=arrival is not None and arrival.is_get))[0]
@@ -120,6 +124,11 @@ class Lookup:
                 return await self._find(path, timeout_s=OPTIONAL_S)
         return None
 
+    async def _read(self, path: str) -> Head | None:
+        """The register's head, but never a pending copy."""
+        head = await self._reader.head(path)
+        return await self._shipper.finish_copy(path) if head is not None and head.is_pending_copy else head
+
     async def _find(
         self, path: str, *, with_body: bool = False, timeout_s: float | None = None
     ) -> tuple[Head | None, float]:
@@ -127,7 +136,7 @@ class Lookup:
         asked: dict[str, float] = {}
         for attempt in range(ATTEMPTS_MAX):
             route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
-            head = await self._reader.head(path)
+            head = await self._read(path)
             if (tier := route.lookup) is None or not self.may_have(tier, path):
                 return head, math.inf
             if decides(route, head):

@@ -15,6 +15,7 @@ import msgspec
 
 from impl.archive import labels
 from impl.archive.interface import ArchiveCondition
+from impl.archive.requests import InDoubt
 from impl.errors import (
     ArchiveChanged,
     ArchiveUnavailable,
@@ -142,6 +143,17 @@ class Shipper:
                 )
             )
 
+    async def finish_copy(self, path: str) -> Head | None:
+        """Complete or undo the path's pending copy, if it has one; returns the head then. Raises what `ship` does."""
+        async with self._turn(path):
+            for _ in range(PROBES_MAX):
+                known = await self._reader.known(path)
+                if known.head is None or not known.head.is_pending_copy:
+                    return known.head
+                with contextlib.suppress(ArchiveChanged, InDoubt):
+                    await self._advance_copy(path, known, known.head)
+        raise ArchiveUnavailable(f"the origin neither completes nor aborts the copy to {path!r}; try again")
+
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
         """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Finalize, Invalidate).
 
@@ -230,6 +242,25 @@ class Shipper:
                     raise
                 is_in_doubt = True
         raise ArchiveUnavailable(f"{path!r} keeps changing in the archive; try again")
+
+    async def _advance_copy(self, path: str, known: ChosenHead, head: Head) -> None:
+        """Take one step (spec: Complete, Publish and Undo of Staging.tla)."""
+        if (tier := await self._resolver.find(path, head)) is None:
+            await self._assigner.undo_copy(path, head)
+            return
+        # before the probe: a record outlasts its upload, so without one, no object can appear afterwards
+        upload = await self.stager.records.find(path, head.recent[-1].staged)
+        if (probed := await self._probe(path, known, head)) is None:
+            return
+        target = (await self._resolver.route(path)).target  # a transfer to elsewhere may have passed this path
+        if probed.is_held:
+            await self._assigner.publish_copy(path, head, probed.seen.etag or "")
+        elif upload is None:
+            await self._assigner.undo_copy(path, head)
+        elif upload.is_of(head) and upload.is_whole and not probed.seen.is_present and target and target.id == tier.id:
+            await self._send(tier, path, probed, upload)
+        else:
+            await self.stager.abort(upload)
 
     async def _upload_of(
         self, tier: ArchiveTier, path: str, head: Head, own: StagedUpload | None

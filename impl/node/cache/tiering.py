@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -30,7 +31,7 @@ from impl.errors import (
     OutcomeUnknown,
     ReplacedMeanwhile,
 )
-from impl.model import ENVELOPE, SYSTEM_START, Head, attribute, present
+from impl.model import ENVELOPE, SYSTEM_START, Applied, Head, attribute, present
 from impl.node.cache.assigner import Assigner
 from impl.node.cache.calls import OriginLag
 from impl.node.cache.conflicts import Conflicts
@@ -43,6 +44,7 @@ from impl.node.cache.overlay import Overlay
 from impl.node.cache.paged import PagedBodies, Pieces
 from impl.node.cache.resolver import Resolver, Route
 from impl.node.cache.shipper import Shipper
+from impl.node.cache.staging.copies import Copies
 from impl.node.cache.staging.stager import HEARTBEAT_S
 from impl.node.cache.staging.streams import Streams
 from impl.node.cache.tier import PROBE_EVERY_S
@@ -52,7 +54,7 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import ArchiveRecord, Lag
 from impl.node.parts.uploads import Source
-from impl.protocol.change import Change
+from impl.protocol.change import Change, was_undone
 
 NAMED_MAX: Final = 10
 """The quarantined paths in a node's report on a bucket."""
@@ -77,6 +79,7 @@ class Tiering(Job):
         limit: CacheLimit,
         paged: PagedBodies,
         streams: Streams,
+        copies: Copies,
     ) -> None:
         settings, clock = context.settings.archive, context.clock
         self._settings = settings
@@ -93,16 +96,17 @@ class Tiering(Job):
         self.limit = limit
         self._paged = paged
         self.streams = streams
+        self.copies = copies
         self._backlog = context.store.registers.backlog
         self._queries = context.store.queries
         self._parts = context.parts
         self._locate = context.topology.locate
         self._waiting: set[asyncio.Task[object]] = set()
-        sweep_wait = every(clock, settings.request_lifetime_s)
+        sweep = partial(shipper.stager.abort_abandoned, shipper.finish_copy)
         self.tasks = (
             BackgroundTask("reaching the archive", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
-            BackgroundTask("staged uploads", shipper.stager.abort_abandoned, sweep_wait, waits_first=True),
+            BackgroundTask("staged uploads", sweep, every(clock, settings.request_lifetime_s), waits_first=True),
             *limit.tasks,
         )
 
@@ -178,6 +182,8 @@ class Tiering(Job):
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the archive
         if change.staged and change.staged != (chosen.result.applied and chosen.result.applied.staged):
             await self.streams.discard(path, change.staged)
+        if head is not None and chosen.result.applied is not None and chosen.result.applied.staged:
+            await self._await_copy(path, head, chosen.result.applied)
         # a change of an imported object's tags stays here, as its body is only in the archive
         if head is None or head.is_imported:
             return
@@ -198,11 +204,22 @@ class Tiering(Job):
         shipment = self._shipper.through(path, known) if head.origin == route.target.id else self._shipper.ship(path)
         await self._await_shipment(path, head, shipment)
 
-    async def through_again(self, path: str, head: Head) -> None:
+    async def through_again(self, path: str, head: Head, applied: Applied) -> None:
         """Like `through`, for a retry that is answered from a head that was read."""
+        if applied.staged:
+            await self._await_copy(path, head, applied)
         tier = (await self.resolver.route(path)).target
         if tier is not None and tier.mode_of(path) == "write_through":
             await self._await_shipment(path, head, self._shipper.ship(path))
+
+    async def _await_copy(self, path: str, head: Head, applied: Applied) -> None:
+        """In any mode, a pending copy is acknowledged only once it is an object. Raises OutcomeUnknown."""
+        try:
+            now = await self._shipper.finish_copy(path) if head.is_pending_copy else head
+        except AmberioError as error:
+            raise OutcomeUnknown(f"the origin has not yet completed the copy to {path!r}: {error}") from error
+        if now is None or applied not in now.recent or was_undone(applied, now):
+            raise OutcomeUnknown(f"the origin may have lost the copy to {path!r}; begin a new copy")
 
     async def _await_shipment(self, path: str, head: Head, shipment: Coroutine[None, None, object]) -> None:
         shipping = asyncio.get_running_loop().create_task(shipment)

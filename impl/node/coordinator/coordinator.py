@@ -30,7 +30,7 @@ from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.protocol import events
 from impl.protocol.acceptor import known, on_claim
-from impl.protocol.change import READ, Change, Result, apply, buries_import, described
+from impl.protocol.change import READ, Change, Result, apply, awaits_copy, buries_import, described, is_copy_overtaken
 from impl.protocol.events import Outcome
 from impl.protocol.messages import Accept, Failure, Prepare, Refusal, Reply, Request, State
 from impl.protocol.proposer import (
@@ -296,6 +296,10 @@ class Coordinator:
             raise _failed(operation)
         if outcome == "applied" and buries_import(operation.change, proposal.found):
             raise Overloaded(f"{operation.path!r} was evicted while a new version was written; try again")
+        if outcome in ("applied", "refused") and awaits_copy(operation.change, proposal.found):
+            raise LookupExpired(f"a copy to {operation.path!r} must first be completed at its origin; try again")
+        if outcome == "applied" and is_copy_overtaken(operation.change, proposal.found):
+            raise Overloaded(f"{operation.path!r} was written while its origin made a copy; try again")
         # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
         is_absent = proposal.found is None or proposal.found.is_vacant or proposal.found.is_dropped
         if is_absent and self._clock.monotonic_s() >= operation.absent_until_s:

@@ -50,7 +50,19 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     archive, write_back, fetcher = parts
     origins = resolver.Resolver(_context(), ArchiveTier("o", archive, ArchiveSettings(), Mock()), AsyncMock(), Mock())
     built = Tiering(
-        _context(), origins, Mock(), fetcher, Mock(), Mock(), Mock(), Mock(), Mock(), Mock(tasks=()), Mock(), Mock()
+        _context(),
+        origins,
+        Mock(),
+        fetcher,
+        Mock(),
+        Mock(),
+        Mock(),
+        Mock(),
+        Mock(),
+        Mock(tasks=()),
+        Mock(),
+        Mock(),
+        Mock(),
     )
     built._lanes = write_back
     return built
@@ -113,7 +125,19 @@ def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_v
             Mock(through=refusing.through, staging=()),
         )
         tiering = Tiering(
-            _context(), origins, absent, absent, shipper, absent, absent, absent, Mock(), Mock(tasks=()), absent, absent
+            _context(),
+            origins,
+            absent,
+            absent,
+            shipper,
+            absent,
+            absent,
+            absent,
+            Mock(),
+            Mock(tasks=()),
+            absent,
+            absent,
+            absent,
         )
         tiering.refusals = refusing
         result = Result(HEAD, "applied", None)

@@ -15,7 +15,7 @@ from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing, policy_parameters, versions
 from impl.api.s3.call import S3Call, number_argument, once_written, owner_of, write_id_of, xml_response
-from impl.api.s3.object import object_keys, objects, state_headers
+from impl.api.s3.object import copied_parts, object_keys, objects, state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
 from impl.api.s3.object.objects import PUT_BYTES_MAX, refuse, write_condition
 from impl.api.s3.wire import checksums, lock_headers, metadata, upload_checksums
@@ -30,8 +30,8 @@ from impl.api.s3.wire.responses import (
     PartEntry,
 )
 from impl.config.tiers import UPLOAD_ID_END
-from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, PartRef, Stored, attribute, part_sizes
-from impl.node.interface import NewObject, WriteResult
+from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, Stored, attribute, part_sizes
+from impl.node.interface import NewObject, SourceRange, WriteResult
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.s3_errors import (
     EntityTooLarge,
@@ -44,7 +44,6 @@ from impl.s3_errors import (
     NoSuchUpload,
     PreconditionFailed,
 )
-from impl.services.encryption.streams import Content
 from impl.services.objects.uploads import (
     id_start,
     part_number,
@@ -125,24 +124,39 @@ async def copy_part(call: S3Call) -> Response:
     number = _part_number(call)
     upload = await _upload(call)
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
-    _, source = await objects.source_of(call)
-    body = copied_range(call, source, kind.algorithm)
-    stored, modified_ms = await _store(call, upload, number, body)
-    copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
+    named, source = await objects.source_of(call)
+    span, there = copied_span(call, source.head), None
+    if named.version_id is None:
+        there = await copied_parts.at_origin(call, upload, number, SourceRange(source.path, source.head, range(*span)))
+    if there is None or there.needs_body:
+        body = objects.reading(source, span, kind.algorithm)
+        stored, modified_ms = await _store(call, upload, number, body, there.attributes if there else ())
+        copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
+    else:
+        stored = Stored(None, (), span[1] - span[0], there.etag)
+        copied = CopyPartResult(await _record(call, number, stored, there.attributes), stored.etag, None)
     return xml_response(copied, encryption_headers(call, call.data_key) + versions.headers_of_source(source.head))
 
 
-async def _store(call: S3Call, upload: Head, number: int, body: CheckedBody) -> tuple[Stored, int]:
-    """Returns the part, and its time as ListParts shows it."""
+async def _store(
+    call: S3Call, upload: Head, number: int, body: CheckedBody, staged: Attributes = ()
+) -> tuple[Stored, int]:
+    """Returns the part, and its time as ListParts shows it. `staged` is given if the origin has it already."""
     path = part_path(call.arguments["uploadId"], number)
     await call.buckets.quotas.reserve(call.found, path, body.size_bytes or 0)
     store = partial(call.buckets.encryption.store, call.path, key=call.data_key, inline_bytes_max=0, segment=number)
-    if call.data_key is None and (streaming := await call.node.streaming(call.path)):
+    if not staged and call.data_key is None and (streaming := await call.node.streaming(call.path)):
         new = NewObject(call.path, upload.content_type, upload.attributes)
         stored, staged = await streaming.put_part(new, call.arguments["uploadId"], number, body, store)
     else:
-        stored, staged = await store(body), ()
+        stored = await store(body)
     stored = msgspec.structs.replace(stored, etag=call.data_key.etag(body.md5) if call.data_key else body.md5)
+    return stored, await _record(call, number, stored, (*upload_checksums.of_part(body.checksums), *staged))
+
+
+async def _record(call: S3Call, number: int, stored: Stored, attributes: Attributes) -> int:
+    """Write the register of a part, and return its time."""
+    path = part_path(call.arguments["uploadId"], number)
     await call.buckets.quotas.reserve(call.found, path, stored.size_bytes)  # the part that it replaces may have shrunk
     written = await call.node.write(
         path,
@@ -150,11 +164,7 @@ async def _store(call: S3Call, upload: Head, number: int, body: CheckedBody) -> 
         condition=NO_CONDITION,
         write_id=None,
         content_type="",
-        attributes=(
-            *upload_checksums.of_part(body.checksums),
-            *staged,
-            (BODY_SLOT, str(call.node.locate(call.path)[0])),
-        ),
+        attributes=(*attributes, (BODY_SLOT, str(call.node.locate(call.path)[0]))),
     )
     try:
         await _upload(call)
@@ -163,12 +173,11 @@ async def _store(call: S3Call, upload: Head, number: int, body: CheckedBody) -> 
         raise
     await call.node.confirm_upload_part(call.path, stored)
     call.backend.upload_meter.part_sizes.add(stored.size_bytes)
-    return stored, written.updated_at_ms
+    return written.updated_at_ms
 
 
-def copied_range(call: S3Call, source: Content, algorithm: Algorithm | None) -> CheckedBody:
+def copied_span(call: S3Call, head: Head) -> objects.ByteRange:
     """The bytes that UploadPartCopy asks for. Raises InvalidArgument, InvalidRange, EntityTooLarge."""
-    head = source.head
     span: tuple[int, int] = (0, head.size_bytes)
     if (header := call.headers.get("x-amz-copy-source-range")) is not None:
         found = conditions.byte_range(header, head.size_bytes)
@@ -184,7 +193,7 @@ def copied_range(call: S3Call, source: Content, algorithm: Algorithm | None) -> 
         span = found
     if span[1] - span[0] > PUT_BYTES_MAX:
         raise EntityTooLarge(ProposedSize=span[1] - span[0], MaxSizeAllowed=PUT_BYTES_MAX)
-    return objects.reading(source, span, algorithm)
+    return span
 
 
 async def complete(call: S3Call) -> Response:
@@ -214,18 +223,14 @@ async def complete(call: S3Call) -> Response:
     write_id = _with_checksum(write_id, checksum)
     # its parts count already
     await call.buckets.quotas.reserve(call.found, call.path, 0, lambda earlier: earlier.write_id == write_id)
-    refs: tuple[PartRef, ...] = tuple(ref for head in parts for ref in head.parts)
+    stored = await copied_parts.assembled(call, [(part.number, found[part.number]) for part in listed], etag)
     if call.found.is_versioned:
         head = await call.head(call.path)
-        versions.check_free_space(head, len(refs), write_id)
+        versions.check_free_space(head, len(stored.parts), write_id)
     kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
     kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
     kept = await object_keys.completed(call, kept, zip((part.number for part in listed), sizes, strict=True))
     kept = lock_headers.completed(kept)
-    stored = Stored(None, refs, sum(sizes), etag)
-    if streaming := await call.node.streaming(call.path):
-        numbered = [(wanted.number, part) for wanted, part in zip(listed, parts, strict=True)]
-        stored = await streaming.assemble(call.path, upload_id, numbered, stored)
     written = await call.writer.write(
         call.path,
         stored,
@@ -269,7 +274,7 @@ async def _completed_before(call: S3Call, write_id: str) -> Response:
     for applied in head.recent if head is not None else ():
         known, _, suffix = applied.write_id.partition(_CHECKSUM_FOLLOWS)
         if known == write_id and head is not None:
-            await call.node.await_archive(call.path, head)
+            await call.node.await_archive(call.path, head, applied)
             await call.buckets.guard.revalidate(call.found, call.path, applied, call.request.request_id)
             made = head.at(applied.version)
             kept = made.attributes if made is not None and made.etag == applied.etag else ()

@@ -15,12 +15,12 @@ from impl.api.s3.object import object_keys, state_headers
 from impl.api.s3.object.object_keys import covering_encryption, encryption_headers, revealed
 from impl.api.s3.wire import lock_headers, metadata, sse, upload_checksums
 from impl.api.s3.wire.bodies import CheckedBody
-from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
+from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, Declared, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
 from impl.model import COPIED_FROM, INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
-from impl.node.interface import BodySource, NewObject, Written
+from impl.node.interface import BodySource, NewObject, SourceRange, Written
 from impl.protocol.change import Condition
 from impl.s3_errors import (
     InvalidArgument,
@@ -268,9 +268,12 @@ async def copy(call: S3Call) -> Response:
             f"The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
         )
     content_type, attributes = metadata_of_copy(call, source, head)
-    stored, checksum = await _stored_copy(call, content)
+    is_at_origin = is_plain and head.origin and source.version_id is None and head.size_bytes > INLINE_BODY_BYTES_MAX
+    new = NewObject(call.path, content_type, attributes)
+    pending = await _pending_copy(call, content, new) if is_at_origin else None
+    stored, checksum = pending or await _stored_copy(call, content)
     attributes = (*attributes, *metadata.of_checksum(checksum))
-    if is_plain and head.origin and source.version_id is None and head.size_bytes > INLINE_BODY_BYTES_MAX:
+    if is_at_origin and not pending:
         attributes = (*attributes, (COPIED_FROM, f"{head.generation} {content.path}"))
     # recognise a retry by the request, not by its result: the source may have changed between two attempts
     requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
@@ -315,6 +318,18 @@ def _directive(call: S3Call) -> str:
     if directive not in ("COPY", "REPLACE"):
         raise InvalidArgument("Unknown metadata directive.", ArgumentName="x-amz-metadata-directive")
     return directive
+
+
+async def _pending_copy(call: S3Call, source: Content, new: NewObject) -> tuple[Stored, Checksum | None] | None:
+    """A copy that only the origin makes. Without the bytes, it can have no etag or checksum but the source's."""
+    checksum = metadata.checksum_in(source.head.attributes)
+    checksum = checksum if checksum and checksum.type is ChecksumType.FULL_OBJECT else None
+    named = call.headers.get("x-amz-checksum-algorithm")
+    needs_bytes = named is not None and (checksum is None or named.upper() != checksum.algorithm)
+    if needs_bytes or call.found.is_versioned or (copying := await call.node.copying(call.path)) is None:
+        return None
+    stored = await copying.copy(new, SourceRange(source.path, source.head, range(source.head.size_bytes)))
+    return None if stored is None else (stored, checksum)
 
 
 async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum | None]:

@@ -89,7 +89,7 @@ async def copy_part(call: S3Call) -> Response:
         request = OriginRequest("PUT", call.key, query_of(call), headers_of(call) | {_SOURCE: _named(*source)})
         return passed_on(call, await shared_bucket(call).call(request))
     _, content = await objects.source_of(call)
-    body = multipart.copied_range(call, content, await _algorithm_of_upload(call))
+    body = objects.reading(content, multipart.copied_span(call, content.head), await _algorithm_of_upload(call))
     response = await _put_part(call, _without_source(headers_of(call)), body)
     return xml_response(
         CopyPartResult(call.buckets.clock.now_ms(), response.etag, _checksum_in(response)),

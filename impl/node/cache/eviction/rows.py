@@ -166,8 +166,8 @@ class RowEvictor:
             return False
         if head.deleted or head.version_ids != (NULL_VERSION,):
             return not head.version_ids
-        if head.is_imported:  # later changes of it are not shipped
-            return head.recent[-1].is_put
+        if head.is_imported:  # later changes of it are not shipped, and a copy has more than its label
+            return head.recent[-1].is_put and not head.recent[-1].staged
         return labels.is_complete(head, self._context.topology.identity.cluster_id, with_checksum=is_own)
 
     async def _evict_body(self, path: str, head: Head) -> None:

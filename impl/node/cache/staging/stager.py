@@ -5,7 +5,7 @@ An upload is no object, so its parts may take any time, and come from any node. 
 """
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
@@ -109,7 +109,8 @@ class Stager:
         )
         with suppress(ArchiveChanged, ArchiveRefused, NotInArchive, NoQuorum):
             if source := await self._source_of_copy(tier, head):
-                return await self.copy(tier, plan, label, source)
+                upload = await self.begin(tier, replace(plan, is_copy=True, parts=(Part(1, source.size_bytes),)), label)
+                return upload and await self.copy(tier, upload, source)
         upload = await self.begin(tier, replace(plan, parts=_parts_of(tier, head)), label)
         return upload and await self._fill(upload, partial(self._send_part, tier, upload, head))
 
@@ -130,16 +131,12 @@ class Stager:
                 return None
         return upload
 
-    async def copy(
-        self, tier: ArchiveTier, plan: StagedUpload, label: Callable[[str], ObjectLabel], source: ArchiveEntry
-    ) -> StagedUpload | None:
+    async def copy(self, tier: ArchiveTier, upload: StagedUpload, source: ArchiveEntry) -> StagedUpload | None:
         """As `stage`, with the bytes of another object at the origin. Raises ArchiveChanged if that has changed.
 
         It is an upload, too, as many stores ignore a condition on the target of CopyObject.
         """
-        parts = equal_parts(source.size_bytes, COPY_PART_BYTES)
-        if (upload := await self.begin(tier, replace(plan, is_copy=True, parts=parts), label)) is None:
-            return None
+        upload = replace(upload, parts=equal_parts(source.size_bytes, COPY_PART_BYTES))
         return await self._fill(upload, partial(tier.archive.copy_part, tier.key_of(upload.path), upload.id, source))
 
     async def object_of(self, tier: ArchiveTier, path: str, head: Head) -> ArchiveEntry | None:
@@ -162,7 +159,8 @@ class Stager:
         try:
             return await tier.archive.complete_upload(tier.key_of(upload.path), upload.id, parts, condition)
         except ArchiveUnavailable:
-            await self._try_to_save(replace(upload, failures=upload.failures + 1))
+            failed = replace(upload, failures=upload.failures + 1)
+            await (self._try_to_save(failed) if failed.failures < FAILURES_MAX else self.abort(failed))
             raise
         except (NotInArchive, ArchiveRefused) as error:
             await self.abort(upload)
@@ -184,26 +182,32 @@ class Stager:
                     await tier.archive.abort_upload(tier.key_of(upload.path), upload.id)
             await self.records.delete(upload)
 
-    async def abort_abandoned(self) -> None:
-        """Abort the uploads that nothing will complete, of the paths that this node ships. Raises NoQuorum."""
+    async def abort_abandoned(self, finish_copy: Callable[[str], Awaitable[object]]) -> None:
+        """Abort the uploads that nothing will complete, of the paths that this node ships. Raises NoQuorum.
+
+        A pending copy is in no queue, so `finish_copy` gets its path.
+        """
         context = self._context
         if not self._resolver.tiers():
             return
         async for upload in self.records.all():
             is_ours = context.liveness.first_live(context.topology.locate(upload.path)[1].nodes) == self._node_id
-            if is_ours and await self._is_abandoned(upload):
-                await self.abort(upload)
+            idle_ms = context.clock.now_ms() - upload.saved_at_ms
+            if not is_ours or idle_ms < 1000 * context.settings.archive.request_lifetime_s:
+                continue
+            with suppress(AmberioError):  # a failure of one path must not block the others
+                head = await self._reader.head(upload.path)
+                if head is not None and head.is_pending_copy:
+                    await finish_copy(upload.path)
+                elif idle_ms > IDLE_MS_MAX or await self._is_outdated(upload, head):
+                    await self.abort(upload)
 
-    async def _is_abandoned(self, upload: StagedUpload) -> bool:
-        idle_ms = self._context.clock.now_ms() - upload.saved_at_ms
-        if idle_ms < 1000 * self._context.settings.archive.request_lifetime_s:
-            return False
-        head = await self._reader.head(upload.path)
+    async def _is_outdated(self, upload: StagedUpload, head: Head | None) -> bool:
         if head is None or head.generation < upload.generation:  # its client may still be sending
-            return idle_ms > IDLE_MS_MAX
-        is_wanted = upload.is_of(head) and upload.write == write_of(head.recent[-1])
-        is_shipped = (await self._context.store.registers.read(upload.path)).archived >= head.generation
-        return not is_wanted or is_shipped or idle_ms > IDLE_MS_MAX
+            return False
+        if head.is_imported or not upload.is_of(head) or upload.write != write_of(head.recent[-1]):
+            return True
+        return (await self._context.store.registers.read(upload.path)).archived >= head.generation
 
     async def _after_other_sender(self, upload: StagedUpload) -> StagedUpload | None:
         """The upload once no other node is sending its parts; None if it is over."""

@@ -5,6 +5,7 @@ that the write will make unless another comes first. All this only saves time: n
 the shipment sends from the disks whatever is missing or does not fit (`stager.py`).
 """
 
+import asyncio
 import hashlib
 from collections import deque
 from collections.abc import Sequence
@@ -34,6 +35,8 @@ from impl.protocol.change import READ
 
 PART_BYTES_MAX: Final = MEMORY_BYTES // 2
 """A part is sent from memory, so a client's larger parts are not streamed."""
+BEGIN_S: Final = 10.0
+"""How long a client waits for an upload to begin."""
 _RECEIPT: Final = STATE_START + "staged-part"
 """The attribute of a client's part with the id of the origin's upload, and the part there."""
 
@@ -63,7 +66,7 @@ class Streams:
         upload = replace(upload, parts=equal_parts(size_bytes, part_bytes))
         try:
             stored, sent = await _Tee(body, tier, upload, self._stager.memory).run(store)
-        except BaseException:
+        except AmberioError:
             await self._stager.abort(upload)
             raise
         return await self.sealed(upload.with_sent(sent), stored)
@@ -113,10 +116,11 @@ class Streams:
         self, tier: ArchiveTier, new: NewObject, token: str, *, is_copy: bool = False
     ) -> StagedUpload | None:
         """The upload with this token, which is begun if need be; None if it cannot take such parts now."""
-        with suppress(AmberioError):
+        with suppress(AmberioError, TimeoutError):
             await self._beginning.take(token)  # clients send their first parts concurrently
             try:
-                upload = await self._records.find(new.path, token) or await self._begin(tier, new, token, is_copy)
+                async with asyncio.timeout(BEGIN_S):
+                    upload = await self._records.find(new.path, token) or await self._begin(tier, new, token, is_copy)
             finally:
                 self._beginning.give_back(token)
             if upload is not None and upload.is_early and (upload.origin, upload.is_copy) == (tier.id, is_copy):
@@ -126,14 +130,17 @@ class Streams:
     async def _begin(self, tier: ArchiveTier, new: NewObject, token: str, is_copy: bool) -> StagedUpload | None:
         if not await self._lookup.try_to_find(tier, new.path):  # an import takes a generation
             return None
-        # only a full round shows from which generation a forgotten path continues
-        found = (await self._coordinator.run(new.path, READ)).result.head
-        generation = (found.generation if found else 0) + 1
+        generation = await self.next_generation(new.path)
         plan = StagedUpload(
             path=new.path, origin=tier.id, generation=generation, write=token, is_copy=is_copy, is_early=True
         )
         label = partial(labels.early_label, new.content_type, new.attributes, generation, token, self._cluster_id)
         return await self._stager.begin(tier, plan, label) or await self._records.find(new.path, token)
+
+    async def next_generation(self, path: str) -> int:
+        """The generation that a write would make now. Only a full round shows where a forgotten path continues."""
+        found = (await self._coordinator.run(path, READ)).result.head
+        return (found.generation if found else 0) + 1
 
     async def target(self, path: str) -> ArchiveTier | None:
         """The origin of a path, if uploads can be staged there now. Those of a directory belong to one process."""

@@ -31,6 +31,7 @@ class Prediction(NamedTuple):
     state: State | None = None
     document: object = None
     otherwise: State | None = None
+    has_choice: bool = False
 
 
 class Observation(NamedTuple):
@@ -42,14 +43,20 @@ class Observation(NamedTuple):
     invocation: int = 0
 
 
-def predict(state: State, step: Step, attempt: str = "") -> Prediction:
+def predict(state: State, step: Step, attempt: str = "", choice: bool = False) -> Prediction:
     """Apply the rule of a step. `state` is not changed."""
     rule = RULES[step.operation]
-    request = Request(state if rule.is_read else state.copy(), step, attempt)
+    request = Request(state if rule.is_read else state.copy(), step, attempt, choice)
     document = request.try_apply()
     if request.errors:
         return Prediction(request.errors + request.optional_errors, otherwise=request.otherwise)
-    return Prediction(request.optional_errors, request.state, document, request.otherwise)
+    return Prediction(request.optional_errors, request.state, document, request.otherwise, request.has_choice)
+
+
+def predictions(state: State, step: Step, attempt: str = "") -> list[Prediction]:
+    """The same for each result of `Request.either`."""
+    first = predict(state, step, attempt)
+    return [first, predict(state, step, attempt, choice=True)] if first.has_choice else [first]
 
 
 class Oracle:
@@ -99,9 +106,9 @@ class Oracle:
             for after in self._after(state, last, reply):
                 yield from self._continued(after, step, others)
             if unknown and _is_applied_anew(state, step, reply):
-                lost = predict(state, step, f" of attempt {unknown}").state
-                if lost is not None and lost != state:
-                    yield from self._continued(lost, step, others | {at: Observation(step, reply, unknown - 1)})
+                for lost in (each.state for each in predictions(state, step, f" of attempt {unknown}")):
+                    if lost is not None and lost != state:
+                        yield from self._continued(lost, step, others | {at: Observation(step, reply, unknown - 1)})
 
     def _continued(self, state: State, after: Step, pending: Mapping[int, Observation]) -> Iterator[State]:
         """Background jobs may come between two steps."""
@@ -111,7 +118,10 @@ class Oracle:
 
     def _after(self, state: State, step: Step, reply: Reply) -> list[State]:
         """The possible states after a step with this response."""
-        errors, after, document, otherwise = predict(state, step)
+        return [after for each in predictions(state, step) for after in self._matching(state, step, reply, each)]
+
+    def _matching(self, state: State, step: Step, reply: Reply, prediction: Prediction) -> list[State]:
+        errors, after, document, otherwise, _ = prediction
         if after and isinstance(document, Reply):  # an error after the effect, which may also come before it
             if reply.error == document.error:
                 return [after, otherwise or state] if otherwise or reply.error in errors else [after]

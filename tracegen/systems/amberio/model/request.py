@@ -34,7 +34,9 @@ class Request:
     `attempt` distinguishes what the server has chosen in attempts whose response was lost.
     """
 
-    def __init__(self, state: State, step: Step, attempt: str = "") -> None:
+    def __init__(self, state: State, step: Step, attempt: str = "", choice: bool = False) -> None:
+        self._choice = choice
+        self.has_choice = False
         self.state = state
         self.step = step
         self.attempt = attempt
@@ -88,6 +90,11 @@ class Request:
         """The request fails, with this error or an earlier one."""
         self.errors.append(error)
         raise Refusal
+
+    def either(self) -> bool:
+        """Something that only the server knows, such as whether a body is cached. The rule is tried both ways."""
+        self.has_choice = True
+        return self._choice
 
     def may_fail(self, error: str) -> None:
         """The manual allows this error, but does not promise it."""

@@ -61,12 +61,13 @@ class Retention(NamedTuple):
 
 @dataclass(frozen=True)
 class Part:
-    """A part of a multipart upload."""
+    """A part of a multipart upload. If only an origin has copied it, `source` has the key and ETag of its source."""
 
     number: int
     body: bytes = field(repr=False)
     etag: str | Chosen
     modified: Moment
+    source: tuple[str, object] | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

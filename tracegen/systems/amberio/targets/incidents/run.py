@@ -22,6 +22,7 @@ from tracegen.systems.amberio.targets.incidents import (
     requests,
     restores,
     services,
+    staging,
     stale,
     transfers,
     uploads,
@@ -32,6 +33,7 @@ INCIDENTS: Final[Mapping[str, Incident]] = {
     name: incident
     for subject in (
         losses,
+        staging,
         stale,
         moves,
         restores,

@@ -24,43 +24,43 @@ KEYS: Final = [f"k{number}" for number in range(12)]
 
 async def origin_is_moved(site: IncidentSite) -> None:
     """While clients write and nodes are killed, each new origin gets every object, and a detached one is not needed."""
-    await _prepare(site)
+    await prepare(site)
     for method, prefix in (("PUT", "first/"), ("POST", "second/")):
-        await _admin(site, method, "origin", url=f"s3://cloud/{prefix}", mode=site.rng.choice(MODES))
+        await admin(site, method, "origin", url=f"s3://cloud/{prefix}", mode=site.rng.choice(MODES))
         async with _disturbed(site):
-            await _await_transfer(site)
+            await await_transfer(site)
         await _flush(site)
-        expect(f"what {prefix} holds", _held(site, prefix), _live(site))
+        expect(f"what {prefix} holds", held(site, prefix), live(site))
         await asyncio.sleep(site.rng.choice((0, A_WHILE_S)))  # for eviction
     async with _disturbed(site):
-        await _admin(site, "DELETE", "origin")
-        await _await_transfer(site)
+        await admin(site, "DELETE", "origin")
+        await await_transfer(site)
     site.cluster.origin.faults.outage = "refuses"
 
 
 async def objects_are_left(site: IncidentSite) -> None:
     """Objects that a detached bucket leaves to its origin are all there, even those that waited in an outage."""
-    await _prepare(site)
-    await _admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_back")
-    await _await_transfer(site)
+    await prepare(site)
+    await admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_back")
+    await await_transfer(site)
     await site.must(200, "HEAD", f"{BUCKET}/{KEYS[0]}")
     site.cluster.origin.faults.outage = "refuses"
     await site.delete(f"{BUCKET}/{KEYS[0]}")
     await site.put(f"{BUCKET}/new")
-    await _admin(site, "DELETE", "origin?objects=leave")
+    await admin(site, "DELETE", "origin?objects=leave")
     await asyncio.sleep(A_WHILE_S)
     site.cluster.origin.faults.outage = None
-    await _await_transfer(site)
-    expect("what the origin holds", _held(site, "first/"), _live(site))
+    await await_transfer(site)
+    expect("what the origin holds", held(site, "first/"), live(site))
     expect("what the cluster holds", await site.listed(), [])
-    await _admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_back")
+    await admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_back")
     await site.read(*site.bodies)
-    await _await_transfer(site)
-    await _admin(site, "DELETE", "origin")
-    await _await_transfer(site)
+    await await_transfer(site)
+    await admin(site, "DELETE", "origin")
+    await await_transfer(site)
 
 
-async def _prepare(site: IncidentSite) -> None:
+async def prepare(site: IncidentSite) -> None:
     """A cluster that evicts all that it may, soon."""
     await site.stop(*site.cluster.nodes)
     for node in map(site.cluster.sim_node, site.cluster.nodes):
@@ -107,15 +107,18 @@ async def _disturbed(site: IncidentSite) -> AsyncIterator[None]:
     await tasks
 
 
-async def _admin(site: IncidentSite, method: str, path: str, **fields: object) -> Response:
+async def admin(site: IncidentSite, method: str, path: str, **fields: object) -> Response:
+    """A request to the admin API about the bucket."""
     target, body = f"/_admin/v1/buckets/{BUCKET}/{path}", msgspec.json.encode(fields) if fields else b""
     statuses = (200, 409) if method == "GET" else (200,)
     return await site.must(statuses, method, target, body, at="n1", authorization=f"Bearer {OPERATOR_TOKEN}")
 
 
-async def _await_transfer(site: IncidentSite) -> None:
+async def await_transfer(site: IncidentSite) -> None:
+    """Returns once the bucket has no transfer."""
+
     async def is_done() -> bool:
-        return not msgspec.json.decode((await _admin(site, "GET", "cache")).body).get("transfer")
+        return not msgspec.json.decode((await admin(site, "GET", "cache")).body).get("transfer")
 
     await until("the transfer is done", is_done)
 
@@ -123,18 +126,20 @@ async def _await_transfer(site: IncidentSite) -> None:
 async def _flush(site: IncidentSite) -> None:
     cursor = None
     while True:
-        step = msgspec.json.decode((await _admin(site, "POST", "origin/flush", cursor=cursor)).body)
+        step = msgspec.json.decode((await admin(site, "POST", "origin/flush", cursor=cursor)).body)
         expect("what is not flushed", step["failed"], {})
         if (cursor := step["next_cursor"]) is None:
             return
 
 
-def _held(site: IncidentSite, prefix: str) -> dict[str, int]:
+def held(site: IncidentSite, prefix: str) -> dict[str, int]:
+    """The checksums of the origin's objects, by key."""
     objects = site.cluster.origin.objects().items()
     return {key.removeprefix(prefix): crc32(body) for key, (_, body) in sorted(objects) if key.startswith(prefix)}
 
 
-def _live(site: IncidentSite) -> dict[str, int]:
+def live(site: IncidentSite) -> dict[str, int]:
+    """The same for what the bucket must hold."""
     return {path.partition("/")[2]: crc32(body) for path, body in sorted(site.bodies.items()) if body is not None}
 
 
