@@ -273,9 +273,18 @@ def evict(session: Session, keys: Keys) -> None:
 
 @command(app, "origin invalidate photos/index.json")
 def invalidate(session: Session, keys: Keys) -> None:
-    """In a shared bucket, have the next read of each key ask the origin. Pages of unchanged objects stay cached."""
+    """Have the next read of each key ask the origin. Pages of unchanged objects stay cached.
+
+    An exclusive bucket keeps what was written through the cluster. For one, it exits with 1 if a node has not done it.
+    """
     bucket, prefix = _split(keys)
-    session.show(session.admin("POST", f"/buckets/{bucket}/cache/invalidate", prefix=prefix), f"{keys} is invalidated")
+    dropped = msgspec.convert(session.admin("POST", f"/buckets/{bucket}/cache/invalidate", prefix=prefix), Dropped)
+    if dropped.silent:
+        status = msgspec.convert(session.admin("GET", f"/buckets/{bucket}/cache"), CacheStatus)
+        if not status.origin.is_shared:
+            warn(*(f"{node} has not invalidated {keys}: {reason}" for node, reason in dropped.silent.items()))
+            raise typer.Exit(1)
+    session.show(dropped, f"{keys} is invalidated")
 
 
 @command(app, "origin lag")

@@ -146,8 +146,7 @@ class NodeRuntime(JobGroup):
         self.tiering = tiering = _build_tiering(context, resolver, fetcher, requests, on_bucket, self.cache)
         self.node = LoggedNode(context, requests, tiering, log_tier) if log_tier else Node(context, requests, tiering)
         self.transferrer = Transferrer(context, tiering, self.node, reader, lister, coordinator)
-        self.cache.lag_of = tiering.lag_of
-        self.cache.evict_below = tiering.limit.evict_below
+        self.cache.exclusive = tiering
 
         # Maintenance and membership
         gc = GarbageCollector(context, uploads, lister, grace_s=healing.parts_grace_s, end_uploads=end_uploads)

@@ -29,6 +29,8 @@ class Uses:
         self._to_evict: set[Part] = set()
         self._replaced_at_s: dict[Part, float] = {}
         self._recent: OrderedDict[Part, None] = OrderedDict()
+        self.is_short_of_space = False
+        """Set while the parts exceed the cache's limit, and none can be evicted: unused ones should go sooner."""
 
     @property
     def held(self) -> int:

@@ -112,6 +112,7 @@ def test_a_move_takes_everything_along_while_clients_write_and_all_nodes_are_kil
     wait_until(lambda: f"{bucket.name}/z/large" in transfer(bucket)["failed"])
     assert "z/large" in nodes.amberio("origin", "status", bucket.name).out
     assert bucket.ask("DELETE origin").code == "AttachmentConflict"
+    wait_until(lambda: bucket.admin("POST cache/evict", prefix="during/")["size_bytes"] > 0)
     for node in nodes.names:
         nodes.kill(node)
     moto.reset()

@@ -121,6 +121,47 @@ def test_each_node_confirms_all_that_it_evicts_with_a_list(nodes: Nodes, moto: M
     assert len(moto.seen) <= 2 * len(nodes.names)
 
 
+def test_the_status_counts_each_replica_of_a_body_until_it_is_evicted(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    for key, size_bytes in (("small", 1000), ("large", 100_000), ("pinned", 200_000)):
+        bucket.clients[0].put(key, LARGE[:size_bytes])
+    until_finalized(bucket, 3)
+    bucket.admin("POST cache/pin", prefix="pinned")
+    wait_until(lambda: bucket.admin("GET cache")["cached_bytes"] == 3 * 301_000)
+    bucket.admin("POST cache/evict", prefix="")
+    wait_until(lambda: (status := bucket.admin("GET cache"))["cached_bytes"] == status["pinned_bytes"] == 3 * 200_000)
+
+
+def test_what_is_invalidated_is_looked_up_again_unless_it_was_written_here(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    client = bucket.clients[1]
+    client.put("a/written", b"ours")
+    for key in ("a", "a/imported", "b"):
+        bucket.origin.put(key, b"old")
+        client.get(key)
+    assert client.get("a/missing") is None
+    expected = {"a": b"new", "a/imported": b"new", "a/missing": b"new", "a/written": b"ours", "b": b"old"}
+    for key in expected:
+        bucket.origin.put(key, b"new")
+    assert bucket.admin("POST cache/invalidate", prefix="a")["silent"] == {}
+    assert {key: client.get(key) for key in expected} == expected
+
+
+def test_only_what_a_late_request_could_replace_waits_for_its_finalization(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    histories = {"other": b"abc", "same": b"ddd", "returned": b"efe"}
+    for key, history in histories.items():
+        for byte in history:
+            bucket.clients[0].put(key, bytes([byte]) * 100_000)
+
+    def left() -> set[str]:
+        bucket.admin("POST cache/evict", prefix="")
+        return {item["target"] for item in bucket.index() if item["ranges"][0]["is_here"]}
+
+    wait_until(lambda: left() == {"returned"})
+    assert all(bucket.clients[1].get(key) == history[-1:] * 100_000 for key, history in histories.items())
+
+
 def test_headers_metadata_and_tags_are_the_same_on_both_sides(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     headers = {"ContentType": "text/csv", "CacheControl": "max-age=5", "ContentLanguage": "de"}

@@ -139,7 +139,7 @@ class Warmed(msgspec.Struct, frozen=True):
 
 
 class Dropped(msgspec.Struct, frozen=True):
-    """The bytes that were freed. `silent` nodes keep their pages, but their entries no longer count."""
+    """The bytes that were freed. `silent` nodes keep their pages, but in shared mode their entries no longer count."""
 
     size_bytes: int
     silent: dict[str, str]

@@ -1,6 +1,7 @@
 """One node's cache of clean data, which an origin has too: builds its parts, and answers the calls of other nodes."""
 
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Iterator
+from typing import Protocol
 
 from prometheus_client import Metric
 
@@ -19,7 +20,16 @@ from impl.node.cache.shared import SharedBucket
 from impl.node.cache.trace import CacheTrace
 from impl.node.context import NodeContext
 from impl.origin.definition import Origin
+from impl.storage.cache_file import Usage
 from impl.trace import open_shared_trace
+
+
+class ExclusiveBuckets(Protocol):
+    """What a node has of exclusive buckets as their replica: see `Tiering`."""
+
+    async def lag_of(self, bucket: str) -> calls.OriginLag | None: ...
+    async def usage_of(self, bucket: str) -> Usage: ...
+    async def drop(self, prefix: str, with_bodies: bool) -> int: ...
 
 
 class Cache(Job):
@@ -37,9 +47,8 @@ class Cache(Job):
         self.store = store = context.cache_store
         self.origins = origins = Origins(context, registers, unseal, store)
         self._calls = CacheCalls(context, self._respond)
-        self.lag_of: Callable[[str], Awaitable[calls.OriginLag | None]] | None = None
-        self.evict_below: Callable[[str], Awaitable[int]] | None = None
-        """Both are set by the part of the node that ships, which is built later."""
+        self.exclusive: ExclusiveBuckets | None = None
+        """Set once the part of the node that ships is built."""
         self.serve = self._calls.serve
         self.pages = Pages(context, self._calls, read_budget)
         self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced)
@@ -119,8 +128,9 @@ class Cache(Job):
         if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
             self.store.pin(call.prefix.origin_id, ())
             self.origins.links.pop(call.prefix.bucket, None)
-        elif call.with_pages and not origin.is_shared and self.evict_below is not None:
-            return await self._entries.drop(call) + await self.evict_below(f"{call.prefix.bucket}/{call.prefix.key}")
+        elif not origin.is_shared and self.exclusive is not None:
+            prefix = f"{call.prefix.bucket}/{call.prefix.key}"
+            return await self._entries.drop(call) + await self.exclusive.drop(prefix, call.with_pages)
         return await self._entries.drop(call)
 
     async def _report(self, call: calls.Report) -> NodeReport:
@@ -128,7 +138,10 @@ class Cache(Job):
         if origin and origin.transfer != "abandon" and (call.probes or self.origins.links[call.bucket].traffic.trouble):
             await self.origins.probe(call.bucket, origin)
         store, usage = self.store, await self.store.usage(call.origin_id)
-        lag = await self.lag_of(call.bucket) if self.lag_of else None
+        lag = await self.exclusive.lag_of(call.bucket) if self.exclusive else None
+        if self.exclusive and origin and not origin.is_shared:
+            bodies = await self.exclusive.usage_of(call.bucket)
+            usage = Usage(usage.cached_bytes + bodies.cached_bytes, usage.pinned_bytes + bodies.pinned_bytes)
         return NodeReport(
             self.origins.links[call.bucket].traffic, usage, store.used_bytes, store.limit_bytes, store.trouble, lag
         )

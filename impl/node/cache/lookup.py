@@ -80,6 +80,11 @@ class Lookup:
         self._missing_since_s.pop((tier.id, path), None)
         return (await self._find(path))[0]
 
+    def forget_missing(self, prefix: str) -> None:
+        """Ask again for the paths with this prefix that their origin did not have."""
+        for known in [each for each in self._missing_since_s if each[1].startswith(prefix)]:
+            del self._missing_since_s[known]
+
     async def run(self, path: str, change: Change) -> Chosen:
         """Make a change that may depend on the origin's object. Raises what `head` and `Coordinator.run` do."""
         if (tier := (await self._resolver.route(path)).lookup) is None:

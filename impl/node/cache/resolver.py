@@ -133,9 +133,10 @@ class Resolver:
         return tier
 
     async def may_release(self, path: str, head: Head) -> bool:
-        """May a head's body or register be left to its origin? Not while its bucket leaves one. Raises NoQuorum."""
+        """May a head's body or register be left to its origin? Not while it is detached. Raises NoQuorum."""
         route = await self.route(path)
-        return route.target is not None and route.target.id == head.origin and route.former is None
+        is_staying = route.former is None or route.transfer == "move"
+        return route.target is not None and route.target.id == head.origin and is_staying
 
     def latest(self, path: str) -> ArchiveTier | None:
         """A path's origin as it was last resolved. For scheduling and reports, never for safety."""

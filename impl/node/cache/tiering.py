@@ -55,6 +55,7 @@ from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import ArchiveRecord, Lag
 from impl.node.parts.uploads import Source
 from impl.protocol.change import Change, was_undone
+from impl.storage.cache_file import Usage
 
 NAMED_MAX: Final = 10
 """The quarantined paths in a node's report on a bucket."""
@@ -125,6 +126,7 @@ class Tiering(Job):
         """Stop the background tasks, and close the origins."""
         await super().close()
         await self._lanes.close()
+        await self.limit.usage.close()
         for waiting in self._waiting:
             waiting.cancel()
         await asyncio.gather(*self._waiting, return_exceptions=True)
@@ -315,6 +317,21 @@ class Tiering(Job):
     def evict_transitioned(self) -> None:
         """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is finalized."""
         self.limit.parts.evicts_transitioned = True
+
+    async def drop(self, prefix: str, with_bodies: bool) -> int:
+        """Evict the clean bodies below a prefix and return their bytes, or else forget what lookups have found there.
+
+        Raises AmberioError.
+        """
+        if with_bodies:
+            return await self.limit.evict_below(prefix)
+        self.lookup.forget_missing(prefix)
+        await self.limit.forget_imports(prefix)
+        return 0
+
+    async def usage_of(self, bucket: str) -> Usage:
+        """The bodies of a bucket that this node has as their replica. Raises InternalError."""
+        return await self.limit.usage.of(bucket)
 
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[ArchiveRecord], str | None]:
         """What this node has recorded for the next paths, and the last path scanned if there are more."""

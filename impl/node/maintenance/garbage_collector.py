@@ -54,7 +54,7 @@ FULL_GRACE_S: Final = 600.0
 """The longest grace period on a full disk, as deletes must free space; a body must not take longer than that to
 arrive."""
 FULL_EVERY_S: Final = 60.0
-"""The longest interval between passes while a disk is full."""
+"""The longest interval between passes while a disk or the cache is full."""
 PAGE_PAUSE_S: Final = 0.01
 
 log = structlog.get_logger(__name__)
@@ -118,8 +118,12 @@ class GarbageCollector(Job):
 
     @property
     def grace_s(self) -> float:
-        """The grace period as it is now; at most FULL_GRACE_S while a disk is full."""
-        return min(self._usual_grace_s, FULL_GRACE_S) if self._free_space.full else self._usual_grace_s
+        """The grace period as it is now; at most FULL_GRACE_S while a disk or the cache is full."""
+        return min(self._usual_grace_s, FULL_GRACE_S) if self._is_full else self._usual_grace_s
+
+    @property
+    def _is_full(self) -> bool:
+        return bool(self._free_space.full) or self._parts.uses.is_short_of_space
 
     async def until_due(self) -> None:
         """Wait for the next pass; a shorter time if a disk is or becomes full."""
@@ -127,7 +131,7 @@ class GarbageCollector(Job):
         while left_s > FULL_EVERY_S:
             await self._clock.sleep(FULL_EVERY_S)
             left_s -= FULL_EVERY_S
-            if self._free_space.full:
+            if self._is_full:
                 return
         await self._clock.sleep(left_s)
 

@@ -21,6 +21,7 @@ from impl.model import PART_BYTES, Register, replicated
 from impl.node.cache.eviction.confirmation import Confirmation
 from impl.node.cache.eviction.parts import BACKOFF_FACTOR, BACKOFF_S_MAX, LOW_MARK, PartEvictor
 from impl.node.cache.eviction.rows import PAGE_PAUSE_S, Kind, RowEvictor
+from impl.node.cache.eviction.usage import ReplicaUsage
 from impl.node.cache.resolver import Resolver
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
@@ -60,6 +61,7 @@ class CacheLimit(Job):
             confirm=confirmation.confirm,
             may_evict=lambda path, register: confirmation.may_evict(path, register) and not self._stays_pinned(path),
         )
+        self.usage = ReplicaUsage(context, self._is_pinned)
         self._footprint = Footprint(context.settings.archive.is_cache, self._changed)
         self.begin = self._footprint.is_needed.set
         context.store.registers.follow(self._footprint.change)
@@ -99,6 +101,13 @@ class CacheLimit(Job):
             pass
         return self._evicted_bytes - before_bytes
 
+    async def forget_imports(self, prefix: str) -> None:
+        """Have the objects below a prefix looked up again, unless they were changed here. Raises AmberioError."""
+        if (await self._resolver.route(prefix)).transfer:
+            raise Overloaded("the bucket's objects are being transferred; try again when that has ended")
+        await self._rows.forget_imports(prefix, self._is_first)  # all nodes do this at once
+        await self._rows.forget_imports(prefix, lambda path: True)
+
     async def run_pass(self) -> None:
         """Evict what exceeds its share. Raises InternalError."""
         before = self._evicted_bytes, self._rows.evicted["registers"]
@@ -111,6 +120,7 @@ class CacheLimit(Job):
             await self.parts.run_pass_if_due()
         finally:
             self._is_stuck = self._is_over() and before == (self._evicted_bytes, self._rows.evicted["registers"])
+            self._context.parts.uses.is_short_of_space = self._is_stuck and self._parts_bytes > self._full_bytes
             self._is_behind.clear()
             self._has_passed.set()
             self._has_passed = asyncio.Event()

@@ -15,10 +15,10 @@ from functools import partial
 from typing import Final, Literal
 
 from impl.archive import labels
-from impl.archive.interface import ArchiveEntry
 from impl.errors import AmberioError
 from impl.model import NULL_VERSION, Head, Register
 from impl.node.cache.eviction.confirmation import Confirmation
+from impl.node.cache.eviction.usage import heads_below
 from impl.node.cache.resolver import Resolver
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
@@ -72,6 +72,21 @@ class RowEvictor:
         while after is not None and (after < prefix or after.startswith(prefix)):
             after = await self._evict_page("bodies", after, lambda: False, select)
 
+    async def forget_imports(self, prefix: str, select: Select) -> None:
+        """Evict the selected registers below a prefix that hold only what a lookup has found. Raises AmberioError."""
+
+        def is_import(path: str, head: Head) -> bool:
+            return head.is_imported and not head.deleted and head.lineage is None and self._comes_back(path, head)
+
+        async def forget(path: str) -> None:
+            if (head := await self._reader.head(path)) is not None and is_import(path, head):
+                await self._drop(path, head, head.etag)
+
+        async for page in heads_below(self._context, prefix, self._advanced.job_concurrency):
+            due = [path for path, head in page if select(path) and is_import(path, head)]
+            for error in filter(None, await asyncio.gather(*map(forget, due), return_exceptions=True)):
+                raise error
+
     def changed(self, path: str, register: Register) -> None:
         """Note when a head is finalized."""
         if register.head is None or not _is_final(register):
@@ -103,7 +118,8 @@ class RowEvictor:
         async def evict(path: str) -> None:
             if isinstance(entry := confirmed.get(path), str):
                 return
-            await (self._evict_body(path, heads[path]) if kind == "bodies" else self._drop(path, heads[path], entry))
+            etag = entry.etag if entry else None
+            await (self._evict_body(path, heads[path]) if kind == "bodies" else self._drop(path, heads[path], etag))
 
         stopped_at = await self._for_each(sorted(heads), evict, is_enough)
         await self._context.clock.sleep(PAGE_PAUSE_S)
@@ -179,11 +195,11 @@ class RowEvictor:
             self.evicted["bodies"] += 1
             self.evicted_bytes += len(head.body)
 
-    async def _drop(self, path: str, head: Head, entry: ArchiveEntry | None) -> None:
-        """`entry` is None for a tombstone."""
+    async def _drop(self, path: str, head: Head, etag: str | None) -> None:
+        """`etag` is the origin's; None for a tombstone."""
         context, route = self._context, await self._resolver.route(path)
         is_looked_up = route.lookup is not None and route.lookup.id == head.origin and not route.transfer
-        if not is_looked_up or (entry and entry.etag) != head.etag or not self._comes_back(path, head):
+        if not is_looked_up or etag != head.etag or not self._comes_back(path, head):
             self._final_since.pop(path, None)  # for those that can use a timer
             return
         if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):

@@ -86,6 +86,21 @@ async def registers_are_evicted(site: IncidentSite) -> None:
     site.archive.faults.outage = None
 
 
+async def tombstones_are_evicted(site: IncidentSite) -> None:
+    """Under pressure finalized deletions do not wait for their grace period, and their objects stay deleted."""
+    await site.create("bucket")
+    await site.put(*(paths := [f"bucket/{number:03}-{'x' * 950}" for number in range(85)]), size_bytes=10)
+    for path in paths:
+        await site.delete(path)
+
+    def forgotten() -> list[str]:
+        return sorted(set(paths) - {path for node in site.cluster.nodes for path in site.rows(node)})
+
+    await until("tombstones are gone from all nodes", lambda: len(forgotten()) >= 4)
+    await site.must(404, "GET", f"/{forgotten()[0]}")
+    await site.put(forgotten()[1])
+
+
 async def slot_has_no_quorum(site: IncidentSite) -> None:
     """While one slot has no quorum, the others evict small and large bodies, but no part that an upload needs."""
     await site.create("bucket")
@@ -196,6 +211,7 @@ INCIDENTS: Final = {
     "eviction-is-not-confirmed": Incident(eviction_is_not_confirmed, ONE, replace(BACK, evict_above_bytes=3 * LARGE)),
     "small-bodies-are-evicted": Incident(small_bodies_are_evicted, THREE, EVICTING),
     "small-body-is-not-confirmed": Incident(small_body_is_not_confirmed, ONE, replace(BACK, evict_above_bytes=4000)),
+    "tombstones-are-evicted": Incident(tombstones_are_evicted, THREE, replace(EVICTING, holds=1)),
     "registers-are-evicted": Incident(registers_are_evicted, THREE, replace(EVICTING, holds=1)),
     "slot-has-no-quorum": Incident(slot_has_no_quorum, replace(THREE, nodes=5, slots=8), EVICTING),
     "replaced-parts-are-evicted": Incident(replaced_parts_are_evicted, ONE, EVICTING),
