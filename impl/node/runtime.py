@@ -284,7 +284,7 @@ def _build_tiering(
     )
     discovery = Discovery(context, resolver.default, reader, requests.coordinator, on_bucket)
     confirmation = Confirmation(context, resolver, shipper)
-    lookup = Lookup(context, resolver, reader, requests.coordinator, shipper)
+    lookup = Lookup(context, resolver, reader, requests.coordinator, shipper.finish_copy)
     rows = RowEvictor(context, resolver, confirmation, reader, requests.coordinator)
     limit = CacheLimit(context, resolver, confirmation, rows, requests.lister)
     paged = PagedBodies(context, resolver, fetcher, requests.uploads, cache.pages)

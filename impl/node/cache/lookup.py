@@ -8,6 +8,7 @@ lifetime. So a response is still true if, less than that after the request began
 import asyncio
 import math
 from collections import OrderedDict
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
@@ -19,7 +20,6 @@ from impl.client import ARRIVAL, note_miss
 from impl.errors import ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Register, present
 from impl.node.cache.resolver import Resolver, Route
-from impl.node.cache.shipper import Shipper
 from impl.node.cache.tier import ArchiveTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
@@ -47,9 +47,15 @@ class Lookup:
     """Reads and changes paths as if every object of their origin had a register."""
 
     def __init__(
-        self, context: NodeContext, resolver: Resolver, reader: Reader, coordinator: Coordinator, shipper: Shipper
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        reader: Reader,
+        coordinator: Coordinator,
+        finish_copy: Callable[[str], Awaitable[Head | None]],
     ) -> None:
-        self._shipper = shipper
+        """`finish_copy` is that of the shipper."""
+        self._finish_copy = finish_copy
         self._resolver = resolver
         self._reader = reader
         self._coordinator = coordinator
@@ -132,7 +138,7 @@ class Lookup:
     async def _read(self, path: str) -> Head | None:
         """The register's head, but never a pending copy."""
         head = await self._reader.head(path)
-        return await self._shipper.finish_copy(path) if head is not None and head.is_pending_copy else head
+        return await self._finish_copy(path) if head is not None and head.is_pending_copy else head
 
     async def _find(
         self, path: str, *, with_body: bool = False, timeout_s: float | None = None
