@@ -34,8 +34,8 @@ PROMOTION_HITS: Final = 2
 HITS_MAX: Final = 3
 ROW_BYTES: Final = 128
 """An estimate of what an item needs besides its key and value."""
-SWEEP_FILES: Final = 256
-"""The files that one change looks up in the index."""
+STEP_FILES_MAX: Final = 128
+"""The most files that one step of a sweep or a drop removes. Reads wait meanwhile."""
 _ABOVE: Final = b"\xff"
 """Sorts after all UTF-8."""
 _SCHEMA: Final = """
@@ -272,8 +272,8 @@ class CacheFile:
         return [row[2:] for row in rows]
 
     def _sweep(self) -> None:
-        items = list(islice(self._unswept, SWEEP_FILES))
-        self.is_swept = len(items) < SWEEP_FILES
+        items = list(islice(self._unswept, STEP_FILES_MAX))
+        self.is_swept = len(items) < STEP_FILES_MAX
         for item in items:
             if not self._has_file(item):
                 self._files.remove(item)

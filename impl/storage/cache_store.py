@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -19,7 +20,7 @@ import structlog
 from impl.config.limits import AdvancedSettings
 from impl.environment import Disk
 from impl.storage.cache_extents import ExtentFiles
-from impl.storage.cache_file import CacheFile, Name, Usage, files_of
+from impl.storage.cache_file import STEP_FILES_MAX, CacheFile, Name, Usage, files_of
 
 UNRECORDED_HITS_MAX: Final = 4096
 """Hits are written with the next change, or once this many items have some."""
@@ -119,7 +120,7 @@ class CacheStore:
     async def drop(self, origin: str, prefix: str, *, with_pages: bool) -> int:
         """Delete the entries below a prefix or, `with_pages`, all that is not pinned there. Returns the bytes."""
         start: bytes | None = prefix.encode()
-        dropped_bytes, limit = 0, self._advanced.job_page_rows
+        dropped_bytes, limit = 0, min(self._advanced.job_page_rows, STEP_FILES_MAX)
         nothing: tuple[int, bytes | None] = (0, None)
         while start is not None:
             drop = partial(CacheFile.drop, origin=origin, prefix=prefix.encode(), with_pages=with_pages, limit=limit)
@@ -240,7 +241,7 @@ class CacheStore:
                 self._disk.remove(file)
         self._disk.keep_names(self._path.parent)
         self.has_outdated_file = False
-        for item in self._extents.items():  # now, as a full disk may have no space for a new index
+        for item in islice(self._extents.items(), STEP_FILES_MAX):  # makes space for a new index, which sweeps the rest
             self._extents.remove(item)
 
 

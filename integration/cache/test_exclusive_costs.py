@@ -61,7 +61,7 @@ def cold(nodes: Nodes, moto: Moto, writer: str, body: bytes = LARGE) -> Attached
 
 def on_disk(nodes: Nodes, name: str) -> int:
     size_bytes = 0
-    for pattern in ("**/*.db", "slots/*/parts/*"):
+    for pattern in ("**/*.db", "cache-*/*/*", "slots/*/parts/*"):
         for file in nodes.disk(name).glob(pattern):
             with suppress(FileNotFoundError):
                 size_bytes += file.stat().st_size

@@ -15,7 +15,7 @@ from impl.config.limits import ADVANCED_DEFAULTS
 from impl.config.schema import GIB, KIB, MIB
 from impl.environment import RealDisk
 from impl.storage.cache_extents import ExtentFiles
-from impl.storage.cache_file import SWEEP_FILES, CacheFile, Name
+from impl.storage.cache_file import STEP_FILES_MAX, CacheFile, Name
 from impl.storage.cache_store import CacheStore
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
@@ -145,7 +145,7 @@ async def fill(store: CacheStore, count: int) -> None:
 
 def test_files_that_the_index_has_lost_are_removed_without_further_writes(tmp_path: Path) -> None:
     files = ExtentFiles(tmp_path / "cache", RealDisk())
-    for item in range(3 * SWEEP_FILES):
+    for item in range(3 * STEP_FILES_MAX):
         files.write(item, b"orphan")
     asyncio.run(fill(CacheStore(tmp_path / "cache.db", RealDisk(), GIB, lambda: GIB, ADVANCED_DEFAULTS), 1))
     assert len(list(files.items())) == 1
