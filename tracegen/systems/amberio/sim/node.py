@@ -471,6 +471,8 @@ class SimNode:
 
     def check_parts(self, paths: Iterable[str], is_excused: Callable[[str, str, int], bool]) -> None:
         """At any time, it has the parts of its heads of these paths. `is_excused` gets node, path and generation."""
+        if self.settings.storage.engine == "memory":  # its parts are not on the disk
+            return
         if self._loop.time() >= self._removed_s + ACCEPT_S or (inside := self.inside()) is None:
             return
         for path in paths:
