@@ -27,7 +27,8 @@ PROMPT_S: Final = 0.1
 Pieces = AsyncGenerator[bytes, None]
 FetchRange = Callable[[Body, int, int], Pieces]
 """Reads the bytes [start, stop) at the origin. Raises ReplacedMeanwhile if that has another object now, or none."""
-_Pending = asyncio.Future[bytes | AmberioError]
+_Page = bytes | memoryview
+_Pending = asyncio.Future[_Page | AmberioError]
 
 
 async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pieces:
@@ -82,7 +83,7 @@ class Blocks:
             if isinstance(result := await asyncio.shield(page), AmberioError):
                 raise result
             pages[name] = result
-        return PagesRead(b"".join(map(pages.__getitem__, names))[wanted], is_hit)
+        return PagesRead(b"" if call.is_prefetch else b"".join(map(pages.__getitem__, names))[wanted], is_hit)
 
     async def small_body(self, body: Body) -> bytes | None:
         """The whole body, if it is one page and cached."""
@@ -110,7 +111,7 @@ class Blocks:
         return self._calls.spawn(self._fill(body, pending, pieces))
 
     async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
-        names, received = list(pending), list[bytes]()
+        names, received = list(pending), list[_Page]()
         failure: AmberioError = OriginUnavailable("the fetch from the origin was interrupted; try again")
         try:
             async with self._fetches.setdefault(body.origin_id, asyncio.Semaphore(FETCHES_MAX)):
@@ -131,19 +132,20 @@ class Blocks:
 
     async def _resuming(
         self, body: Body, names: list[Name], adopted: Pieces | None
-    ) -> AsyncGenerator[tuple[Name, bytes], None]:
+    ) -> AsyncGenerator[tuple[Name, _Page], None]:
         """These consecutive pages. A response that breaks off is continued, as long as each brings a page."""
         while names:
             start, stop = names[0].start, self._end(body, names[-1])
-            buffer, at = bytearray(), start
+            begun, at = bytearray(), start
             try:
                 async with aclosing(adopted or self._fetch(body, start, stop)) as pieces:
                     async for piece in pieces:
-                        buffer += piece
-                        while names and len(buffer) >= (size_bytes := min(self._page_bytes, stop - at)):
-                            yield names.pop(0), bytes(memoryview(buffer)[:size_bytes])
-                            del buffer[:size_bytes]
-                            at += size_bytes
+                        rest = memoryview(piece)
+                        while names and len(rest) >= (lacking := min(self._page_bytes, stop - at) - len(begun)):
+                            page = b"".join((begun, rest[:lacking])) if begun else rest[:lacking]
+                            yield names.pop(0), page
+                            begun, rest, at = bytearray(), rest[lacking:], at + len(page)
+                        begun += rest
                 if names:
                     raise OriginUnavailable(f"the origin has sent too few bytes of {body.key!r}; try again")
             except OriginUnavailable:
@@ -161,7 +163,7 @@ class Blocks:
     def _end(self, body: Body, page: Name) -> int:
         return min(page.start + self._page_bytes, body.size_bytes)
 
-    def _pages_in(self, pieces: Mapping[Name, bytes]) -> Iterator[tuple[Name, bytes | memoryview]]:
+    def _pages_in(self, pieces: Mapping[Name, bytes]) -> Iterator[tuple[Name, _Page]]:
         for name, piece in pieces.items():
             for at in range(0, len(piece), self._page_bytes):
                 yield name.at(name.start + at), memoryview(piece)[at : at + self._page_bytes]
