@@ -33,6 +33,9 @@ from impl.storage.sqlite.rows import (
 
 WAL_PAGES_MAX: Final = 2000
 """Pages in the log before they are copied back: 8 MiB. Commits wait for that, and so do others on the same disk."""
+FREE_PAGES_MAX: Final = 256
+FREE_SHARE_MAX: Final = 0.2
+"""With more free pages than both of these, the file shrinks."""
 BUSY_MS: Final = 5000
 START_BYTES: Final = 256 * 1024
 """What SQLite needs to open a database, and a node to record its start."""
@@ -75,6 +78,7 @@ def open_database(
         seen = format_of(connection, file, may_migrate)
         if seen == 0:
             connection.reserve_bytes(reserve=pages.CHECKSUM_BYTES)
+            connection.pragma("auto_vacuum", "incremental")
         else:
             if connection.reserve_bytes() != pages.CHECKSUM_BYTES:
                 raise apsw.CorruptError("its header is corrupt")  # which also records whether pages have checksums
@@ -156,6 +160,27 @@ def commit(connection: apsw.Connection, write_all: Callable[[], None]) -> float:
 def copy_back(connection: apsw.Connection) -> None:
     """Copy the log into the database, except for pages that readers still need. An error changes nothing committed."""
     connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+
+
+def is_sparse(connection: apsw.Connection) -> bool:
+    """Is it worth calling `shrink`? Never for a migrated database, which cannot move its pages."""
+    free = int(connection.pragma("freelist_count"))
+    if free <= FREE_PAGES_MAX or not connection.pragma("auto_vacuum"):
+        return False
+    return free > FREE_SHARE_MAX * int(connection.pragma("page_count"))
+
+
+def shrink(connection: apsw.Connection) -> None:
+    """Give up to WAL_PAGES_MAX free pages back to the file system, from the next `copy_back` on."""
+
+    def vacuum() -> None:
+        connection.execute(f"PRAGMA incremental_vacuum({WAL_PAGES_MAX})").fetchall()
+
+    try:
+        commit(connection, vacuum)
+    except apsw.Error as error:  # a corrupt page is repaired when a query or the scrubber finds it
+        if not isinstance(error, apsw.FullError) and not pages.is_damage(error):
+            raise
 
 
 def cut_log(connection: apsw.Connection) -> None:

@@ -231,6 +231,7 @@ class Sqlite(SqliteView):
         self._vfs = vfs
         self.needs_structure_check = False
         self._log_pages = 0
+        self._should_shrink = False
         self._log_pages_max = log_pages_max or database.WAL_PAGES_MAX
         self.connection.set_wal_hook(self._log_grew)
 
@@ -247,7 +248,11 @@ class Sqlite(SqliteView):
 
     @_translated()
     def commit(self, batch: Batch) -> float:
-        sync_s = database.commit(self.connection, lambda: database.write_batch(self.connection, batch))
+        def write() -> None:
+            database.write_batch(self.connection, batch)
+            self._should_shrink = database.is_sparse(self.connection)
+
+        sync_s = database.commit(self.connection, write)
         self._check_files_exist()
         return sync_s
 
@@ -258,10 +263,14 @@ class Sqlite(SqliteView):
 
     def checkpoint_in_s(self, log_bytes_max: int | None) -> float | None:
         is_too_long = log_bytes_max is not None and self._log_pages * pages.PAGE_BYTES >= log_bytes_max
-        return 0.0 if is_too_long or self._log_pages >= self._log_pages_max else None
+        self._should_shrink &= log_bytes_max is None  # moving pages takes space in the log
+        return 0.0 if is_too_long or self._should_shrink or self._log_pages >= self._log_pages_max else None
 
     @_translated()
     def checkpoint(self) -> None:
+        if self._should_shrink:
+            self._should_shrink = False
+            database.shrink(self.connection)
         database.copy_back(self.connection)
 
     @_translated()

@@ -4,7 +4,7 @@ An object of an exclusive bucket is written to its replicas, and stays there whi
 can be evicted: its parts by `parts.py`, an inline body and the register by `rows.py`. After that it is read through the
 page cache, which keeps one copy in the cluster, and so gets all that the others do not use.
 
-The registers' file does not shrink, so their shares are fixed. Parts give way as the page cache grows.
+The registers' shares are fixed. Parts give way as the page cache grows.
 """
 
 import asyncio
@@ -67,7 +67,6 @@ class CacheLimit(Job):
         context.store.registers.follow(self._footprint.change)
         if context.settings.archive.evict:
             self.begin()
-        self._rows_bytes_most = 0
         self._count_again_s: float | None = None
         self._paused_until_s: dict[Kind, float] = {"bodies": 0.0, "registers": 0.0}
         self._is_behind = asyncio.Event()
@@ -149,14 +148,13 @@ class CacheLimit(Job):
         return self._rows_bytes > self._full_bytes / 2 or self._rows_bytes + self._parts_bytes > self._full_bytes
 
     def _bounds_of_parts(self) -> tuple[int, int]:
-        left_bytes = (1 - PAGES_SHARE_MIN) * self._limit_bytes - self._pages.used_bytes - self._rows_bytes_most
+        left_bytes = (1 - PAGES_SHARE_MIN) * self._limit_bytes - self._pages.used_bytes - self._rows_bytes
         return self._parts_bytes, int(max(left_bytes, PARTS_SHARE_MIN * self._limit_bytes))
 
     async def _reserve(self) -> None:
         """Leave the rest to the page cache."""
-        self._rows_bytes_most = max(self._rows_bytes_most, self._rows_bytes)
         most_bytes = int((1 - PAGES_SHARE_MIN) * self._limit_bytes)
-        self._pages.reserved_bytes = min(self._rows_bytes_most + self._parts_bytes, most_bytes)
+        self._pages.reserved_bytes = min(self._rows_bytes + self._parts_bytes, most_bytes)
         if self._pages.used_bytes > self._limit_bytes - self._pages.reserved_bytes:
             await self._pages.put({})
 

@@ -23,6 +23,8 @@ from impl.storage.tests.rig import accepting, only_disk, opened
 
 BODIES = {"k" * 1080: b"its index entries overflow", "large": b"x" * 14_000, "zeros": bytes(14_000)}
 BODIES |= {f"{number:02}" + "/long" * 40: b"small" for number in range(24)}
+POINTER_MAP = 1
+"""The page with the parent of each other page, by which the file can shrink."""
 
 
 @pytest.fixture(scope="module")
@@ -65,6 +67,7 @@ def test_a_zeroed_page_is_noticed_if_and_only_if_it_was_in_use(intact: Path, tmp
     content, file, noticed = intact.read_bytes(), tmp_path / intact.name, set()
     pages = range(len(content) // PAGE_BYTES)
     in_use = pages_of(intact, "true") | {int.from_bytes(content[32:36]) - 1}  # with the trunk of the free list
+    in_use.add(POINTER_MAP)
     blank = {page for page in pages if not any(content[page * PAGE_BYTES : (page + 1) * PAGE_BYTES])}
     assert blank & in_use and set(pages) - in_use
     for page in pages:
@@ -88,6 +91,19 @@ def test_pages_that_a_crashed_checkpoint_left_empty_are_no_damage(intact: Path, 
     zero(file, file.stat().st_size // PAGE_BYTES + 5)
     with closing(Sqlite(file)) as engine:
         assert passes_scrub(engine)
+
+
+@pytest.mark.parametrize("byte", [b"\0", b"\5"])
+def test_a_damaged_pointer_map_is_rebuilt_and_loses_nothing(intact: Path, tmp_path: Path, byte: bytes) -> None:
+    content = bytearray(intact.read_bytes())
+    content[POINTER_MAP * PAGE_BYTES : (POINTER_MAP + 1) * PAGE_BYTES] = byte * PAGE_BYTES
+    (file := tmp_path / intact.name).write_bytes(content)
+    with closing(Sqlite(file)) as engine:
+        assert not passes_scrub(engine)
+        assert engine.repair(lambda path: 0, keep=False) == []
+        engine.checkpoint()
+        assert passes_scrub(engine)
+        assert {path: each.head and each.head.body for path, each in engine.read_all(list(BODIES)).items()} == BODIES
 
 
 def test_the_scrub_rebuilds_zeroed_indexes_and_loses_nothing(intact: Path, tmp_path: Path) -> None:
