@@ -32,6 +32,7 @@ from tracegen.systems.amberio.sequences.actions.table import (
     awaits_action,
 )
 from tracegen.systems.amberio.sequences.deployment import Deployment
+from tracegen.systems.amberio.sequences.draws.faults import nemesis_of
 from tracegen.systems.amberio.sequences.requests import NotLearned, Requests
 
 POLLS_S: Final = (0.1, 0.2, 0.3, 0.5, 0.5, 1, 1, 2, 4, 8, 16, 32)
@@ -179,7 +180,8 @@ class Driver:
             await self._observe([each])
 
     async def _inject(self, step: Step) -> None:
-        nemesis, spec = NEMESES[step.name], FaultSpec(step.name, **step.parameters)
+        spec = FaultSpec(nemesis_of(step.name), **step.parameters)
+        nemesis = NEMESES[spec.nemesis]
         kind = LINKS if nemesis.breaks_links or nemesis.needs is Capability.ARCHIVE else MACHINES
         await self._join(*((LINKS,) if kind == LINKS else (MACHINES, ACTION)))
         nodes = self.state.nodes if spec.target == "all" else tuple(spec.target.split("+"))

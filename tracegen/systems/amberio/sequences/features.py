@@ -47,6 +47,7 @@ COMMON: Final[Sections] = {
         "part_bytes_min": PART_BYTES_MIN,
         "domains": [DOMAIN],
     },
+    "advanced": {"cache_metadata_bytes_min": 2**30},  # the model must know: see the feature `forgotten_registers`
     "native": {"anonymous": False},
     "monitoring": {"anonymous": ["healthz"]},
     "encryption": {"keys": [{"name": name, "secret": f"{name:-<43}1"} for name in MASTER_KEYS]},
@@ -167,6 +168,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "exclusive_origins": Feature(
         0.8, {"archive": {"request_lifetime_s": ARCHIVE_REQUEST_S}}, excludes=("archive", "backups", "disk_backups")
     ),
+    "origin_faults": Feature(needs=("exclusive_origins",), excludes=("origins",)),
     "foreign_writers": Feature(0.6, needs=("exclusive_origins",)),
     "evicted_bodies": Feature(0.6, {"cache": {"size_bytes": 1}}, is_configured=True, needs=("exclusive_origins",)),
     "forgotten_registers": Feature(
@@ -248,7 +250,7 @@ class Setup:
         """What the nodes' configuration has beyond `shape` and `archive`."""
         limits = {"advanced": draw_small(self.seed)} if "small_limits" in self.features else NO_SECTIONS
         pace = CLUSTER_LIFECYCLE if self.nodes > 1 and "lifecycle" in self.features else NO_SECTIONS
-        return merged(COMMON, limits, *(FEATURES[name].sections for name in self.features), pace)
+        return merged(limits, COMMON, *(FEATURES[name].sections for name in self.features), pace)
 
 
 def merged(*trees: Sections) -> dict[str, Any]:

@@ -72,6 +72,7 @@ class SimDeployment(Deployment):
             node.client_ip = "127.0.0.1"
             node.access_keys = Credentials(map(_credential, ACCESS_KEYS))
         if self._cloud:
+            cluster.has_origin_faults = "origin_faults" in setup.features
             self._cloud.connect(cluster, random.Random(f"{setup.seed}/cloud"))
 
     def now_s(self) -> float:

@@ -1,4 +1,4 @@
-"""The origin of shared buckets in the simulator: a node of its own without faults, which checks signatures."""
+"""The origin of buckets in the simulator: a node of its own without faults, which checks signatures."""
 
 import asyncio
 import contextvars
@@ -37,8 +37,8 @@ class SimCloud:
         cluster.sim_node(NODE).access_keys = Credentials(keys)
 
     def connect(self, edge: SimCluster, rng: random.Random) -> None:
-        """Be the origin of this cluster, over routes that the faults of its archive do not hit."""
-        routes = SimBucket(edge.loop, rng, edge.nodes)
+        """Be the origin of this cluster, over routes that faults hit only if it `has_origin_faults`."""
+        routes = edge.origin if edge.has_origin_faults else SimBucket(edge.loop, rng, edge.nodes)
         for node in edge.nodes:
             transport = edge.transports[node] = SimTransport(routes, node, rng)
             transport.serve = partial(self._serve, edge)

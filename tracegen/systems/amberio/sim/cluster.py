@@ -198,6 +198,8 @@ class SimCluster:
                 node.access_keys = OPERATOR_KEYS
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
+        self.has_origin_faults = self._is_cache
+        """Do the faults of an archive hit the routes to `origin`?"""
         self.origin = self._bucket or SimBucket(loop, random.Random(f"{seed}/archive"), self._names)
         """The S3 that nodes find at every origin's address."""
         self.transports = {
@@ -246,7 +248,7 @@ class SimCluster:
 
     @property
     def archive(self) -> SimBucket | None:
-        return self.origin if self._is_cache else self._bucket
+        return self.origin if self.has_origin_faults else self._bucket
 
     def origin_connection(self) -> DirectConnection:
         """See `suite.Inspected`."""

@@ -70,6 +70,8 @@ def read_at_origin(request: Request) -> object:
     if not conflict and not origin.is_shipped.get(key):
         request.may_fail(MISSING)
         return ANY
+    if conflict and not conflict.theirs:  # ours may have been shipped again, which destroys nothing
+        _or_else(request, None)
     version = request.require(conflict.theirs if conflict else bucket.current(key), MISSING)
     if request.step.name == "GetObjectTagging":
         return {"TagSet": Unordered(access.tag_set(version.tags))}
@@ -141,12 +143,12 @@ def read_ours(request: Request) -> Any:
     return _by_s3(request)
 
 
-@rule("conflict:PutObject", "conflict:DeleteObject", "conflict:PutObjectTagging", is_idempotent=True)
+@rule("conflict:PutObject", "conflict:DeleteObject", is_idempotent=True)
 def write_ours(request: Request) -> Any:
     """With `write_through`, it fails although it has taken effect."""
     bucket, origin = _attached(request)
     before = bucket.objects.get(request["Key"])
-    if request.step.name == "PutObjectTagging" or bucket.versioning == "Enabled":
+    if bucket.versioning == "Enabled":
         _may_miss_body(request)
     response = _by_s3(request)
     if not origin.conflict:
@@ -156,6 +158,17 @@ def write_ours(request: Request) -> Any:
         return response
     origin.conflict = origin.conflict._replace(is_written=True) if origin.conflict.theirs else None
     return Reply(error=CONFLICT) if origin.conflict and origin.mode == "write_through" else response
+
+
+@rule("conflict:PutObjectTagging", is_idempotent=True)
+def tag_ours(request: Request) -> Any:
+    """The new tags are shipped with the body, if the cluster still has that."""
+    _, origin = _attached(request)
+    _may_miss_body(request)
+    response, conflict = _by_s3(request), origin.conflict
+    if conflict and origin.mode == "write_through" and (conflict.theirs or conflict.is_missed):
+        return Reply(error=CONFLICT if conflict.theirs else MISSING)
+    return response
 
 
 @rule("archive:KeepOurs", "archive:TakeTheirs")
@@ -193,9 +206,12 @@ def _may_miss_body(request: Request) -> None:
     if origin.conflict.is_missed:
         request.may_fail(CONFLICT if origin.conflict.theirs else MISSING)
     else:
-        request.otherwise = request.state.copy()
-        missed = replace(origin.copy(), conflict=origin.conflict._replace(is_missed=True))
-        request.otherwise.buckets[bucket.name].exclusive = missed
+        _or_else(request, origin.conflict._replace(is_missed=True))
+
+
+def _or_else(request: Request, conflict: Conflict | None) -> None:
+    request.otherwise = request.state.copy()
+    _attached(Request(request.otherwise, request.step))[1].conflict = conflict
 
 
 def _may_be_evicted(bucket: Bucket) -> bool:

@@ -40,7 +40,7 @@ def detach(draw: Draw) -> Document:
     return {"bucket": _bucket(draw).name, "objects": draw.pick("fetch", "leave")}
 
 
-@draws("operator:WriteAtOrigin", weight=8, feature="foreign_writers")
+@draws("operator:WriteAtOrigin", weight=5, feature="foreign_writers")
 def write_at_origin(draw: Draw) -> Document:
     named: dict[str, Any] = {"Bucket": (bucket := _bucket(draw)).name, "Key": draw.key(bucket)}
     of_key = Draw(draw.rng, replace(draw.state, buckets={bucket.name: bucket}), Step(0, ROOT, "s3:GetObject", **named))

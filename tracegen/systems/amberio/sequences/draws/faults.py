@@ -22,10 +22,15 @@ _OF_ANY_CLUSTER: Final = (
 _OF_ARCHIVES: Final = tuple(name for name in ARCHIVE_NEMESES if name != "archive_refuse")
 
 
+def nemesis_of(name: str) -> str:
+    """An origin has the faults of an archive."""
+    return name.replace("origin_", "archive_")
+
+
 def _declare(name: str, weight: float, feature: str) -> None:
     @draws(f"fault:{name}", weight=weight, feature=feature)
     def fault(draw: Draw) -> Document:
-        nemesis, nodes = NEMESES[name], draw.state.nodes
+        nemesis, nodes = NEMESES[nemesis_of(name)], draw.state.nodes
         options = {
             "how": draw.pick("reset", "stall"),
             "direction": draw.pick("in", "out"),
@@ -47,3 +52,5 @@ for _name in _OF_ANY_CLUSTER:
 _declare("disk_full", 3, "full_disks")
 for _name in _OF_ARCHIVES:
     _declare(_name, 0.3, "archive_faults")
+    if _name.startswith("archive_"):
+        _declare(_name.replace("archive_", "origin_"), 2, "origin_faults")
