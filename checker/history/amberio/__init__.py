@@ -22,7 +22,8 @@ that responses report about versions at generations is checked against that (ver
 must show for each path what was there at some moment while the list was made (lists.py).
 
 A tombstone that was forgotten according to the traces leaves no generation behind, and the generations that were
-skipped then need no maker (forgetting.py). Objects from before the run get theirs when looked up (existing.py).
+skipped then need no maker (forgetting.py). Nor do those that evict a register and import it again, but they must keep
+the object. Objects from before the run get their generation when looked up (existing.py).
 
 The modules: generations.py collects what is known, makers.py decides which write made what, order.py checks the
 inequality, and preconditions.py, versions.py and lists.py check what follows from it. clients.py checks each client by

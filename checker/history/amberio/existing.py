@@ -5,11 +5,12 @@ It gets none if a client overwrites it while the archive is unreachable.
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import msgspec
 
+from checker.history.amberio.forgetting import IMPORT, NOTHING, Forgotten
 from checker.history.amberio.operations import ObjectOperation
 from checker.trace.load import run_events
 from checker.verdict import Anomaly
@@ -23,16 +24,19 @@ class _Proposal(msgspec.Struct, gc=False):
     outcome: str = ""
 
 
-def numbered(run: Path, operations: Sequence[ObjectOperation]) -> Sequence[ObjectOperation]:
+def numbered(
+    run: Path, operations: Sequence[ObjectOperation], forgot: Mapping[str, Forgotten]
+) -> Sequence[ObjectOperation]:
     """The operations, with each such put at the first of its traced generations that a client has read.
 
     Without one, its outcome is unknown. Raises CannotCheck.
     """
-    if not any(map(_is_existing, operations)):
+    if not any(map(is_existing, operations)):
         return operations
     proposed: defaultdict[tuple[str, str | None], set[int]] = defaultdict(set)
     for each in run_events(run / "traces", ("Propose", "Claim"), _Proposal):
-        if each.outcome == "applied":
+        known = forgot.get(each.path, NOTHING)
+        if each.outcome == "applied" and each.generation not in known.repeats | known.contested:
             proposed[each.path, each.write_id].add(each.generation)
     answered = [each for each in operations if each.outcome == "ok" and each.node]
     read = {(each.path, each.generation, each.etag) for each in answered if not each.is_write}
@@ -43,12 +47,12 @@ def numbered(run: Path, operations: Sequence[ObjectOperation]) -> Sequence[Objec
             return msgspec.structs.replace(put, generation=min(seen))
         return msgspec.structs.replace(put, outcome="unknown", return_us=None, generation=None)
 
-    return [placed(each) if _is_existing(each) else each for each in operations]
+    return [placed(each) if is_existing(each) else each for each in operations]
 
 
 def check(operations: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """Whatever its generation, nobody finds such an object missing before a delete of it has begun."""
-    until_us = {each.path: float("inf") for each in operations if _is_existing(each)}
+    until_us = {each.path: float("inf") for each in operations if is_existing(each)}
     for each in operations:
         if each.path in until_us and each.kind in ("delete", "mark"):
             until_us[each.path] = min(until_us[each.path], each.invoke_us)
@@ -58,5 +62,6 @@ def check(operations: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
             yield Anomaly("existing", f"{each.id} found nothing, but the archive had the object", key=each.path)
 
 
-def _is_existing(operation: ObjectOperation) -> bool:
-    return not operation.node and (operation.write_id or "").startswith("import-")
+def is_existing(operation: ObjectOperation) -> bool:
+    """Is this the put that stands for such an object?"""
+    return not operation.node and (operation.write_id or "").startswith(IMPORT)

@@ -28,6 +28,7 @@ def resolve(known: PathHistory) -> None:
     for attempts in known.attempts.values():
         _resolve_write(known, attempts)
     _resolve_tombstones(known)
+    _resolve_repeats(known)
     _resolve_by_content(known)
     _resolve_visited(known)
     _resolve_amended(known)
@@ -136,6 +137,19 @@ def _resolve_tombstones(known: PathHistory) -> None:
         # A delete that found a tombstone leaves no record, so a delayed attempt of it may still delete later.
         late += [operation for operation in claimants if operation is not generation.begun]
     known.spare += late
+
+
+def _resolve_repeats(known: PathHistory) -> None:
+    """Evicting a register and importing it again need no client, and keep all of an object but its time."""
+    repeats = sorted(known.forgotten.repeats)
+    by_node = ObjectOperation(
+        client="node", op=0, kind="tag", path=known.path, invoke_us=0, return_us=None, outcome="unknown"
+    )
+    for number in (*repeats, *known.forgotten.contested):
+        known.of(number).begun = known.of(number).begun or by_node
+    for source, target in (*((each, each - 1) for each in reversed(repeats)), *((each - 1, each) for each in repeats)):
+        if (generation := known.generations.get(source)) and generation.scenario:
+            known.show(target, generation.content._replace(modified=None), generation.scenario)
 
 
 def _resolve_by_content(known: PathHistory) -> None:

@@ -101,15 +101,17 @@ def find_anomalies(
     If the result is empty, every path is linearizable and, with `responses`, the traces account for every response.
     """
     operations = read_operations(run) if operations is None else operations
-    anomalies, numbered = [*clients.check(operations), *existing.check(operations)], existing.numbered(run, operations)
+    forgot = forgotten(run, has_imports=any(map(existing.is_existing, operations)))
+    numbered = existing.numbered(run, operations, forgot)
+    anomalies = [*clients.check(operations), *existing.check(operations)]
     if responses is None:
-        return anomalies + check_operations(numbered, forgotten(run))
+        return anomalies + check_operations(numbered, forgot)
     # first, so that the memory for every step of a node is free again for the rest
     scanned = (
         [] if responses.scans is None else list(scans.check(run, responses.scans, responses.list, responses.internal))
     )
     traced, about = TracedResponses(run, responses), ClusterRunFile.read(run)
-    anomalies += check_operations([*numbered, *rewrites(traced, operations)], forgotten(run))
+    anomalies += check_operations([*numbered, *rewrites(traced, operations)], forgot)
     if responses.scans is not None:
         anomalies += pages.check_sources(traced)
     anomalies += scanned + served.check(traced, numbered, responses)

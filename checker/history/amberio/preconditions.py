@@ -15,7 +15,7 @@ def check(order: GenerationOrder) -> None:
 def _check_applied(known: PathHistory, number: int) -> None:
     generation = known.generations[number]
     before = known.generations.get(number - 1)
-    if before is None:
+    if before is None or number in known.forgotten.repeats:
         return
     was_live = False if number == 1 else None if before.deleted is None else not before.deleted
     if generation.deleted and was_live is False and not known.has_versions:
@@ -37,7 +37,7 @@ def _check_applied(known: PathHistory, number: int) -> None:
 
 def _fault(known: PathHistory, number: int, asked: str, before: Generation) -> None:
     generation = known.generations[number]
-    maker = generation.maker or generation.begun or generation.first_returned
+    maker = generation.maker or generation.begun or generation.first_returned or generation.scenario
     assert maker is not None
     if number == 1:
         found = "nothing was ever written"

@@ -24,10 +24,12 @@ from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from heapq import heappop, heappush
-from itertools import pairwise
+from itertools import filterfalse, pairwise
 from typing import Final
 
 from checker.history.amberio import contents, pages
+from checker.history.amberio.existing import is_existing
+from checker.history.amberio.forgetting import EVICTION, IMPORT
 from checker.history.amberio.generations import NULL_VERSION, PRECONDITION_FAILED
 from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import (
@@ -182,7 +184,7 @@ def _was_applied(served: TracedResponses, write: ObjectOperation, replay: Acknow
 def _check_once(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     """A write id makes one generation, and one more for each later write that used it: nodes forget old ids."""
     by_id: defaultdict[tuple[str, str], list[ObjectOperation]] = defaultdict(list)
-    for write in writes:
+    for write in filterfalse(is_existing, writes):  # that is imported again after each eviction
         by_id[write.path, write.sent_id].append(write)
     made: defaultdict[tuple[str, str], set[int]] = defaultdict(set)
     for (_, path, write_id), acknowledged in served.writes.items():
@@ -252,13 +254,14 @@ def _check_unasked(
     if not all(write.is_id_traced for write in writes):
         return
     sent = {(write.path, write.sent_id) for write in writes}
+    evicted = {path for (path, _), each in served.proposals.items() if (each.write_id or "").startswith(EVICTION)}
     sizes: defaultdict[tuple[str, str], set[int | None]] = defaultdict(set)
     for write in writes:
         sizes[write.path, write.sent_id].add(write.size_bytes)
     for (path, _), proposal in served.proposals.items():
         if proposal.outcome not in ("", "applied") or (responses.internal and path.startswith(responses.internal)):
             continue
-        if proposal.write_id and (path, proposal.write_id) not in sent:
+        if proposal.write_id and (path, proposal.write_id) not in sent and not _is_repeat(proposal, evicted):
             text = (
                 f"the traces have a {proposal.operation} under the write id {proposal.write_id}, which no client sent"
             )
@@ -268,6 +271,10 @@ def _check_unasked(
         if is_known and proposal.size_bytes not in {None, *sent_bytes}:
             text = f"the traces have {proposal.write_id} with {proposal.size_bytes} bytes, which no client sent"
             yield Anomaly("served", text, key=path)
+
+
+def _is_repeat(proposal: TracedEvent, evicted: set[str]) -> bool:
+    return proposal.path in evicted and (proposal.write_id or "").startswith((EVICTION, IMPORT))
 
 
 def _check_failed(served: TracedResponses, writes: Sequence[ObjectOperation]) -> Iterator[Anomaly]:

@@ -70,8 +70,18 @@ ARCHIVED = {"event": "Respond", "path": PATH, "generation": 1}
 NEWER = accept(2, PATH) | {"deleted": True, "versions": []}
 FAILED_READ = operation("r", 20, 30, kind="get", outcome="failed", status=500, node="n1")
 FINAL = ClusterRunFile(final_readers=["r"])
+EXISTING = replace(put("import-e", 0, 0, 1), outcome="unknown", return_us=None, generation=None)
+"""An object from before the run, which nobody has looked up."""
+EVICTED = [
+    *T1,
+    *write(2, "evict-1", 2, operation="delete", etag=None, deleted=True, versions=[]),
+    {"event": "Collect", "path": PATH, "was_generation": 2},
+]
 
 RIGHT = {
+    "an evicted register that comes back": Records(
+        [W1, replace(READ, generation=3)], [*EVICTED, *write(3, "import-w", 3, etag=E1), read(3)]
+    ),
     "a write-through": Records([NAMED], of("w", *T1, ARCHIVED), run=THROUGH),
     "a failed write by S3 for which the node imported the object": Records(
         [FAILED_BY_S3], of("f", *write(1, "import", 1, condition="generation_is"))
@@ -111,9 +121,16 @@ RIGHT = {
     ),
 }
 
-EXISTING = replace(put("import-e", 0, 0, 1), outcome="unknown", return_us=None, generation=None)
-"""An object from before the run, which nobody has looked up."""
 WRONG = {
+    "an evicted register that comes back with an older object": Records(
+        [EXISTING, LOST, W1, get("r", 40, 50, 3, "import-e", node="n1")], [*EVICTED, *write(3, "import-e", 3), read(3)]
+    ),
+    "a write that nobody sent, after an eviction": Records([W1], [*EVICTED, *write(3, "w2", 3)]),
+    "an evicted register that a condition misses": Records(
+        [W1, LOST_DELETE, replace(W2, generation=3, condition="absent")],
+        [*EVICTED, *write(3, "w2", 3, condition="absent")],
+    ),
+    "an import where nothing was evicted": Records([W1], [*T1, *write(2, "import-w", 2)]),
     "an object from before the run that a condition misses": Records(
         [EXISTING, replace(W1, condition="absent")], write(1, "w1", 1, condition="absent")
     ),

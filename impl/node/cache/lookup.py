@@ -186,7 +186,7 @@ class Lookup:
         seen = await labels.imported(tier.archive, tier.key_of(path), about)
         change = Change(
             operation="put",
-            write_id=f"import-{about.etag}" if found is None else self._random.token(),
+            write_id=f"import-{about.etag}" if found is None else f"import-{self._random.token()}",
             condition=Condition("generation_is", generation=found.generation if found else 0),
             etag=seen.etag,
             size_bytes=seen.size_bytes,

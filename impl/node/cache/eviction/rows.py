@@ -204,7 +204,8 @@ class RowEvictor:
             return
         if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):
             same = Condition("generation_is", generation=head.generation)
-            change = Change("delete", context.random.token(), same, updated_at_ms=context.clock.now_ms(), evicts=True)
+            write_id = f"evict-{context.random.token()}"
+            change = Change("delete", write_id, same, updated_at_ms=context.clock.now_ms(), evicts=True)
             if head.deleted:
                 change = Change("read", condition=same, evicts=True)
             left = (await self._coordinator.run(path, change)).result.head
