@@ -194,6 +194,7 @@ SURVEYED: Final = {
     "membership": 4,
     "erasure": 4,
     "glitches": 24,
+    "lookups": 12,
     "cache": 12,
     "store": 120,
     "log-tier": 6,

@@ -292,6 +292,8 @@ class TombstoneAudit(_OfScenario):
         problems: list[str] = []
         if self.scenario.archive.is_there and grace_s:
             problems += islice(recorded_in_vain(traces), PROBLEMS_MAX)
-        if self.are_clocks_right:
+        archive = self.scenario.archive
+        evicts_registers = archive.holds and archive.evict_above_bytes and self.scenario.cluster.limits == "small"
+        if self.are_clocks_right and not evicts_registers:  # which waits for no grace time
             problems += forgotten_early(traces, grace_s)[:PROBLEMS_MAX]
         return problems

@@ -1,6 +1,7 @@
 """The generators of the simulator's cluster targets (`targets/table.py`): each maps a seed to a scenario. Pure."""
 
 import random
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 from itertools import count
@@ -205,6 +206,30 @@ def glitches(seed: int) -> AmberioScenario:
     return replace(scenario, faults=(*aimed, glitching))
 
 
+# -- lookups
+
+
+def lookups(seed: int) -> AmberioScenario:
+    """A random scenario whose origin has objects from the start. Keys rest for so long that registers are evicted."""
+    rng = random.Random(f"{seed}/swarm/lookups")
+    drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
+    scenario = next(each for each in drawn if each.archive.evict_above_bytes == 1 and each.cluster.nodes <= 4)
+    load, keys, rarer = scenario.workload, rng.randint(4, 24), rng.choice((1, 5, 20))
+    mix = {kind: round(weight / rarer, 3) for kind, weight in load.mix.items()} | {"get": 20.0, "list": 1.0}
+    # with a wrong clock, a write during an outage takes the object that it replaces for another writer's
+    faults = [each for each in scenario.faults if not each.nemesis.startswith(("foreign_writer", "clock"))]
+    return replace(
+        scenario,
+        name=f"swarm-{seed}",
+        description=f"What seed {seed} draws.",
+        seed=seed,
+        cluster=replace(scenario.cluster, limits="small"),
+        workload=replace(load, keys=keys, mix=mix),
+        archive=replace(scenario.archive, holds=keys - 1, rules=()),
+        faults=tuple(_instead(faults, _overtaking(rng, scenario.duration_s, "random", most_ms=1600.0))),
+    )
+
+
 # -- shared buckets
 
 TTL_S: Final = (0.0, 0.1, 0.5, 60.0, 60.0)
@@ -217,6 +242,10 @@ CACHED_SIZES: Final = (
     SizeRange(1, 9000, 300_000),
 )
 OF_PARTS: Final = ("bit_rot", "bad_sectors")
+OVERTAKING_SHARE: Final = 0.5
+OUTAGE_SHARE: Final = 0.6
+"""Of the seeds whose origin fails as another fault ends: only then do clients see what a cache has kept."""
+OUTAGE_S: Final = 1.5
 
 
 def shared_buckets(seed: int) -> AmberioScenario:
@@ -227,17 +256,37 @@ def shared_buckets(seed: int) -> AmberioScenario:
     faults = [fault for fault in scenario.faults if fault.nemesis not in (*ARCHIVE_NEMESES, *OF_PARTS)]
     for kind in rng.sample([kind for kind in ARCHIVE_NEMESES if kind != "foreign_writer"], rng.randint(0, 3)):
         faults.append(draw_archive_fault(rng, shape, ArchiveShape(request_lifetime_s=1.0), kind, duration_s))
+    if rng.random() < OVERTAKING_SHARE:
+        faults = _instead(faults, _overtaking(rng, duration_s, "all"))
+    if (of_nodes := [each for each in faults if each.nemesis not in ARCHIVE_NEMESES]) and rng.random() < OUTAGE_SHARE:
+        at_s = round(min(rng.choice(of_nodes).ends_s, duration_s) - 0.05, 2)
+        faults = _instead(faults, FaultSpec("archive_down", at_s, OUTAGE_S, target="all", how="reset"))
+        duration_s = max(duration_s, round(at_s + OUTAGE_S + 0.1, 2))
     load = LoadShape(
         clients_per_node=max(1, 6 // shape.nodes),
-        think_ms=round(15 * duration_s, 1),
-        keys=rng.randint(1, 4),
+        think_ms=round(rng.choice((5, 15)) * duration_s, 1),
+        keys=rng.randint(1, 6),
         hot_keys=1,
         deadline_s=rng.choice((0.5, 2.5)),
         repeat_share=rng.choice((0.0, 0.6)),
-        sizes=CACHED_SIZES[: rng.randint(2, 4)],
+        sizes=CACHED_SIZES[rng.randint(0, 2) :][: rng.randint(1, 4)],
     )
-    origin = OriginShape(rng.choice(TTL_S), rng.random() < 0.5, rng.choice(CACHE_BYTES))
-    return replace(scenario, cluster=shape, workload=load, faults=tuple(faults), archive=NO_ARCHIVE, origin=origin)
+    origin = OriginShape(rng.choice(TTL_S), rng.random() < 0.7, rng.choice(CACHE_BYTES))
+    scenario = replace(scenario, duration_s=duration_s, archive=NO_ARCHIVE, origin=origin)
+    return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
+
+
+def _overtaking(rng: random.Random, duration_s: float, target: str, most_ms: float = 400.0) -> FaultSpec:
+    """Throughout a run, the origin's responses are late by random times, and so arrive in any order."""
+    jitter_ms = most_ms / rng.choice((1, 4))
+    return FaultSpec(
+        "archive_slow", 0.0, duration_s, target=target, delay_ms=1.0, delay_jitter_ms=jitter_ms, direction="in"
+    )
+
+
+def _instead(faults: Sequence[FaultSpec], fault: FaultSpec) -> list[FaultSpec]:
+    """With this fault in the place of those of its kind."""
+    return [fault, *(each for each in faults if each.nemesis != fault.nemesis)]
 
 
 # -- written scenarios, for which the seed decides only limits, timing and what clients do

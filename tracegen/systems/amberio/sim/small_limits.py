@@ -75,7 +75,7 @@ SMALL: Final[Mapping[str, tuple[int, ...]]] = {
     "cache_row_bytes_max": (1, 4096),
     "cache_read_ahead_blocks": _CONCURRENCY,
     "cache_memory_bytes": (1, 5000),
-    "cache_metadata_bytes_min": (128 * 1024,),
+    "cache_metadata_bytes_min": (1,),
     "cache_generations_max": _CONCURRENCY,
     "receiver_wait_s": (0,),
     "scrub_checkpoint_s": (1,),

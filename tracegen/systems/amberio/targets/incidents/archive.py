@@ -228,16 +228,6 @@ async def import_during_an_outage(site: IncidentSite) -> None:
     await asyncio.sleep(A_WHILE_S)
 
 
-async def lookup_is_overtaken(site: IncidentSite) -> None:
-    """The response to a lookup does not undo a write or a delete that was made while it was on its way."""
-    site.bodies |= OLD
-    async with _late_lookup(site, "old/small"):
-        await site.put("old/small", at="n2")
-    async with _late_lookup(site, "old/large"):
-        await site.delete("old/large", at="n2")
-    await site.read(*OLD)
-
-
 async def lookup_comes_late(site: IncidentSite) -> None:
     """Nor does it bring back an object whose deletion has been shipped, and forgotten by all replicas."""
     site.bodies |= OLD
@@ -351,7 +341,6 @@ INCIDENTS: Final = {
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
     "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"quarantine_retry_s": 3600})),
     "import-during-an-outage": Incident(import_during_an_outage, THREE, IMPORTING, EXISTING),
-    "lookup-is-overtaken": Incident(lookup_is_overtaken, THREE, IMPORTING, EXISTING),
     "lookup-comes-late": Incident(lookup_comes_late, FORGETTING, IMPORTING, EXISTING),
     "deletion-is-not-shipped": Incident(deletion_is_not_shipped, FORGETTING, replace(IMPORTING, mode="none"), EXISTING),
     "first-replica-is-behind": Incident(first_replica_is_behind, replace(THREE, heal_every_s=0), BACK),

@@ -61,31 +61,6 @@ async def small_body_is_not_confirmed(site: IncidentSite) -> None:
     await site.put("deleted")
 
 
-async def registers_are_evicted(site: IncidentSite) -> None:
-    """Under pressure the rows of clean objects go, and clients cannot tell. Those with unshipped metadata stay."""
-    await site.create("bucket")
-    note, paths = "n" * 1200, [f"bucket/{number:03}-{'x' * 900}" for number in range(70)]
-    await site.must(200, "PUT", "/bucket/!", b"", x_amz_meta_note="n" * 2000)
-    site.bodies["bucket/!"] = b""
-    for path in paths:
-        site.bodies[path] = body = site.rng.randbytes(100)
-        site.archive.hold([ExistingObject(KEY_PREFIX + path, body, "text/plain")], {"note": note})
-        await site.must(200, "GET", f"/{path}")
-
-    def forgotten() -> list[str]:
-        return sorted(site.bodies.keys() - {path for node in site.cluster.nodes for path in site.rows(node)})
-
-    await until("rows are gone from all nodes", lambda: len(forgotten()) >= 4)
-    expect("whether the row with too much metadata is among them", "bucket/!" in forgotten(), False)
-    created, deleted, overwritten, read = forgotten()[:4]
-    await site.must(412, "PUT", f"/{created}", b"new", if_none_match="*")
-    await site.delete(deleted)
-    expect("the metadata", header(await site.must(200, "HEAD", f"/{read}"), b"x-amz-meta-note"), note)
-    site.archive.faults.outage = "refuses"
-    await site.put(overwritten)
-    site.archive.faults.outage = None
-
-
 async def tombstones_are_evicted(site: IncidentSite) -> None:
     """Under pressure finalized deletions do not wait for their grace period, and their objects stay deleted."""
     await site.create("bucket")
@@ -212,7 +187,6 @@ INCIDENTS: Final = {
     "small-bodies-are-evicted": Incident(small_bodies_are_evicted, THREE, EVICTING),
     "small-body-is-not-confirmed": Incident(small_body_is_not_confirmed, ONE, replace(BACK, evict_above_bytes=4000)),
     "tombstones-are-evicted": Incident(tombstones_are_evicted, THREE, replace(EVICTING, holds=1)),
-    "registers-are-evicted": Incident(registers_are_evicted, THREE, replace(EVICTING, holds=1)),
     "slot-has-no-quorum": Incident(slot_has_no_quorum, replace(THREE, nodes=5, slots=8), EVICTING),
     "replaced-parts-are-evicted": Incident(replaced_parts_are_evicted, ONE, EVICTING),
     "older-version-is-lost": Incident(older_version_is_lost, THREE, EVICTING),

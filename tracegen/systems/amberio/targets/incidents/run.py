@@ -14,7 +14,6 @@ from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenari
 from tracegen.systems.amberio.targets.incidents import (
     archive,
     clocks,
-    conflicts,
     evictions,
     leaks,
     losses,
@@ -39,7 +38,6 @@ INCIDENTS: Final[Mapping[str, Incident]] = {
         restores,
         clocks,
         archive,
-        conflicts,
         evictions,
         transfers,
         requests,

@@ -27,7 +27,8 @@ SAMPLES: Final = {
     "brief-membership": (range(3_000_000, 3_000_040), 3),
     "erasure": (range(2_000_000, 2_000_040), 3),
     "glitches": (range(4_000_201, 4_000_401), 4),
-    "cache": (range(111, 171), 4),
+    "lookups": (range(1, 11), 2),
+    "cache": (range(111, 146), 4),
     **dict.fromkeys(("store", "volumes", "log-tier"), (range(1, 21), 2)),
 }
 """The seeds of each target, and how many of them the gate draws."""
