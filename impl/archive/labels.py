@@ -204,8 +204,8 @@ def seen(about: ArchivedObject, cluster_id: str) -> Seen:
     is_ours = metadata.get(CLUSTER) == cluster_id and size in (str(about.size_bytes), _ANY_SIZE)
     if not is_ours or not (generation.isascii() and generation.isdigit()):
         return Seen(True, 0, about.etag, modified_at_ms=about.modified_at_ms)
-    ship, head_etag = metadata.get(SHIP, ""), unquote(metadata.get(ETAG, ""))
-    return Seen(True, int(generation), about.etag, ship, head_etag, write, about.modified_at_ms, about.size_bytes)
+    ship = metadata.get(SHIP, "")
+    return Seen(True, int(generation), about.etag, ship, write, about.modified_at_ms, about.size_bytes)
 
 
 def attributes(about: ArchivedObject) -> Attributes:

@@ -36,15 +36,13 @@ class Seen(msgspec.Struct, frozen=True):
     """What the archive holds under a key; `etag` is the archive's own.
 
     `generation` is 0 for an object that this cluster did not write. For one that it did, `ship` is the id of the event
-    (Ship or Stage) that labelled it, `head_etag` is the ETag of its head if that was known then, and `write` is
-    `write_of` the write that made it.
+    (Ship or Stage) that labelled it, and `write` is `write_of` the write that made it.
     """
 
     is_present: bool
     generation: int = 0
     etag: str | None = None
     ship: str = ""
-    head_etag: str = ""
     write: str = ""
     modified_at_ms: int = 0
     size_bytes: int = 0

@@ -32,7 +32,7 @@ def test_every_archive_takes_the_label_and_our_words_come_back(
     check_headers(label.headers)
     assert sum(len(name) + len(value) for name, value in metadata.items()) <= METADATA_BYTES_MAX
     seen = labels.seen(ArchivedObject("k", 5, "E", 0, kind, metadata, None), "c1")
-    assert (seen.generation, seen.etag, seen.ship, seen.head_etag) == (generation, "E", "n1.1.7", etag)
+    assert (seen.generation, seen.etag, seen.ship) == (generation, "E", "n1.1.7")
     assert labels.seen(ArchivedObject("k", 5, "E", 0, kind, metadata, None), "c2").generation == 0
 
 

@@ -59,7 +59,7 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
         Mock(),
         Mock(),
         Mock(),
-        Mock(tasks=(), usage=AsyncMock()),
+        AsyncMock(tasks=()),
         Mock(),
         Mock(),
         Mock(),
@@ -116,33 +116,30 @@ class Refusing:
 def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_very_object(
     error: AmberioError, is_of_object: bool | AmberioError, expected: type[AmberioError], outcome: str
 ) -> None:
-    async def scenario() -> None:
-        absent: Any = SimpleNamespace()
-        refusing: Any = Refusing(error, is_of_object)
-        tier = ArchiveTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
-        origins, shipper = (
-            resolver.Resolver(_context(), tier, AsyncMock(), Mock()),
-            Mock(through=refusing.through, staging=()),
-        )
-        tiering = Tiering(
-            _context(),
-            origins,
-            absent,
-            absent,
-            shipper,
-            absent,
-            absent,
-            absent,
-            Mock(),
-            Mock(tasks=(), usage=AsyncMock()),
-            absent,
-            absent,
-            absent,
-        )
-        tiering.refusals = refusing
-        result = Result(HEAD, "applied", None)
-        await tiering.through("b/k", CHANGE, Chosen(result, "applied", None, 2, NO_BALLOT, ""), 0.0)
-
+    refusing = Refusing(error, is_of_object)
     with pytest.raises(OutcomeUnknown) as raised:
-        run_in_idle_time(scenario())
+        run_in_idle_time(written_through(Mock(through=refusing.through, staging=()), refusing))
     assert (type(raised.value), raised.value.outcome) == (expected, outcome)
+
+
+def test_a_write_through_waits_beyond_its_timeout_only_while_parts_are_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def slow(path: str, known: ChosenHead) -> None:
+        await asyncio.sleep(0.3)
+
+    monkeypatch.setattr("impl.node.cache.tiering.THROUGH_S", 0.1)
+    monkeypatch.setattr("impl.node.cache.tiering.HEARTBEAT_S", 0.01)
+    run_in_idle_time(written_through(Mock(through=slow, staging={"b/k"})))
+    with pytest.raises(OutcomeUnknown):
+        run_in_idle_time(written_through(Mock(through=slow, staging=())))
+
+
+async def written_through(shipper: Mock, refusals: Any = None) -> None:
+    absent: Any = SimpleNamespace()
+    tier = ArchiveTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
+    origins = resolver.Resolver(_context(), tier, AsyncMock(), Mock())
+    unused = dict.fromkeys(
+        ("assigner", "fetcher", "discovery", "lookup", "lister", "paged", "streams", "copies"), absent
+    )
+    tiering = Tiering(_context(), origins, shipper=shipper, conflicts=Mock(), limit=Mock(tasks=()), **unused)
+    tiering.refusals = refusals
+    await tiering.through("b/k", CHANGE, Chosen(Result(HEAD, "applied", None), "applied", None, 2, NO_BALLOT, ""), 0.0)

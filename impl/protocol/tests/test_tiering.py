@@ -59,7 +59,7 @@ def written(times: int, by: str = "w") -> list[Head]:
 
 
 def shipped(head: Head) -> Seen:
-    return Seen(True, head.generation, "same", "", "same", write_of(head.recent[-1]))
+    return Seen(True, head.generation, "same", "", write_of(head.recent[-1]))
 
 
 @given(st.integers(1, 40))
