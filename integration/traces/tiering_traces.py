@@ -312,6 +312,7 @@ def written_confirmed_and_evicted(trace: TraceBuilder) -> TraceBuilder:
     ship, confirm = trace.archive(second, ship)
     trace.respond(second, confirm.causes[0])
     trace.confirm("n2", confirm)
+    trace.evict("n2", has_returned=False)
     finalize = trace.finalize("n1", trace.probe("n1", trace.read("n1"), ship))
     trace.confirm("n2", finalize)
     last = trace.confirm("n3", finalize)
