@@ -139,11 +139,15 @@ class Conflict(NamedTuple):
 
 @dataclass
 class ExclusiveOrigin(Mutable):
-    """`is_shipped` says for each key whether the origin must have its current version, or its deletion, by now."""
+    """`is_shipped` says for each key whether the origin must have its current version, or its deletion, by now.
+
+    Of the keys that have `raced`, it may have an older version until they are finalized: equal bytes have one ETag.
+    """
 
     url: str
     mode: str
     is_shipped: dict[str, bool] = field(default_factory=dict)
+    raced: frozenset[str] = frozenset()
     conflict: Conflict | None = None
 
 

@@ -51,6 +51,8 @@ def change(request: Request) -> None:
 def flush(request: Request) -> None:
     bucket, origin = _attached(request)
     origin.is_shipped = dict.fromkeys([*origin.is_shipped, *bucket.objects], True)
+    if request["finalizes"]:
+        origin.raced = frozenset()
 
 
 @rule("operator:DetachExclusive")
@@ -67,7 +69,7 @@ def read_at_origin(request: Request) -> object:
     """It has the current version as an ordinary object; in a conflict, still the other writer's."""
     (bucket, origin), key = _attached(request), request["Key"]
     conflict = origin.conflict if origin.conflict and origin.conflict.key == key else None
-    if not conflict and not origin.is_shipped.get(key):
+    if not conflict and (key in origin.raced or not origin.is_shipped.get(key)):
         request.may_fail(MISSING)
         return ANY
     if conflict and not conflict.theirs:  # ours may have been shipped again, which destroys nothing
