@@ -75,7 +75,7 @@ class OriginBucket(S3Operations):
 
     async def head_object(self, key: str) -> ArchivedObject:
         try:
-            return await super().head_object(key)
+            return _unless_directory(await super().head_object(key))
         except ArchiveDenied:
             raise
         except ArchiveRefused:  # only the response to a GET says whether the key is the reason
@@ -100,7 +100,7 @@ class OriginBucket(S3Operations):
             response = await self._send("get_object", given, body_bytes_max=stop - start)
         except ObjectRefused as error:
             raise NotInArchive(f"the origin can have no object with this key: {error}") from error
-        about, body = archived_object(key, response), response["Body"]
+        about, body = _unless_directory(archived_object(key, response)), response["Body"]
         if len(body) != min(stop, about.size_bytes) - start:
             raise ArchiveUnavailable(f"get_object {key}: {len(body)} bytes received out of {given['Range']}")
         return about, body
@@ -125,6 +125,13 @@ class OriginBucket(S3Operations):
             raise as_archive_error(ClientError(failure, model.name), what) from refusal
         except (OriginUnavailable, OutcomeUnknown, KeyUnavailable, ResponseParserError) as error:
             raise ArchiveUnavailable(f"{what}: {error}") from error
+
+
+def _unless_directory(about: ArchivedObject) -> ArchivedObject:
+    """SeaweedFS answers for each folder that has objects, with the ETag of an upload without parts."""
+    if about.key.endswith("/") and about.etag.endswith("-0"):
+        raise NotInArchive(f"{about.key} is only a directory")
+    return about
 
 
 def _md5(body: bytes) -> str:

@@ -130,3 +130,13 @@ def test_a_deleted_key_that_the_origin_cannot_have_holds_nothing_up(bucket: Atta
         with suppress(ClientError):
             call(Key=key)
     assert f"{bucket.name}/{key}" not in bucket.admin("POST origin/flush")["failed"]
+
+
+def test_a_folder_marker_is_written_again_and_deleted_without_its_objects(bucket: Attached) -> None:
+    """SeaweedFS makes a directory of it, which has no metadata."""
+    client = bucket.clients[0]
+    for key in ("folder/", "folder/", "folder/k", "folder/"):
+        client.put(key)
+    client.delete_object(Key="folder/")
+    assert client.listed(Prefix="folder/k") == ["folder/k"] and bucket.origin.get("p/folder/k") == b""
+    assert f"{bucket.name}/folder/" not in bucket.admin("POST origin/flush")["failed"]

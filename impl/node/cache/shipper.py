@@ -214,14 +214,14 @@ class Shipper:
                 continue
             if probed.is_held:
                 return await self._confirm(path, probed.head, "probe", probed.event)
+            tier = await self._resolver.holding(path, probed.head)
             if is_conflict(probed.head, probed.seen):
-                if was_there_before(probed.head, probed.seen):
+                if was_there_before(probed.head, probed.seen) or tier.is_folder(path, probed.seen.etag):
                     await self._assigner.admit(path, probed.seen.etag or "")
                     continue
                 raise OriginConflict(f"someone else has written the origin's object, whose ETag is {probed.seen.etag}")
             if not may_send:
                 return None
-            tier = await self._resolver.holding(path, probed.head)
             if not tier.can_hold(path):
                 raise ObjectRefused(tier.no_key(path))
             upload = await self._upload_of(tier, path, probed.head, upload)

@@ -23,6 +23,7 @@ from impl.protocol.lineage import PUT
 from impl.storage.records import NodeRecords
 
 PROBE_EVERY_S: Final = 5.0
+_EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
 
 log = structlog.get_logger(__name__)
 
@@ -65,6 +66,10 @@ class ArchiveTier:
     def is_probe(self, path: str) -> bool:
         """May this be the temporary object of a test of the origin, as when its key is changed? Lists leave it out."""
         return path.startswith(f"{self.bucket}/{probe.KEY_START}")
+
+    def is_folder(self, path: str, etag: str | None) -> bool:
+        """Is this object an empty folder marker, in a store that may keep it as a directory and drop its label?"""
+        return bool(self.origin and self.origin.merges_slashes) and path.endswith("/") and etag == _EMPTY_MD5
 
     def excess_bytes(self, path: str) -> int:
         """By how many bytes a path's key exceeds the limit of every origin; 0 or less if it fits."""
