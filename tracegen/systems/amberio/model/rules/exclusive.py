@@ -165,9 +165,12 @@ def write_ours(request: Request) -> Any:
 @rule("conflict:PutObjectTagging", is_idempotent=True)
 def tag_ours(request: Request) -> Any:
     """The new tags are shipped with the body, if the cluster still has that."""
-    _, origin = _attached(request)
+    bucket, origin = _attached(request)
     _may_miss_body(request)
-    response, conflict = _by_s3(request), origin.conflict
+    before, response, conflict = bucket.current(request["Key"]), _by_s3(request), origin.conflict
+    if conflict and before == bucket.current(request["Key"]):  # the same tags need not be shipped
+        request.may_fail(CONFLICT)
+        return response
     if conflict and origin.mode == "write_through" and (conflict.theirs or conflict.is_missed):
         return Reply(error=CONFLICT if conflict.theirs else MISSING)
     return response

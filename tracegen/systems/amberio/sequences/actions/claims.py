@@ -66,7 +66,7 @@ async def check_durability(operator: Operator) -> None:
     named = {each["path"] for each in count["examples"]}
     if count["short"] == len(named):
         expect("the objects whose missing copies are not reported", (before & after) - named, set())
-    if not operator.deployment.setup.archive.is_there:
+    if {"archive", "exclusive_origins"}.isdisjoint(operator.state.features):
         paths = {f"{name}/{key}" for name, bucket in operator.state.buckets.items() for key in bucket.objects}
         expect("the whole objects that are said to lack copies", (named & paths) - before - after, set())
 

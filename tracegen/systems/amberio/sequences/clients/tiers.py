@@ -22,8 +22,8 @@ _ROUTES: Final = {
     "KeepOurs": "keep-ours",
     "TakeTheirs": "take-theirs",
 }
-EVICTING_S: Final = 1.0
-"""By then, an eviction has ended that the origin confirmed just before somebody wrote there."""
+EVICTING_S: Final = 3.0
+"""By then, the cluster has usually evicted a register that is imported, or was confirmed just before the write."""
 _LABEL: Final = ("cluster", "generation", "ship", "etag", "write")
 _DIGESTS: Final = ("md5", "sha256")
 """The metadata `amberio-*` by which the cluster knows its own objects. Large ones have no digests."""

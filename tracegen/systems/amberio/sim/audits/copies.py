@@ -35,5 +35,5 @@ def short_of_copies(nodes: Iterable[SimNode], factor: int) -> Iterator[str]:
                 whole.clear()
             elif not ref.code and not any(each.archived for each in registers.values()):
                 whole &= holders[slot, ref.digest]
-        if len(whole) < factor:
+        if len(whole) < factor and not newest.head.is_dropped:  # replicas forget that one after another
             yield path
