@@ -16,7 +16,6 @@ import structlog
 
 from impl.errors import (
     AmberioError,
-    ArchiveChanged,
     ArchiveError,
     ArchiveRefused,
     ArchiveThrottled,
@@ -45,9 +44,6 @@ FAILURES_MAX: Final = 5
 WATCHED_MAX: Final = 10_000
 """Limit on the paths whose failures are counted."""
 REASON_CHARS_MAX: Final = 500
-PROBE: Final = ".amberio-probe"
-"""The key of the probe. No object has this name, and none is ever written, as the condition does not hold."""
-NEVER: Final = "no object has this etag"
 
 log = structlog.get_logger(__name__)
 
@@ -94,9 +90,7 @@ class ArchiveQuarantine:
         if (tier := self._resolver.latest(path)) is None:
             return False
         try:
-            await tier.archive.put(tier.settings.key_prefix + PROBE, b"", if_match=NEVER)
-        except ArchiveChanged:
-            return True
+            await tier.monitor.try_write()
         except ArchiveError:
             return False
         return True

@@ -5,6 +5,7 @@ probes the archive at the start until that responds, and again after a failure.
 """
 
 import os
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -14,7 +15,7 @@ import structlog
 
 from impl.archive.interface import Archive
 from impl.config.tiers import DEFAULT_START, KEY_BYTES_MAX, ArchiveSettings, Mode
-from impl.errors import ArchiveError
+from impl.errors import ArchiveChanged, ArchiveError, ArchiveRefused
 from impl.model import stays_in_bucket
 from impl.node.context import NodeContext
 from impl.origin import probe
@@ -23,6 +24,7 @@ from impl.protocol.lineage import PUT
 from impl.storage.records import NodeRecords
 
 PROBE_EVERY_S: Final = 5.0
+PROBE_KEY: Final = ".amberio-probe"
 _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
 
 log = structlog.get_logger(__name__)
@@ -47,9 +49,9 @@ class ArchiveTier:
         return self.settings.mode_of(path)
 
     def checks_conditions(self, operations: set[str]) -> bool:
-        """Does it check the conditions of these S3 operations? The default origin is not tested, and many do not."""
+        """Does it check the conditions of these S3 operations? The default origin is tested only with PutObject."""
         if self.origin is None:
-            return self.settings.kind != "s3" or operations <= {PUT}
+            return self.settings.kind != "s3" or operations <= ({PUT} if self.monitor.checks_puts else set())
         return operations.isdisjoint(name.split()[0] for name in self.origin.ignored_conditions)
 
     def key_of(self, path: str) -> str:
@@ -110,11 +112,32 @@ class ArchiveMonitor:
         self._was_there = was_there
         self._has_responded = False
         self.trouble: str | None = None
+        self.checks_puts: bool | None = None
+        """Whether `try_write` has failed on its condition; None until that is known."""
 
     async def run_pass(self) -> None:
         """Probe the archive, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
-        if self._has_responded and self.trouble is None:
+        if not self._has_responded or self.trouble is not None:
+            await self._try_list()
+        if self._settings.s3 and self._settings.evict and self.checks_puts is None and self.trouble is None:
+            try:
+                await self.try_write()
+            except ArchiveError as error:
+                self.checks_puts = False if isinstance(error, ArchiveRefused) else None
+
+    async def try_write(self) -> None:
+        """Write with a condition that never holds. Raises ArchiveError unless the origin takes writes."""
+        key = self._settings.key_prefix + PROBE_KEY
+        try:
+            await self._archive.put(key, b"", if_match="no object has this etag")
+        except ArchiveChanged:
+            self.checks_puts = True
             return
+        self.checks_puts = False
+        with suppress(ArchiveError):
+            await self._archive.delete(key)
+
+    async def _try_list(self) -> None:
         try:
             await self._archive.list(self._settings.key_prefix, None, 1)
         except ArchiveError as error:
