@@ -46,7 +46,7 @@ nav:
       - Restart and reload: operate/restarts.md
       - Upgrade: operate/upgrade.md
       - Cache a cloud bucket: operate/cache.md
-      - Use an archive: operate/archive.md
+      - Use an archive: operate/origins.md
       - Back up and restore: operate/backup.md
       - Lock objects: operate/object-lock.md
       - Expire and transition: operate/lifecycle.md

@@ -290,14 +290,14 @@ class OutcomeUnknown(AmberioError):
     remedy = "Retry with the same write id, which returns the first outcome; or read the object."
 
 
-class NotArchived(OutcomeUnknown):
+class NotShipped(OutcomeUnknown):
     """The write is on the disks, and can be read; but it was to be in the archive too, which refuses this object.
 
     Clients do not retry this status by themselves: the archive takes other objects, so waiting does not help.
     """
 
-    code, status, retry_after_s = "NotArchived", 424, None
-    remedy = "Use another key, or have an operator see why the archive refuses it ([archive](../operate/archive.md))."
+    code, status, retry_after_s = "NotShipped", 424, None
+    remedy = "Use another key, or have an operator see why the archive refuses it ([archive](../operate/origins.md))."
 
 
 class OriginConflict(OutcomeUnknown):
@@ -307,7 +307,7 @@ class OriginConflict(OutcomeUnknown):
     """
 
     code, status, retry_after_s = "OriginConflict", 409, None
-    remedy = "Have an operator choose one of the two objects ([conflicts](../operate/archive.md#conflicts))."
+    remedy = "Have an operator choose one of the two objects ([conflicts](../operate/origins.md#conflicts))."
 
 
 class DiskFull(AmberioError):
@@ -412,7 +412,7 @@ class ArchiveUnavailable(ArchiveError):
     """
 
     code, status, retry_after_s = "ArchiveUnavailable", 503, 1
-    remedy = "Try again; `GET /_/api/v1/archive` says what is wrong ([archive](../operate/archive.md))."
+    remedy = "Try again; `GET /_/api/v1/archive` says what is wrong ([archive](../operate/origins.md))."
 
 
 class LookupExpired(ArchiveUnavailable):
@@ -487,7 +487,7 @@ class OriginReadOnly(AmberioError):
     """The bucket's exclusive origin is read-only; nothing was written."""
 
     code, status = "OriginReadOnly", 403
-    remedy = "Write to another bucket, or have the origin made writable ([exclusive mode](../operate/archive.md))."
+    remedy = "Write to another bucket, or have the origin made writable ([exclusive mode](../operate/origins.md))."
 
 
 class AttachmentConflict(AmberioError):

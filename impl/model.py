@@ -57,13 +57,13 @@ Attributes = tuple[tuple[str, str], ...]
 STATE_START: Final = ":"
 """The prefix of attributes that are a version's state, such as its lock: no header sets them, and copies lack them."""
 ENVELOPE: Final = STATE_START + "envelope"
-"""The attribute without which an encrypted body cannot be read, so that the archive must keep it."""
+"""The attribute without which an encrypted body cannot be read, so that the origin must keep it."""
 STORED_BYTES: Final = STATE_START + "stored-bytes"
 """The attribute with the size of an encrypted body; a head's `size_bytes` is that of the plaintext."""
 ARCHIVED_ETAG: Final = STATE_START + "archived-etag"
-"""The attribute with the archive's etag of an imported body that is encrypted or a copy; `etag` is the client's."""
+"""The attribute with the origin's etag of an imported body that is encrypted or a copy; `etag` is the client's."""
 ARCHIVED_SHA256: Final = STATE_START + "archived-sha256"
-"""The attribute with the digest of an imported body, if the archive has one."""
+"""The attribute with the digest of an imported body, if the origin has one."""
 COPIED_FROM: Final = STATE_START + "copied-from"
 """The attribute of a copy with the generation and the path of its source, so that their origin can copy it."""
 PART_SIZES: Final = "part-sizes"
@@ -374,9 +374,9 @@ class Stored(msgspec.Struct, frozen=True):
 
 
 class Quarantine(msgspec.Struct, frozen=True, array_like=True):
-    """Why a head is not shipped: the archive refuses it for a reason that will not go away by itself.
+    """Why a head is not shipped: the origin refuses it for a reason that will not go away by itself.
 
-    `since_ms` is when that was found. `is_dropped`: an operator has decided that the archive can do without it.
+    `since_ms` is when that was found. `is_dropped`: an operator has decided that the origin can do without it.
     `is_conflict`: someone else has changed the object there. That may also befall a head that was shipped.
     """
 
@@ -392,7 +392,7 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
     `head` is None while nothing was ever written. `accepted` may still be set, as a read can have had that agreed on.
     Where nothing is accepted, a head is vacant: it records how many generations were forgotten here (spec: Healing).
 
-    `archived` is the highest generation that this node knows the archive to hold, 0 for none. `is_finalized` means that
+    `archived` is the highest generation that this node knows the origin to hold, 0 for none. `is_finalized` means that
     no request with an older one can still arrive there, so that it stays (spec: Tiering). `quarantined` applies to this
     head only: whatever is accepted next is shipped again.
     """
@@ -425,7 +425,7 @@ class Register(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return self.head.origin if self.head else ""
 
     @property
-    def waits_for_archive(self) -> bool:
+    def waits_for_origin(self) -> bool:
         """Is there a head with an origin that is not known to hold it?"""
         if self.head is None or not self.head.origin or self.head.is_imported or self.quarantined is not None:
             return False

@@ -296,7 +296,7 @@ def lag(session: Session) -> None:
     found, is_whole = reports(session)
     lags = {node: report.archive for node, report in found.items() if report.archive is not None}
     if not lags:
-        raise CommandError("this cluster has no exclusive origin; see docs/operate/archive.md")
+        raise CommandError("this cluster has no exclusive origin; see docs/operate/origins.md")
     rows = [
         (node, of.pending, size(of.pending_bytes), f"{of.oldest_s:.0f} s", of.quarantined, of.trouble)
         for node, of in lags.items()

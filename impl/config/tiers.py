@@ -82,7 +82,7 @@ class ModeRule(Section, frozen=True):
 
 
 class ArchiveSettings(Section, frozen=True):
-    """The archive behind the cluster, and what is shipped there when (docs/operate/archive.md).
+    """The archive behind the cluster, and what is shipped there when (docs/operate/origins.md).
 
     Nodes must agree on the archive, since each evicts bodies and collects tombstones that another one has archived.
     They must agree on whether to evict, since a node that expects no evicted bodies would overwrite them there.

@@ -38,7 +38,7 @@ class NodeEnvironment:
     lock: Callable[[Path], HeldLock]
     """These three take a data directory."""
     open_archive: Callable[[ArchiveSettings, bool], Awaitable[Archive]]
-    """The flag says whether this archive has responded before."""
+    """The flag says whether this origin has responded before."""
     open_transport: Callable[[], Awaitable[Transport]]
     """Called before the first request to an origin."""
     open_log_tier: OpenLogTier

@@ -104,7 +104,7 @@ DiscoveryState = Literal["off", "running", "done"]
 class Lag(msgspec.Struct, frozen=True):
     """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
 
-    `quarantined` counts those that the archive refuses; they are not part of the lag. `trouble` is why the archive does
+    `quarantined` counts those that the origin refuses; they are not part of the lag. `trouble` is why the origin does
     not answer. `discovery` is the search for the buckets of the default origin.
     """
 
@@ -119,8 +119,8 @@ class Lag(msgspec.Struct, frozen=True):
     discovery: DiscoveryState
 
 
-class ArchiveRecord(msgspec.Struct, frozen=True):
-    """What this node has recorded about a path and its archive copy; `here` are the parts on its disk."""
+class OriginRecord(msgspec.Struct, frozen=True):
+    """What this node has recorded about a path and its origin copy; `here` are the parts on its disk."""
 
     path: str
     head: Head
@@ -131,7 +131,7 @@ class ArchiveRecord(msgspec.Struct, frozen=True):
 
 
 class QuarantineOperations(Protocol):
-    """The paths that the archive refuses while it accepts others."""
+    """The paths that the origin refuses while it accepts others."""
 
     async def named(self, after: str, limit: int) -> Sequence[tuple[str, Quarantine]]: ...
     async def drop(self, path: str) -> int: ...
@@ -145,7 +145,7 @@ class ConflictOperations(Protocol):
 
 
 class ArchiveOperations(Protocol):
-    """The archive operations of a node, run by its background task."""
+    """The origin operations of a node, run by its background task."""
 
     @property
     def refusals(self) -> QuarantineOperations: ...
@@ -154,11 +154,11 @@ class ArchiveOperations(Protocol):
     def lag(self) -> Lag: ...
     async def archive(self, path: str) -> tuple[int, str]: ...
     async def verify(self, path: str, generation: int) -> bool: ...
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[ArchiveRecord], str | None]: ...
+    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[OriginRecord], str | None]: ...
 
 
 class ColdTier(Protocol):
-    """The archive, as lifecycle transitions use it."""
+    """The origin, as lifecycle transitions use it."""
 
     async def archive(self, path: str) -> tuple[int, str]: ...
 
@@ -302,7 +302,7 @@ class Node(ObjectWriter, Protocol):
 
 
 class ObjectNode(Node, Protocol):
-    """What the S3 API also needs: bodies that are stored before their heads, the archive and the log."""
+    """What the S3 API also needs: bodies that are stored before their heads, the origin and the log."""
 
     @property
     def cold_tier(self) -> ColdTier | None: ...
@@ -327,7 +327,7 @@ class ObjectNode(Node, Protocol):
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
         """After the record of an upload's part is written: make sure that its bytes were not evicted before."""
 
-    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
+    async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
         """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
 
 

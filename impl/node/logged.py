@@ -64,9 +64,9 @@ class LoggedNode(Node):
             return await super().store(path, body, inline_bytes_max)
         return await self.log.objects.store(body, inline_bytes_max)
 
-    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
+    async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
         if not self.is_logged(path):
-            await super().await_archive(path, head, applied)
+            await super().await_origin(path, head, applied)
 
     async def restore(self, path: str) -> int:
         if not self.is_logged(path):

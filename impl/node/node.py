@@ -107,7 +107,7 @@ class Node:
 
     @property
     def cold_tier(self) -> Tiering | None:
-        """Where lifecycle rules move bodies to; None unless there is an archive, and eviction."""
+        """Where lifecycle rules move bodies to; None unless there is an origin, and eviction."""
         return self._tiering if self._tiering is not None and self._tiering.evicts else None
 
     def disks(self) -> Mapping[int, DiskStatus]:
@@ -139,7 +139,7 @@ class Node:
     ) -> Written:
         """Write an object; acknowledged once its parts, and then its head, are fsynced on a write quorum.
 
-        In write-through mode the archive has it by then, too.
+        In write-through mode the origin has it by then, too.
         """
         if isinstance(body, bytes):
             stored = inline(body)
@@ -187,15 +187,15 @@ class Node:
         return self._tiering is not None and await self._tiering.discovery.may_find(prefix)
 
     async def archived_envelope(self, path: str) -> str:
-        """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
+        """The envelope of the origin's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
         return "" if self._tiering is None else await self._tiering.envelope(path)
 
     async def rearchive(self, path: str) -> int:
-        """Replace the archive's copy of a path; returns the generation shipped. Raises what a write and a shipment do.
+        """Replace the origin's copy of a path; returns the generation shipped. Raises what a write and a shipment do.
 
         What is imported, or labelled with the head's generation, counts as shipped. So the path gets a new generation.
         """
-        assert self._tiering is not None, "the caller has found a copy in the archive"
+        assert self._tiering is not None, "the caller has found a copy in the origin"
         head = await self.head(path)
         if head is not None and head.is_imported:
             await self.restore(path)
@@ -205,10 +205,10 @@ class Node:
         return (await self._tiering.archive(path))[0]
 
     async def await_log_shipped(self) -> None:
-        """Wait until the archive has all entries of the log so far, if there is a log. Raises NotReady."""
+        """Wait until the origin has all entries of the log so far, if there is a log. Raises NotReady."""
 
     async def check_free_space(self, path: str) -> None:
-        """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the archive.
+        """Raises KeyTooLong if the path can never be archived, Overloaded while too much waits for the origin.
 
         Deletes free space, and so they are never refused.
         """
@@ -299,7 +299,7 @@ class Node:
     ) -> Written:
         """Replace the attributes of a version; `unchanged` if it does not exist."""
         if self._tiering is not None and not self.is_logged(path):
-            await self._tiering.check_backlog(path)  # not the key's length: the object may be older than the archive
+            await self._tiering.check_backlog(path)  # not the key's length: the object may be older than the origin
         change = Change(
             operation="amend",
             write_id=write_id or self._random.token(),
@@ -333,18 +333,18 @@ class Node:
         except ChecksumMismatch as error:
             raise NotReady("the part was evicted while it was being stored; upload it again") from error
 
-    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
+    async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
         """Call this before answering a retry from `head.recent`: with write-through, it waits as the write did.
 
-        Raises OutcomeUnknown, NotArchived.
+        Raises OutcomeUnknown, NotShipped.
         """
         if self._tiering is not None:
             await self._tiering.through_again(path, head, applied)
 
     async def _bring_back(self, path: str, change: Change) -> Change:
-        """Before a new version is written, bring back the current body if only the archive may hold it.
+        """Before a new version is written, bring back the current body if only the origin may hold it.
 
-        The archive keeps one version for each key, so the next shipment replaces this one. The current version is
+        The origin keeps one version for each key, so the next shipment replaces this one. The current version is
         written again with its parts on our disks, so it is not evicted before that write is shipped and finalized.
 
         Returns the change to make: if it expects the generation that was found, it now expects the next one.
@@ -372,7 +372,7 @@ class Node:
         """
         slot, group = self._locate(path)
         body = StreamedBody(self.body(path, head, 0, head.stored_bytes), head.stored_bytes)
-        # whatever waits for the archive: a delete may need it
+        # whatever waits for the origin: a delete may need it
         stored = await self._uploads.store(body, slot, group, path=path)
         change = Change(
             operation="put",
@@ -415,7 +415,7 @@ class Node:
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
     async def _restore_body(self, path: str, head: Head) -> None:
-        if head.is_imported and self._tiering is not None:  # ranges are not checked against the archive's checksum
+        if head.is_imported and self._tiering is not None:  # ranges are not checked against the origin's checksum
             await self._tiering.verify(path, head.generation)
         source = None if self._tiering is None else self._tiering.source(path, head)
         for ref in head.parts:

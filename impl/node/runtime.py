@@ -20,14 +20,14 @@ from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.lookup import Lookup
 from impl.node.cache.origins import Unseal
 from impl.node.cache.paged import PagedBodies
-from impl.node.cache.refusals import ArchiveQuarantine
+from impl.node.cache.refusals import OriginQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.staging.copies import Copies
 from impl.node.cache.staging.records import StagingRecords
 from impl.node.cache.staging.stager import Stager
 from impl.node.cache.staging.streams import Streams
-from impl.node.cache.tier import ArchiveTier, open_tier
+from impl.node.cache.tier import OriginTier, open_tier
 from impl.node.cache.tiering import Tiering
 from impl.node.cache.transfer import Transferrer
 from impl.node.context import NodeContext
@@ -71,7 +71,7 @@ FREE_SPACE_EVERY_S: Final = 1.0
 async def build_node(
     context: NodeContext, on_bucket: OnBucket, end_uploads: EndUploads, unseal: Unseal
 ) -> "NodeRuntime":
-    """Open the archive and the log tier if they are configured, and build the node. Raises ConfigError, DiskFull.
+    """Open the origin and the log tier if they are configured, and build the node. Raises ConfigError, DiskFull.
 
     The three functions are the node's only calls into the layers above it. It makes none before it is started.
     """
@@ -95,7 +95,7 @@ class NodeRuntime(JobGroup):
     def __init__(
         self,
         context: NodeContext,
-        archive: ArchiveTier | None,
+        archive: OriginTier | None,
         log_tier: "LogService | None",
         on_bucket: OnBucket,
         end_uploads: EndUploads,
@@ -272,7 +272,7 @@ def _build_tiering(
     records = StagingRecords(context, reader, requests.coordinator, requests.lister)
     stager = Stager(context, resolver, records, reader, requests.uploads, fetcher)
     shipper = Shipper(context, resolver, assigner, reader, stager)
-    quarantine = ArchiveQuarantine(context, resolver, shipper)
+    quarantine = OriginQuarantine(context, resolver, shipper)
     conflicts = Conflicts(
         context,
         resolver,

@@ -144,7 +144,7 @@ class Adopt(Found, frozen=True, tag="Adopt", kw_only=True):
 class Collect(Found, frozen=True, tag="Collect", kw_only=True):
     """A replica forgets a deletion, as all replicas (`counted`) have reported their states to `read`.
 
-    It also forgets what it had recorded about the archive. `is_tiered`: the deletion has an origin.
+    It also forgets what it had recorded about the origin. `is_tiered`: the deletion has an origin.
     """
 
     is_durable = True
@@ -354,7 +354,7 @@ class Recall(Event, frozen=True, tag="Recall", kw_only=True):
 
 
 class Probe(Event, frozen=True, tag="Probe", kw_only=True):
-    """A node that knows the head, chosen at `accepted`, checks what the archive holds.
+    """A node that knows the head, chosen at `accepted`, checks what the origin holds.
 
     `found_generation` is 0 for an object that this cluster is not known to have written.
     """
@@ -368,7 +368,7 @@ class Probe(Event, frozen=True, tag="Probe", kw_only=True):
 
 
 class Presume(Event, frozen=True, tag="Presume", kw_only=True):
-    """In place of a probe, a node presumes what the archive holds: nothing, if `found_etag` is null."""
+    """In place of a probe, a node presumes what the origin holds: nothing, if `found_etag` is null."""
 
     accepted: Ballot
     found_generation: Count
@@ -376,7 +376,7 @@ class Presume(Event, frozen=True, tag="Presume", kw_only=True):
 
 
 class Admit(Event, frozen=True, tag="Admit", kw_only=True):
-    """The archive's object with this etag is about to be recorded in the register, so that shipments may replace it."""
+    """The origin's object with this etag is about to be recorded in the register, so that shipments may replace it."""
 
     etag: str
 
@@ -388,9 +388,9 @@ class Stage(Event, frozen=True, tag="Stage", kw_only=True):
 
 
 class Ship(Event, frozen=True, tag="Ship", kw_only=True):
-    """The node sends the head to the archive, to replace what it found there: a put, or a delete for a deleted head.
+    """The node sends the head to the origin, to replace what it found there: a put, or a delete for a deleted head.
 
-    `condition` is what the archive must check: that the object has `condition_etag`, or that there is none. `waited_ms`
+    `condition` is what the origin must check: that the object has `condition_etag`, or that there is none. `waited_ms`
     is how long ago the node began to read the head; after `request_lifetime_ms`, no request may be alive. If it
     `is_staged`, it completes the upload of the Stage among its causes.
     """
@@ -408,20 +408,20 @@ class Ship(Event, frozen=True, tag="Ship", kw_only=True):
 
 
 class Shipped(Event, frozen=True, tag="Shipped", kw_only=True):
-    """The archive has confirmed the shipment."""
+    """The origin has confirmed the shipment."""
 
     generation: Count
 
 
 class Kept(Event, frozen=True, kw_only=True):
-    """What a replica had recorded about the archive; common to all events that change or use that record."""
+    """What a replica had recorded about the origin; common to all events that change or use that record."""
 
     was_archived: Count
     was_finalized: bool
 
 
 class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
-    """A replica records what the archive holds: from the archive's response, a probe, or another replica's report."""
+    """A replica records what the origin holds: from the origin's response, a probe, or another replica's report."""
 
     is_durable = True
     generation: Count
@@ -430,9 +430,9 @@ class Confirm(Kept, frozen=True, tag="Confirm", kw_only=True):
 
 
 class Finalize(Kept, frozen=True, tag="Finalize", kw_only=True):
-    """No request of an older generation is alive any more, and the archive still holds this one.
+    """No request of an older generation is alive any more, and the origin still holds this one.
 
-    `waited_ms` is how long this had been recorded when the archive was checked; it must be at least
+    `waited_ms` is how long this had been recorded when the origin was checked; it must be at least
     `request_lifetime_ms`.
     """
 
@@ -443,7 +443,7 @@ class Finalize(Kept, frozen=True, tag="Finalize", kw_only=True):
 
 
 class Invalidate(Kept, frozen=True, tag="Invalidate", kw_only=True):
-    """The archive does not hold what was recorded: it has to be shipped again."""
+    """The origin does not hold what was recorded: it has to be shipped again."""
 
     is_durable = True
 
@@ -462,7 +462,7 @@ class Evict(Kept, frozen=True, tag="Evict", kw_only=True):
 
 
 class Respond(Event, frozen=True, tag="Respond", kw_only=True):
-    """The client of a write-through gets its response: the archive holds its generation, or a newer one."""
+    """The client of a write-through gets its response: the origin holds its generation, or a newer one."""
 
     generation: Count
 

@@ -1,7 +1,7 @@
 """What a replica may delete: tombstones, and parts that no head refers to. Pure.
 
 A *tombstone* may be forgotten (spec: Collect of Healing.tla) once every replica was asked, and none holds, or can still
-accept, anything older. If the path goes to the archive, its deletion must also be finalized there (`tiering.py`). No
+accept, anything older. If the path goes to the origin, its deletion must also be finalized there (`tiering.py`). No
 clock is involved: the minimum age of a tombstone is checked elsewhere, for retries, and safety does not depend on it.
 
 A node keeps the *parts* that heads in its own registers refer to, including older versions, and those of any upload
@@ -18,7 +18,7 @@ from impl.protocol.messages import State
 
 
 def is_forgettable(register: Register) -> bool:
-    """Is this a tombstone that the archive does not need any more?
+    """Is this a tombstone that the origin does not need any more?
 
     It never needs one left by a request that found nothing: the path was never written, or its deletion is forgotten.
     """
@@ -26,7 +26,7 @@ def is_forgettable(register: Register) -> bool:
 
 
 def _may_forget_record(register: Register) -> bool:
-    """Is the deletion finalized in the archive, or does it have no origin? (spec: ForgetRecord of Tiering)
+    """Is the deletion finalized in the origin, or does it have no origin? (spec: ForgetRecord of Tiering)
 
     The record is forgotten with the tombstone, and then no node would ship the deletion again.
     """

@@ -48,7 +48,7 @@ class State(msgspec.Struct, frozen=True, tag="state", array_like=True):
 
     One shape answers all three requests, as in the spec: an acceptor that accepted with `next` has promised `next`.
     `event` is the id of the acceptor's own trace event. Promises and reports also state what is recorded about the
-    archive (`Archived`), and whether it refuses the head (`Refused`), for a replica that takes the head over.
+    origin (`Archived`), and whether it refuses the head (`Refused`), for a replica that takes the head over.
     `is_granted`: the report comes with the read lease that was asked for.
     """
 
@@ -82,7 +82,7 @@ class Failure(msgspec.Struct, frozen=True, tag="failure", array_like=True):
 
 
 class Archived(msgspec.Struct, frozen=True, array_like=True):
-    """Notice that the archive holds this generation of a path, as the sender has recorded; no reply (spec: Confirm)."""
+    """Notice that the origin holds this generation of a path, as the sender has recorded; no reply (spec: Confirm)."""
 
     path: str
     generation: int
@@ -91,7 +91,7 @@ class Archived(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Refused(msgspec.Struct, frozen=True, array_like=True):
-    """Notice that the archive refuses this generation of a path, or that an operator has dropped it; no reply."""
+    """Notice that the origin refuses this generation of a path, or that an operator has dropped it; no reply."""
 
     path: str
     generation: int

@@ -58,7 +58,7 @@ def on_rejoin(register: Register, path: str, ballot: Ballot, states: Mapping[str
 
     A head that a write quorum of them has accepted is chosen already. Any other is accepted at our own ballot, and the
     caller proposes it to the others: at the old one, this replica may have promised not to accept it. What the replica
-    had recorded about the archive is lost, too.
+    had recorded about the origin is lost, too.
     """
     if register.promised:
         return Step(register, False, None)

@@ -1,6 +1,6 @@
-"""What to ship to the archive, what is known to be there, and what may be evicted. Pure; spec/tiering/Tiering.tla.
+"""What to ship to the origin, what is known to be there, and what may be evicted. Pure; spec/tiering/Tiering.tla.
 
-For each path, the archive holds one object or none. Shipments are conditional: the archive must still hold what the
+For each path, the origin holds one object or none. Shipments are conditional: the origin must still hold what the
 sender saw there, so one of two concurrent shipments is refused. An object states its generation, but the condition
 compares the ETag of its bytes. The same bytes may be written again, and then the condition of a delayed request may
 hold. So bytes that have returned (`lineage.py`) may be evicted, and a register forgotten, only once no older request
@@ -33,7 +33,7 @@ from impl.protocol.lineage import lineage_of
 
 
 class Seen(msgspec.Struct, frozen=True):
-    """What the archive holds under a key; `etag` is the archive's own.
+    """What the origin holds under a key; `etag` is the origin's own.
 
     `generation` is 0 for an object that this cluster did not write. For one that it did, `ship` is the id of the event
     (Ship or Stage) that labelled it, and `write` is `write_of` the write that made it.
@@ -97,9 +97,9 @@ def was_there_before(head: Head, seen: Seen) -> bool:
 
 
 def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
-    """What the archive most likely holds before this head is shipped; None if it must be probed (spec: Presume).
+    """What the origin most likely holds before this head is shipped; None if it must be probed (spec: Presume).
 
-    `archived` is this node's record. `has_our_etags`: the archive gives objects the etags of their heads. A wrong guess
+    `archived` is this node's record. `has_our_etags`: the origin gives objects the etags of their heads. A wrong guess
     costs sending the body twice, so it must be small.
     """
     if head.deleted or head.size_bytes > PRESUMED_BYTES_MAX or archived >= head.generation:
@@ -113,14 +113,14 @@ def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
 
 
 def holds(head: Head, seen: Seen) -> bool:
-    """Does the archive hold this head, or a newer one? A deleted head is held if there is no object."""
+    """Does the origin hold this head, or a newer one? A deleted head is held if there is no object."""
     if seen.is_present:
         return seen.generation >= head.generation
     return head.deleted
 
 
 def way_of(head: Head, seen: Seen) -> Way:
-    """The request that makes the archive hold this head (spec: Ship)."""
+    """The request that makes the origin hold this head (spec: Ship)."""
     if holds(head, seen):
         return "nothing"
     return "delete" if head.deleted else "put"
@@ -134,7 +134,7 @@ def on_confirm(
     cause: str,
     is_finalized: bool = False,
 ) -> Step:
-    """Record that the archive holds this generation, unless that is recorded already (spec: Confirm).
+    """Record that the origin holds this generation, unless that is recorded already (spec: Confirm).
 
     It `is_finalized` if another replica has reported that, or if it is the register's first shipment.
     Nothing is recorded where only a floor is left: the path is forgotten, and nothing would ever remove the record.
@@ -161,7 +161,7 @@ def on_confirm(
 def on_finalize(
     register: Register, path: str, generation: int, waited_s: float, request_lifetime_s: float, cause: str
 ) -> Step:
-    """Record that no older request is alive, and that the archive still holds this generation (spec: Finalize)."""
+    """Record that no older request is alive, and that the origin still holds this generation (spec: Finalize)."""
     if register.archived != generation or register.is_finalized:
         return Step(register, False, None)
     event = events.Finalize(
@@ -177,7 +177,7 @@ def on_finalize(
 
 
 def on_invalidate(register: Register, path: str, generation: int, cause: str) -> Step:
-    """Drop the record that the archive holds this generation, as it does not: ship it again (spec: Invalidate)."""
+    """Drop the record that the origin holds this generation, as it does not: ship it again (spec: Invalidate)."""
     if register.archived != generation:
         return Step(register, False, None)
     event = events.Invalidate(
@@ -190,7 +190,7 @@ def on_invalidate(register: Register, path: str, generation: int, cause: str) ->
 
 
 def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
-    """Stop waiting for the archive to hold this head, which it refuses.
+    """Stop waiting for the origin to hold this head, which it refuses.
 
     Not an action of the spec: the head is not recorded as archived, so its parts are not evicted, nor its tombstone
     forgotten.
@@ -202,7 +202,7 @@ def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
 
 
 def on_conflict_over(register: Register, generation: int) -> Step:
-    """Stop reporting a conflict of this head: the archive has its object again. Not an action of the spec."""
+    """Stop reporting a conflict of this head: the origin has its object again. Not an action of the spec."""
     if register.generation != generation or register.quarantined is None or not register.quarantined.is_conflict:
         return Step(register, False, None)
     return Step(msgspec.structs.replace(register, quarantined=None), True, None)
@@ -211,7 +211,7 @@ def on_conflict_over(register: Register, generation: int) -> Step:
 def may_evict(register: Register) -> bool:
     """May the parts of the current version be deleted from this disk? (spec: Evict)
 
-    Not if it is kept when newer versions are written: the archive holds only one version for each key.
+    Not if it is kept when newer versions are written: the origin holds only one version for each key.
     """
     if register.head is None or register.head.version != NULL_VERSION:
         return False

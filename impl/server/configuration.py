@@ -175,7 +175,7 @@ class ArchiveMarker(Job):
             raise ConfigError(
                 "the archive's bucket, directory or key_prefix has changed, but the former one may have the only copy "
                 "of some bodies: put it back; or copy it to the new one with its metadata, or restore its bodies "
-                f"(docs/operate/archive.md), and then remove {' and '.join(found)}"
+                f"(docs/operate/origins.md), and then remove {' and '.join(found)}"
             )
 
     def _names_another(self, file: Path) -> bool:

@@ -109,10 +109,10 @@ class Backlog:
     def change(self, before: Register, after: Register) -> None:
         """Update the totals for a register that changed from `before` to `after`."""
         self.quarantined += (after.quarantined is not None) - (before.quarantined is not None)
-        if before.head is not None and before.waits_for_archive:
+        if before.head is not None and before.waits_for_origin:
             self.registers -= 1
             self.size_bytes -= before.head.size_bytes
-        if after.head is not None and after.waits_for_archive:
+        if after.head is not None and after.waits_for_origin:
             self.registers += 1
             self.size_bytes += after.head.size_bytes
             self.grew.set()

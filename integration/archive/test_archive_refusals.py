@@ -70,7 +70,7 @@ def test_a_client_that_writes_through_learns_that_the_archive_refuses_its_object
             moto.trouble = refuse_private
             refused = nodes.ask("n1", "PUT", "/bucket/private/a", b"kept")
             assert (refused.status, refused.headers["x-amberio-outcome"]) == (424, "unknown")
-            assert b"<Code>NotArchived</Code>" in refused.body and b"403" in refused.body
+            assert b"<Code>NotShipped</Code>" in refused.body and b"403" in refused.body
             assert nodes.ask("n1", "GET", "/bucket/private/a").body == b"kept"
             assert nodes.ask("n1", "GET", STATE).json["quarantined"] == 1
             assert_moved(nodes.scrape(), metrics.QUARANTINED)

@@ -9,7 +9,7 @@ import pytest
 from impl.archive.s3 import open_s3
 from impl.config.tiers import ArchiveSettings
 from impl.environment import RealClock, RealRandom
-from impl.node.cache.tier import ArchiveMonitor, ArchiveTier
+from impl.node.cache.tier import OriginMonitor, OriginTier
 from impl.protocol.lineage import PUT
 from integration.archive.archives import s3_settings
 from integration.support import moto_server
@@ -25,7 +25,7 @@ def test_the_conditions_of_the_default_origin_count_once_they_are_tested(is_igno
         settings = ArchiveSettings(kind="s3", s3=(s3 := s3_settings(moto, f"ignored-{is_ignored:d}")), evict=True)
         moto.client.create_bucket(Bucket=s3.bucket)
         archive = await open_s3(s3, RealClock(), RealRandom())
-        tier = ArchiveTier("id", archive, settings, ArchiveMonitor(archive, settings, Mock(), was_there=True))
+        tier = OriginTier("id", archive, settings, OriginMonitor(archive, settings, Mock(), was_there=True))
         assert not tier.checks_conditions({PUT})
         await tier.monitor.run_pass()
         assert tier.checks_conditions({PUT}) != is_ignored

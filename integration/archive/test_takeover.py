@@ -19,7 +19,7 @@ from impl.model import Attributes, Head
 from impl.node.cache.lookup import Lookup
 from impl.node.cache.overlay import Overlay
 from impl.node.cache.resolver import Resolver
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.interface import Listing
 from impl.node.tests.rig import SETTINGS, context_of
 from impl.protocol.change import Change, apply
@@ -78,7 +78,7 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
         await of.archive.put(PREFIX + key, key.encode())
     registers: Any = Registers()
     context = context_of(settings=replace(SETTINGS, init_scan=ScanSettings(enabled=True)), liveness=Mock())
-    tier = ArchiveTier("o", of.archive, ArchiveSettings(kind="directory", key_prefix=PREFIX), Mock())
+    tier = OriginTier("o", of.archive, ArchiveSettings(kind="directory", key_prefix=PREFIX), Mock())
     resolver = Resolver(context, tier, registers.head, Mock())
     overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers), registers)
     paths, after = list[str](), None

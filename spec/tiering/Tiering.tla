@@ -1,29 +1,29 @@
 ------------------------------ MODULE Tiering ------------------------------
 (***************************************************************************)
-(* One path's object in the archive: an external store behind the cluster  *)
+(* One path's object in the origin: an external store behind the cluster   *)
 (* that fails, lags and loses responses.  To ship, a node reads the head   *)
-(* by a quorum, probes what the archive holds, and sends the head there to *)
+(* by a quorum, probes what the origin holds, and sends the head there to  *)
 (* replace what it saw, on condition that this is still there.  Any node   *)
 (* may ship, and two may at once.                                          *)
 (*                                                                         *)
-(* The archive identifies an object by the etag of its bytes, and the same *)
+(* The origin identifies an object by the etag of its bytes, and the same  *)
 (* bytes may come again.  So the condition of a long-delayed request may   *)
 (* hold by accident, and an old body replace a new one that has the bytes  *)
 (* of a still older one.  Hence such a body is evicted from the disks only *)
-(* when its archive record is finalized: no older request can be alive.  A *)
+(* when its origin record is finalized: no older request can be alive.  A  *)
 (* request's lifetime begins when its head is read, and not at the probe:  *)
 (* a node that read a head long ago and probes only now would send an old  *)
 (* request, too.                                                           *)
 (*                                                                         *)
-(* Others may write to the archive, though they should not.  Their object  *)
+(* Others may write to the origin, though they should not.  Their object   *)
 (* is replaced only if the cluster has admitted it: it was looked up, so   *)
 (* that clients saw it, or an operator has given it up.  Any other is a    *)
 (* conflict: no step ships the head, and so none evicts it.                *)
 (*                                                                         *)
-(* The archive itself is not here, nor is the register.  An action changes *)
+(* The origin itself is not here, nor is the register.  An action changes  *)
 (* only what one node knows, and facts that nodes report to each other, so *)
-(* a probe may find anything.  That is sound for a replay, as the archive  *)
-(* leaves no trace; TieringMC adds an archive, its requests, and a chain   *)
+(* a probe may find anything.  That is sound for a replay, as the origin   *)
+(* leaves no trace; TieringMC adds an origin, its requests, and a chain    *)
 (* of heads, and shows that nothing is lost.  TieringTrace replays what    *)
 (* nodes really did, beside what they did to the register: hence the names *)
 (* TieringInit, TieringNext and TieringSpec.  impl/protocol/tiering.py has *)
@@ -35,9 +35,9 @@ VARIABLES
     probed,        \* [node -> Probe]       the node's last probe, until it has led to a request
     shipping,      \* [node -> generation]  what it has sent and not had a response to; 0 for
                    \* nothing
-    knows,         \* [node -> generation]  what the archive holds, according to the node's last
+    knows,         \* [node -> generation]  what the origin holds, according to the node's last
                    \* probe or response
-    archived,      \* [node -> generation]  durable: what the archive is recorded to hold, or
+    archived,      \* [node -> generation]  durable: what the origin is recorded to hold, or
                    \* something newer
     finalized,     \* [node -> BOOLEAN]     durable: no request of an older generation is alive any
                    \* more
@@ -60,8 +60,8 @@ NoProbe == [head   |-> [generation |-> 0, deleted |-> FALSE, etag |-> 0],
             found  |-> NoObject,
             record |-> 0]
 
-(* What a probe shows the archive to hold.  An object from elsewhere has          *)
-(* generation 0.  If the head is deleted, an empty archive is just what that head *)
+(* What a probe shows the origin to hold.  An object from elsewhere has           *)
+(* generation 0.  If the head is deleted, an empty origin is just what that head  *)
 (* should leave there; for any other head, it may be left by anything that was    *)
 (* deleted.                                                                       *)
 Shows(probe) ==
@@ -69,7 +69,7 @@ Shows(probe) ==
       [] ~probe.found.present /\ probe.head.deleted  -> probe.head.generation
       [] ~probe.found.present /\ ~probe.head.deleted -> 0
 
-(* The condition of a request: the archive still holds what was seen. *)
+(* The condition of a request: the origin still holds what was seen.  *)
 EtagIs(etag) == [kind |-> "etag_is", etag |-> etag]
 Absent == [kind |-> "absent", etag |-> 0]
 
@@ -86,7 +86,7 @@ TieringInit(nodes) ==
     /\ admitted = {}
 
 -----------------------------------------------------------------------------
-(* The etag of an object in the archive goes into the register, *)
+(* The etag of an object in the origin goes into the register,  *)
 (* and stays there through all later changes of the path.       *)
 Admit(etag) ==
     /\ admitted' = admitted \cup {etag}
@@ -94,7 +94,7 @@ Admit(etag) ==
 
 IsConflict(found) == found.present /\ found.generation = 0 /\ found.etag \notin admitted
 
-(* Probe the archive, with the head that a quorum reported before.  An object    *)
+(* Probe the origin, with the head that a quorum reported before.  An object     *)
 (* that claims one of our generations was sent by one of our nodes.  A probe     *)
 (* abandons whatever this node is still waiting for: that answer may never come. *)
 Probe(n, head, found) ==
@@ -107,7 +107,7 @@ Probe(n, head, found) ==
     /\ knows' = [knows EXCEPT ![n] = Shows([head |-> head, found |-> found])]
     /\ UNCHANGED <<archived, finalized, sent, recorded, admitted>>
 
-(* Save the probe: presume what the archive holds, and leave it to the request's condition  *)
+(* Save the probe: presume what the origin holds, and leave it to the request's condition   *)
 (* to check that.  The node learns nothing by presuming, so nothing can be recorded.  Never *)
 (* for a deletion, as some stores ignore its condition.                                     *)
 Presume(n, head, found) ==
@@ -143,7 +143,7 @@ GiveUp(n) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded, admitted>>
 
-(* The archive answers that it has executed the request. *)
+(* The origin answers that it has executed the request.  *)
 Shipped(n, generation) ==
     /\ generation > 0
     /\ generation = shipping[n]
@@ -152,7 +152,7 @@ Shipped(n, generation) ==
     /\ UNCHANGED <<probed, archived, finalized, sent, recorded, admitted>>
 
 -----------------------------------------------------------------------------
-(* Record what the archive holds, because of a response, a probe, or another node's   *)
+(* Record what the origin holds, because of a response, a probe, or another node's    *)
 (* record.  Nothing came before a register's first shipment, so no older request is   *)
 (* alive.  And what is finalized once is finalized for all nodes, as nothing older is *)
 (* ever sent again.  A record only grows, because reports from other nodes may be     *)
@@ -169,7 +169,7 @@ Confirm(n, generation, by, isFinalized, isFirst) ==
 
 (* Another probe, a request's maximum lifetime after the record was   *)
 (* made: every request for a head that was read before is dead, and   *)
-(* the archive still holds what is recorded.  So it will from now on. *)
+(* the origin still holds what is recorded.  So it will from now on.  *)
 Finalize(n, generation, waited) ==
     /\ waited
     /\ generation > 0
@@ -181,7 +181,7 @@ Finalize(n, generation, waited) ==
     /\ recorded' = recorded \cup {[generation |-> generation, finalized |-> TRUE]}
     /\ UNCHANGED <<probed, shipping, knows, archived, sent, admitted>>
 
-(* The archive holds something older, or nothing: an old       *)
+(* The origin holds something older, or nothing: an old        *)
 (* request arrived after all.  The head must be shipped again. *)
 Invalidate(n) ==
     /\ probed[n] # NoProbe
@@ -191,10 +191,10 @@ Invalidate(n) ==
     /\ UNCHANGED <<probed, shipping, knows, sent, recorded, admitted>>
 
 (* The body of the head that this replica has accepted may be deleted from *)
-(* its disk.  Something newer in the archive is enough: only what a quorum *)
+(* its disk.  Something newer in the origin is enough: only what a quorum  *)
 (* has agreed on is ever shipped, so this body is no longer needed.  But   *)
 (* if a part of it was copied for an upload, both are one file, and it     *)
-(* stays until the upload is over: the archive has nothing for the upload. *)
+(* stays until the upload is over: the origin has nothing for the upload.  *)
 (* A late request names older bytes in its condition, so only a body whose *)
 (* bytes have returned must wait until no such request is alive.           *)
 Evict(n, generation, hasReturned, isUploading) ==
@@ -203,9 +203,9 @@ Evict(n, generation, hasReturned, isUploading) ==
     /\ ~isUploading
     /\ UNCHANGED tieringVars
 
-(* A replica forgets a head without versions (Collect of Healing), and its archive record  *)
+(* A replica forgets a head without versions (Collect of Healing), and its origin record   *)
 (* with it.  After that, no node is left to ship the deletion again, so it must be         *)
-(* finalized in the archive, unless the path is not archived: whatever a late request      *)
+(* finalized in the origin, unless the path is not archived: whatever a late request       *)
 (* restored would stay there.  `generation` is the deletion's.  It is 0 for a vacant head, *)
 (* which is none: either nothing was ever written, or some replica has already forgotten   *)
 (* the deletion.                                                                           *)
@@ -231,13 +231,13 @@ Forget(n) ==
     /\ knows' = [knows EXCEPT ![n] = 0]
     /\ UNCHANGED <<archived, finalized, sent, recorded, admitted>>
 
-(* The row of one path is lost, and its archive record with it. *)
+(* The row of one path is lost, and its origin record with it.  *)
 LoseRecord(n) ==
     /\ archived' = [archived EXCEPT ![n] = 0]
     /\ finalized' = [finalized EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<probed, shipping, knows, sent, recorded, admitted>>
 
-(* A node's disk is lost, and its archive records with it: it probes the archive again. *)
+(* A node's disk is lost, and its origin records with it: it probes the origin again.   *)
 ForgetAll(n) ==
     /\ probed' = [probed EXCEPT ![n] = NoProbe]
     /\ shipping' = [shipping EXCEPT ![n] = 0]

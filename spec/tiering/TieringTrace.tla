@@ -1,10 +1,10 @@
 ---------------------------- MODULE TieringTrace ----------------------------
 (***************************************************************************)
-(* Replays what nodes did with the archive through the actions of Tiering. *)
+(* Replays what nodes did with the origin through the actions of Tiering.  *)
 (* RegisterTrace extends this module, and replays it with everything else  *)
 (* that happened to a path.                                                *)
 (*                                                                         *)
-(* The archive is external and leaves no trace, and the accesses of two    *)
+(* The origin is external and leaves no trace, and the accesses of two     *)
 (* nodes to it have no order.  So no event is checked by what another node *)
 (* saw there.  Each event reads and changes what its own node knows, and   *)
 (* facts established by its causes, which only grow: a head that was       *)
@@ -80,7 +80,7 @@ ReplayInvalidate(e) ==
     /\ Invalidate_was_finalized(e) = finalized[Invalidate_node(e)]
     /\ Invalidate(Invalidate_node(e))
 
-(* The archive has no copy of a named version once the     *)
+(* The origin has no copy of a named version once the      *)
 (* next one is shipped, so a named version is not evicted. *)
 ReplayEvict(e) ==
     /\ Evict_was_archived(e) = archived[Evict_node(e)]

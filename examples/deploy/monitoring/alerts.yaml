@@ -181,7 +181,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has objects that are not in the archive."
-          description: Its /_/api/v1/archive names them, with the reason (docs/operate/archive.md).
+          description: Its /_/api/v1/archive names them, with the reason (docs/operate/origins.md).
 
       - alert: AmberioMasterKeyMissing
         expr: amberio_master_keys_missing > 0

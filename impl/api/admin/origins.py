@@ -60,7 +60,7 @@ class OriginSettings(OfBucket, frozen=True):
 
 
 class Detaching(OfBucket, frozen=True):
-    """What becomes of the `objects` of an exclusive bucket: see docs/operate/archive.md."""
+    """What becomes of the `objects` of an exclusive bucket: see docs/operate/origins.md."""
 
     objects: Detachment = "fetch"
 

@@ -12,7 +12,7 @@ from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.native.inputs import on_list, on_object
 from impl.errors import InvalidArgument
-from impl.node.interface import ArchiveOperations, ArchiveRecord, ObjectNode
+from impl.node.interface import ArchiveOperations, ObjectNode, OriginRecord
 from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1/archive"
@@ -122,7 +122,7 @@ class ArchiveApi:
         if request.bucket is not None and self._node.is_logged(prefix):
             return json_response(200, IndexResponse([], None))  # any records are of a hidden bucket with its name
 
-        async def read_page(after: str | None, limit: int) -> Page[ArchiveRecord]:
+        async def read_page(after: str | None, limit: int) -> Page[OriginRecord]:
             rows, next_after = await self._operations.index(prefix, after, limit)
             return [(row.path, row.head, row) for row in rows], next_after
 
@@ -169,7 +169,7 @@ class ArchiveApi:
         )
 
 
-def _item(indexed: ArchiveRecord) -> IndexItem:
+def _item(indexed: OriginRecord) -> IndexItem:
     head = indexed.head
     ranges = []
     start = 0

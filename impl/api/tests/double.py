@@ -222,7 +222,7 @@ class NodeDouble:
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
         """Nothing is evicted."""
 
-    async def await_archive(self, path: str, head: Head, applied: Applied) -> None:
+    async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
         """There is no archive."""
 
     async def amend(

@@ -1,1 +1,1 @@
-"""Moves objects to the archive and back."""
+"""Moves objects to the origin and back."""

@@ -22,7 +22,7 @@ from impl.errors import (
     ReplacedMeanwhile,
 )
 from impl.model import NULL_VERSION, STORED_BYTES, WHOLE_OBJECT, Head, StreamedBody, attribute
-from impl.node.cache.refusals import ArchiveQuarantine
+from impl.node.cache.refusals import OriginQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.context import NodeContext
@@ -46,7 +46,7 @@ class Conflicts:
         context: NodeContext,
         resolver: Resolver,
         shipper: Shipper,
-        quarantine: ArchiveQuarantine,
+        quarantine: OriginQuarantine,
         *,
         reader: Reader,
         coordinator: Coordinator,

@@ -10,7 +10,7 @@ from typing import Final
 
 from impl.background import BackgroundTask, Job
 from impl.model import LOGS_START, SYSTEM_START
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
@@ -32,7 +32,7 @@ class Discovery(Job):
     def __init__(
         self,
         context: NodeContext,
-        tier: ArchiveTier | None,
+        tier: OriginTier | None,
         reader: Reader,
         coordinator: Coordinator,
         on_bucket: OnBucket,
@@ -62,7 +62,7 @@ class Discovery(Job):
 
     async def run_pass(self) -> None:
         """Search if that is not done, and this node is responsible. Raises AmberioError."""
-        assert self._tier is not None, "init_scan needs an archive"
+        assert self._tier is not None, "init_scan needs an origin"
         topology, done = self._context.topology, DONE_START + self._tier.id
         if await self._reader.head(done) is None:
             if self._context.liveness.first_live(topology.locate(done)[1].nodes) != topology.node_id:
@@ -71,7 +71,7 @@ class Discovery(Job):
             await self._record(done)
         self.is_done = True
 
-    async def _search(self, tier: ArchiveTier) -> None:
+    async def _search(self, tier: OriginTier) -> None:
         settings, start, token = self._context.settings, tier.settings.key_prefix, None
         while True:
             page = await tier.archive.list(start, token, settings.init_scan.page_size)

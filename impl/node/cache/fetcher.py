@@ -1,4 +1,4 @@
-"""Read-through: fetches from the archive what no replica has, once for all concurrent readers.
+"""Read-through: fetches from the origin what no replica has, once for all concurrent readers.
 
 These are whole parts, which their replicas store again. Clients read evicted bodies through the page cache instead
 (`paged.py`).
@@ -34,7 +34,7 @@ P = ParamSpec("P")
 
 
 class Fetcher(Collector):
-    """Fetches from the archive for one node."""
+    """Fetches from the origin for one node."""
 
     def __init__(self, resolver: Resolver) -> None:
         self._resolver = resolver
@@ -82,9 +82,9 @@ class Fetcher(Collector):
             raise
 
     async def verify(self, path: str, head: Head) -> None:
-        """Read the archive's copy of a head's current version, past all caches, and keep nothing of it.
+        """Read the origin's copy of a head's current version, past all caches, and keep nothing of it.
 
-        An imported body has no digest here; it is checked by its etag, and by the archive's checksum if it has one.
+        An imported body has no digest here; it is checked by its etag, and by the origin's checksum if it has one.
         Raises NotInArchive, ArchiveChanged or ArchiveCorrupted if it is not intact; other ArchiveErrors if unknown.
         """
         tier = await self._resolver.holding(path, head)
@@ -140,7 +140,7 @@ class Fetcher(Collector):
             self._resolver.failed(key[0], error)
 
     async def _fetch(self, path: str, head: Head, ref: PartRef, offset: int) -> bytes:
-        """The bytes of one part. The archive may hold a newer object by now, so the digest is checked."""
+        """The bytes of one part. The origin may hold a newer object by now, so the digest is checked."""
         tier = await self._resolver.holding(path, head)
         key = tier.key_of(path)
         try:

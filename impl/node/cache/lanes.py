@@ -13,12 +13,12 @@ from typing import Final
 from impl.background import BackgroundTask, Job, every
 from impl.errors import AmberioError
 from impl.model import NOTHING_AFTER
-from impl.node.cache.refusals import ArchiveQuarantine
+from impl.node.cache.refusals import OriginQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.cache.write_back import WriteBackScheduler
 from impl.node.context import NodeContext
-from impl.node.replica.records import ArchiveRecords
+from impl.node.replica.records import OriginRecords
 
 DEFAULT_LANE: Final = ""
 MEASURE_EVERY_S: Final = 1.0
@@ -44,12 +44,12 @@ class Lane(Job):
 class Lanes(Job):
     """The lanes of one node, by the name of their bucket."""
 
-    def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper, refusals: ArchiveQuarantine) -> None:
+    def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper, refusals: OriginQuarantine) -> None:
         self._context = context
         self._resolver = resolver
         self._shipper = shipper
         self._refusals = refusals
-        self._records = ArchiveRecords(context)
+        self._records = OriginRecords(context)
         self._backlog = context.store.registers.backlog
         self._lanes = {DEFAULT_LANE: self._lane(DEFAULT_LANE)}
         self._registers: Counter[str] = Counter()

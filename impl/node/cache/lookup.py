@@ -20,7 +20,7 @@ from impl.client import ARRIVAL, note_miss
 from impl.errors import ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Register, present
 from impl.node.cache.resolver import Resolver, Route
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
@@ -70,7 +70,7 @@ class Lookup:
         self._missing_since_s: OrderedDict[tuple[str, str], float] = OrderedDict()
         self._asking: dict[str, asyncio.Event] = {}
 
-    def may_have(self, tier: ArchiveTier, path: str) -> bool:
+    def may_have(self, tier: OriginTier, path: str) -> bool:
         """Can an origin have an object for this path?"""
         return tier.can_hold(path) and not path.startswith(self._reserved)
 
@@ -81,7 +81,7 @@ class Lookup:
         arrival = ARRIVAL.get()
         return (await self._find(path, with_body=arrival is not None and arrival.is_get))[0]
 
-    async def listed(self, tier: ArchiveTier, path: str) -> Head | None:
+    async def listed(self, tier: OriginTier, path: str) -> Head | None:
         """As `head`, for a path that an origin has just listed."""
         self._missing_since_s.pop((tier.id, path), None)
         return (await self._find(path))[0]
@@ -128,7 +128,7 @@ class Lookup:
         """The error for a path or prefix whose responses keep expiring."""
         return ArchiveUnavailable(f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again")
 
-    async def try_to_find(self, tier: ArchiveTier, path: str) -> tuple[Head | None, float] | None:
+    async def try_to_find(self, tier: OriginTier, path: str) -> tuple[Head | None, float] | None:
         """An overwrite should know which object it replaces, but must go on in an outage."""
         if tier.monitor.trouble is None:
             with suppress(ArchiveError):
@@ -172,7 +172,7 @@ class Lookup:
         raise self.too_slow(path)
 
     async def _import(
-        self, tier: ArchiveTier, path: str, found: Head | None, with_body: bool, timeout_s: float | None
+        self, tier: OriginTier, path: str, found: Head | None, with_body: bool, timeout_s: float | None
     ) -> None:
         """Write the head of the origin's object in the place of `found`, or remember that there is none."""
         asked_s = self._clock.monotonic_s()
@@ -200,14 +200,14 @@ class Lookup:
         if await self._is_source(tier, path):
             await self._coordinator.run(path, change, absent_until_s=asked_s + self.valid_s)
 
-    async def _is_source(self, tier: ArchiveTier, path: str) -> bool:
+    async def _is_source(self, tier: OriginTier, path: str) -> bool:
         """The origin may have been detached while it was asked."""
         source = (await self._resolver.route(path)).lookup
         return source is not None and source.id == tier.id
 
 
 async def _ask(
-    tier: ArchiveTier, path: str, with_body: bool, timeout_s: float | None = None
+    tier: OriginTier, path: str, with_body: bool, timeout_s: float | None = None
 ) -> tuple[ArchivedObject, bytes | None] | None:
     """A path's object, and its body if that is wanted and fits into a head; None if there is no object."""
     try:

@@ -15,7 +15,7 @@ from impl.config.tiers import KEY_BYTES_MAX
 from impl.model import BUCKETS_START, SYSTEM_START, Head, PathError, normalise_path
 from impl.node.cache.lookup import Lookup, decides
 from impl.node.cache.resolver import Resolver
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
 from impl.node.interface import Listing
@@ -23,7 +23,7 @@ from impl.origin.definition import origin_of
 
 _IN_BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]/.", re.DOTALL)
 
-Entries = dict[str, tuple[ArchiveTier, ArchiveEntry]]
+Entries = dict[str, tuple[OriginTier, ArchiveEntry]]
 
 
 class Overlay:
@@ -70,7 +70,7 @@ class Overlay:
                 return Listing(items, items[-1][0], scans)
             rows = min(4 * rows, PAGE_MAX)
 
-    async def _sources(self, prefix: str) -> list[ArchiveTier]:
+    async def _sources(self, prefix: str) -> list[OriginTier]:
         """The origins in which paths with this prefix are looked up."""
         if prefix.startswith(SYSTEM_START):
             return []
@@ -85,7 +85,7 @@ class Overlay:
         return [route.lookup for route in routes if route.lookup is not None]
 
     async def _range(
-        self, sources: list[ArchiveTier], prefix: str, rows: int, after: str | None, with_older: bool
+        self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
     ) -> tuple[Listing, Entries, str | None]:
         """The next registers, the entries that these do not hide, and the path up to which both are complete."""
         asked_s = self._clock.monotonic_s()
@@ -105,7 +105,7 @@ class Overlay:
                 del entries[path]
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
 
-    async def _belongs(self, tier: ArchiveTier, path: str) -> bool:
+    async def _belongs(self, tier: OriginTier, path: str) -> bool:
         if not _is_addressable(path) or tier.is_probe(path) or not self._lookup.may_have(tier, path):
             return False
         return bool(tier.bucket) or (await self._resolver.route(path)).lookup is tier
@@ -126,7 +126,7 @@ class Overlay:
 
 
 async def _list(
-    tier: ArchiveTier, prefix: str, rows: int, after: str | None
+    tier: OriginTier, prefix: str, rows: int, after: str | None
 ) -> tuple[dict[str, ArchiveEntry], str | None]:
     """A page of an origin by path, and its last path if there may be more."""
     start = f"{tier.bucket}/" if tier.bucket else ""

@@ -1,12 +1,12 @@
-"""Quarantines heads that the archive refuses while it accepts others, so that they do not block the queue.
+"""Quarantines heads that the origin refuses while it accepts others, so that they do not block the queue.
 
 Heads that are quarantined do not count as lag: a write that can never be shipped must not stop all others. They stay on
 the disks of their replicas and are retried every `archive.quarantine_retry_s`. The next write to such a path is shipped
-as usual. Operators may retry one themselves (`retry`), or decide that the archive can do without it (`drop`).
+as usual. Operators may retry one themselves (`retry`), or decide that the origin can do without it (`drop`).
 A head is also quarantined while another writer's object is in its place (`conflicts.py`).
 
-An error does not always show whether one object or the whole archive is at fault (`impl/archive/failures.py`). A probe
-does: a write with a condition that never holds. Only an archive that takes writes refuses it because of its condition.
+An error does not always show whether one object or the whole origin is at fault (`impl/archive/failures.py`). A probe
+does: a write with a condition that never holds. Only an origin that takes writes refuses it because of its condition.
 """
 
 from functools import partial
@@ -38,9 +38,9 @@ from impl.protocol.messages import Refused
 from impl.protocol.tiering import on_conflict_over, on_quarantine
 
 OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
-"""Errors of this cluster that prevent a shipment; the archive is not at fault."""
+"""Errors of this cluster that prevent a shipment; the origin is not at fault."""
 FAILURES_MAX: Final = 5
-"""How many times in a row shipping a head may fail for a transient reason, while the archive takes writes."""
+"""How many times in a row shipping a head may fail for a transient reason, while the origin takes writes."""
 WATCHED_MAX: Final = 10_000
 """Limit on the paths whose failures are counted."""
 REASON_CHARS_MAX: Final = 500
@@ -48,7 +48,7 @@ REASON_CHARS_MAX: Final = 500
 log = structlog.get_logger(__name__)
 
 
-class ArchiveQuarantine:
+class OriginQuarantine:
     """Decides what one node quarantines, and retries or drops it."""
 
     def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper) -> None:
@@ -100,7 +100,7 @@ class ArchiveQuarantine:
         return "" if tier is None else tier.id
 
     def shipped(self, path: str) -> None:
-        """Forget the failures of a path: the archive has taken it."""
+        """Forget the failures of a path: the origin has taken it."""
         self._failures.pop(path, None)
 
     async def quarantined(
@@ -165,7 +165,7 @@ class ArchiveQuarantine:
             after = page[-1][0]
 
     async def _is_over(self, path: str, why: Quarantine, may_send: bool) -> bool:
-        """Retry a path that was quarantined. False if the archive or the cluster is in trouble, so others must wait."""
+        """Retry a path that was quarantined. False if the origin or the cluster is in trouble, so others must wait."""
         try:
             if why.is_conflict and await self._check_if_shipped(path):
                 return True
@@ -178,7 +178,7 @@ class ArchiveQuarantine:
             log.exception("not shipped", path=path)
             return True
         if shipped is not None:
-            log.info("the archive accepted a quarantined object", path=path)
+            log.info("the origin accepted a quarantined object", path=path)
         return True
 
     async def _check_if_shipped(self, path: str) -> bool:

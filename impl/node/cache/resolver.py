@@ -20,7 +20,7 @@ from impl.archive.interface import Archive
 from impl.config.tiers import DEFAULT_START, ArchiveSettings
 from impl.errors import AmberioError, ArchiveError, NotInArchive
 from impl.model import BUCKETS_START, SYSTEM_START, Head
-from impl.node.cache.tier import ArchiveMonitor, ArchiveTier
+from impl.node.cache.tier import OriginMonitor, OriginTier
 from impl.node.context import NodeContext
 from impl.origin.client import OriginClient
 from impl.origin.definition import Origin, Transfer, origin_of
@@ -42,13 +42,13 @@ class Route:
     leaving, by a `transfer`.
     """
 
-    target: ArchiveTier | None = None
-    lookup: ArchiveTier | None = None
-    former: ArchiveTier | None = None
+    target: OriginTier | None = None
+    lookup: OriginTier | None = None
+    former: OriginTier | None = None
     transfer: Transfer = ""
 
     @property
-    def tiers(self) -> list[ArchiveTier]:
+    def tiers(self) -> list[OriginTier]:
         """The origins that may have bodies, the target first."""
         return [tier for tier in (self.target, self.former) if tier is not None]
 
@@ -68,7 +68,7 @@ NO_ROUTE: Final = Route()
 @dataclass
 class _Client:
     archive: Archive
-    monitor: ArchiveMonitor
+    monitor: OriginMonitor
     origin: Origin
     used_s: float
 
@@ -79,7 +79,7 @@ class Resolver:
     def __init__(
         self,
         context: NodeContext,
-        default: ArchiveTier | None,
+        default: OriginTier | None,
         read_bucket: Callable[[str], Awaitable[Head | None]],
         connect: Callable[[str, Origin], Awaitable[OriginClient]],
         is_leased: Callable[[str], bool] = lambda path: True,
@@ -115,7 +115,7 @@ class Resolver:
         """Whether `route` needs no other node now."""
         return not (bucket := self._bucket_of(path)) or self._is_leased(BUCKETS_START + bucket)
 
-    async def find(self, path: str, head: Head) -> ArchiveTier | None:
+    async def find(self, path: str, head: Head) -> OriginTier | None:
         """The origin of a head; None if it has none, or one that was detached. Raises NoQuorum.
 
         The default origin stands in for earlier ones, of which it may be a copy. What is read from it is verified.
@@ -126,7 +126,7 @@ class Resolver:
             return self.default
         return next((tier for tier in (await self.route(path)).tiers if tier.id == head.origin), None)
 
-    async def holding(self, path: str, head: Head) -> ArchiveTier:
+    async def holding(self, path: str, head: Head) -> OriginTier:
         """As `find`, but raises NotInArchive if there is none."""
         if (tier := await self.find(path, head)) is None:
             raise NotInArchive(f"{path!r} has no origin, or one that was detached")
@@ -138,7 +138,7 @@ class Resolver:
         is_staying = route.former is None or route.transfer == "move"
         return route.target is not None and route.target.id == head.origin and is_staying
 
-    def latest(self, path: str) -> ArchiveTier | None:
+    def latest(self, path: str) -> OriginTier | None:
         """A path's origin as it was last resolved. For scheduling and reports, never for safety."""
         bucket, slash, _ = path.partition("/")
         known = self.attached.get(bucket) if slash else None
@@ -149,7 +149,7 @@ class Resolver:
         if (tier := self.latest(path)) is not None:
             tier.monitor.failed(error)
 
-    def tiers(self) -> list[ArchiveTier]:
+    def tiers(self) -> list[OriginTier]:
         """All origins in use, the default one first."""
         own = [tier for _, route in self.attached.values() for tier in route.tiers if tier.bucket]
         return own if self.default is None else [self.default, *own]
@@ -176,7 +176,7 @@ class Resolver:
             async with asyncio.timeout(CLOSE_S):
                 await asyncio.gather(*(archive.close() for archive in archives))
         except TimeoutError:
-            log.warning("the archive does not respond; abandoning requests in progress", waited_s=CLOSE_S)
+            log.warning("the origin does not respond; abandoning requests in progress", waited_s=CLOSE_S)
 
     def _bucket_of(self, path: str) -> str:
         bucket, slash, _ = path.partition("/")
@@ -191,18 +191,18 @@ class Resolver:
         former = None if origin.previous is None else self._open(bucket, origin.previous)
         return Route(own, former or own, former, origin.transfer)
 
-    def _open(self, bucket: str, origin: Origin) -> ArchiveTier:
+    def _open(self, bucket: str, origin: Origin) -> OriginTier:
         from impl.archive.origin import open_origin  # lazy import: botocore is slow, and a node may have no origin
 
         context, key = self._context, (origin.id, origin.upload_bytes_per_s, origin.download_bytes_per_s)
         settings = _settings_of(origin, context.settings.archive)
         if key not in self._clients:
             archive = open_origin(origin, lambda: self._connect(bucket, client.origin), context.clock, context.random)
-            monitor = ArchiveMonitor(archive, settings, context.store.records, was_there=True)
+            monitor = OriginMonitor(archive, settings, context.store.records, was_there=True)
             self._clients[key] = _Client(archive, monitor, origin, context.clock.monotonic_s())
         client: _Client = self._clients[key]
         client.origin = origin
-        return ArchiveTier(origin.id, client.archive, settings, client.monitor, bucket, origin)
+        return OriginTier(origin.id, client.archive, settings, client.monitor, bucket, origin)
 
 
 def _settings_of(origin: Origin, limits: ArchiveSettings) -> ArchiveSettings:

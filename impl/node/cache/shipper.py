@@ -1,6 +1,6 @@
-"""Ships the head of one path to the archive, and records what the archive holds. Spec: Probe, Presume, Ship, Confirm.
+"""Ships the head of one path to the origin, and records what the origin holds. Spec: Probe, Presume, Ship, Confirm.
 
-Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the archive,
+Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the origin,
 so one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
 when to ship. A large body is staged first (`staging/`), so that its shipment is one short request, too.
 """
@@ -28,7 +28,7 @@ from impl.node.cache.assigner import Assigner
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.staging.records import StagedUpload
 from impl.node.cache.staging.stager import Stager, UploadLost, needs_staging
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import ChosenHead, Reader
@@ -52,20 +52,20 @@ from impl.protocol.tiering import (
 from impl.storage.steps import Committed
 
 PROBES_MAX: Final = 8
-"""How often one shipment probes the archive, if others write there at the same time."""
+"""How often one shipment probes the origin, if others write there at the same time."""
 PRESUME_WITHIN_S: Final = 1.0
 """A head that was read longer ago is read again, or else probed: a newer one may have overtaken it."""
 
 
 class ShipResult(msgspec.Struct, frozen=True):
-    """The archive holds this generation or a newer one, as trace event `event` shows. 0: the path has no head."""
+    """The origin holds this generation or a newer one, as trace event `event` shows. 0: the path has no head."""
 
     generation: int
     event: str
 
 
 class ProbeResult(msgspec.Struct, frozen=True):
-    """A head, and what the archive held for it; `began_s` is that of `ChosenHead`."""
+    """A head, and what the origin held for it; `began_s` is that of `ChosenHead`."""
 
     head: Head
     seen: Seen
@@ -74,7 +74,7 @@ class ProbeResult(msgspec.Struct, frozen=True):
 
     @property
     def is_held(self) -> bool:
-        """Does the archive hold the head?"""
+        """Does the origin hold the head?"""
         return holds(self.head, self.seen)
 
 
@@ -110,7 +110,7 @@ class Shipper:
         self.size_bytes = 0
 
     async def ship(self, path: str, may_send: bool = True, *, trusts_record: bool = False) -> ShipResult | None:
-        """Make the archive hold the path's head; None if it does not, and `may_send` is false.
+        """Make the origin hold the path's head; None if it does not, and `may_send` is false.
 
         With `trusts_record`, a head that is recorded as shipped takes no request.
 
@@ -157,7 +157,7 @@ class Shipper:
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
         """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Finalize, Invalidate).
 
-        True if the archive still holds it. False if not: then it is shipped again. None if there is a newer head.
+        True if the origin still holds it. False if not: then it is shipped again. None if there is a newer head.
         """
         async with self._turn(path):
             if (await self._registers.read(path)).is_finalized:
@@ -187,11 +187,11 @@ class Shipper:
             return True
 
     async def is_held(self, path: str, head: Head) -> bool:
-        """Does the archive hold this very head now? Nothing is recorded. Raises what Archive does."""
+        """Does the origin hold this very head now? Nothing is recorded. Raises what Archive does."""
         return _is_held(head, await self.seen(path, head))
 
     async def seen(self, path: str, head: Head) -> Seen:
-        """What the archive holds now in the place of this head. Nothing is recorded. Raises what Archive does."""
+        """What the origin holds now in the place of this head. Nothing is recorded. Raises what Archive does."""
         return as_ours(head, await self._seen(path, head))
 
     async def _ship(self, path: str, known: ChosenHead | None, may_send: bool) -> ShipResult | None:
@@ -241,7 +241,7 @@ class Shipper:
                 if is_in_doubt:
                     raise
                 is_in_doubt = True
-        raise ArchiveUnavailable(f"{path!r} keeps changing in the archive; try again")
+        raise ArchiveUnavailable(f"{path!r} keeps changing in the origin; try again")
 
     async def _advance_copy(self, path: str, known: ChosenHead, head: Head) -> None:
         """Take one step (spec: Complete, Publish and Undo of Staging.tla)."""
@@ -263,7 +263,7 @@ class Shipper:
             await self.stager.abort(upload)
 
     async def _upload_of(
-        self, tier: ArchiveTier, path: str, head: Head, own: StagedUpload | None
+        self, tier: OriginTier, path: str, head: Head, own: StagedUpload | None
     ) -> StagedUpload | None:
         """The upload that is begun for a head; `own` is the one that this shipment has staged so far."""
         if own is not None:
@@ -272,7 +272,7 @@ class Shipper:
             await self.stager.abort(own)
         return await self.stager.find(tier, path, head) if needs_staging(tier, head) else None
 
-    async def _stage(self, tier: ArchiveTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
+    async def _stage(self, tier: OriginTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
         self.staging.add(path)
         try:
             return await self.stager.stage(tier, path, head, begun)
@@ -280,7 +280,7 @@ class Shipper:
             self.staging.remove(path)
 
     async def _known(self, path: str) -> ChosenHead:
-        """The head of a path. A deletion that only this replica remembers would wait for the archive forever."""
+        """The head of a path. A deletion that only this replica remembers would wait for the origin forever."""
         known = await self._reader.known(path)
         if known.head and known.head.origin and await self._resolver.find(path, known.head) is None:
             await self._assigner.assign(path)  # its origin was detached meanwhile
@@ -301,7 +301,7 @@ class Shipper:
         return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
 
     async def _presume(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
-        """What the archive presumably holds, if the head can be sent without a probe."""
+        """What the origin presumably holds, if the head can be sent without a probe."""
         register = await self._registers.read(path)
         has_record = self._node_id in self._locate(path)[1].nodes or is_first(head)
         seen = presumed(head, register.archived, self._has_our_etags.get(head.origin, True))
@@ -322,11 +322,11 @@ class Shipper:
         return ProbeResult(head, seen, event, known.began_s)
 
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
-        """What the archive holds for this head; None if there is a newer head, which must be read first."""
+        """What the origin holds for this head; None if there is a newer head, which must be read first."""
         await self._registers.read(path)  # traces the register as this incarnation found it
         seen = await self._seen(path, head)
         if seen.generation > head.generation:
-            # read after the probe: whatever the archive holds was chosen before
+            # read after the probe: whatever the origin holds was chosen before
             newest = await self._reader.known(path)
             if newest.head is None or newest.head.generation != head.generation:
                 return None
@@ -354,7 +354,7 @@ class Shipper:
         except NotInArchive:
             return NOTHING
 
-    async def _send(self, tier: ArchiveTier, path: str, probed: ProbeResult, upload: StagedUpload | None) -> ShipResult:
+    async def _send(self, tier: OriginTier, path: str, probed: ProbeResult, upload: StagedUpload | None) -> ShipResult:
         head, seen = probed.head, probed.seen
         condition = ArchiveCondition(seen.etag, not seen.is_present)
         left_s = self._left_s(probed.began_s)
@@ -397,11 +397,11 @@ class Shipper:
 
     def _too_slow(self, path: str) -> ArchiveUnavailable:
         return ArchiveUnavailable(
-            f"{path!r} took longer to ship than {self._settings.request_lifetime_s / 2:g} s; is the archive slow? "
+            f"{path!r} took longer to ship than {self._settings.request_lifetime_s / 2:g} s; is the origin slow? "
             "raise archive.request_lifetime_s if one request takes this long"
         )
 
-    async def _put(self, tier: ArchiveTier, path: str, head: Head, condition: ArchiveCondition, ship: str) -> None:
+    async def _put(self, tier: OriginTier, path: str, head: Head, condition: ArchiveCondition, ship: str) -> None:
         label = labels.label(head, self._cluster_id, ship, with_checksum=bool(tier.bucket))
         etag = await tier.archive.put(
             tier.key_of(path),
@@ -418,7 +418,7 @@ class Shipper:
             self._has_our_etags[head.origin] = etag == head.etag
 
     async def _confirm(self, path: str, head: Head, by: Literal["ship", "probe"], event: str) -> ShipResult:
-        """Record, here and on the other replicas, that the archive holds a head."""
+        """Record, here and on the other replicas, that the origin holds a head."""
         slot, group = self._locate(path)
         if self._node_id in group.nodes:
             decide = partial(

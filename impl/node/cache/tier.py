@@ -1,7 +1,7 @@
 """An exclusive origin as a tier of this cluster's storage: its keys, its modes, and whether it is reachable.
 
-A node starts and serves without its archive. Writes wait on disk, and only bodies that no disk has cannot be read. It
-probes the archive at the start until that responds, and again after a failure.
+A node starts and serves without its origin. Writes wait on disk, and only bodies that no disk has cannot be read. It
+probes the origin at the start until that responds, and again after a failure.
 """
 
 import os
@@ -31,7 +31,7 @@ log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True)
-class ArchiveTier:
+class OriginTier:
     """An origin, and the settings that say which paths go there, how soon, and under which keys.
 
     `origin` is that of `bucket`. The default origin has neither, and its keys begin with the names of their buckets.
@@ -40,7 +40,7 @@ class ArchiveTier:
     id: str
     archive: Archive
     settings: ArchiveSettings
-    monitor: "ArchiveMonitor"
+    monitor: "OriginMonitor"
     bucket: str = ""
     origin: Origin | None = None
 
@@ -98,12 +98,12 @@ def default_id(settings: ArchiveSettings) -> str:
 
 
 def key_of(settings: ArchiveSettings) -> str:
-    """The key under which a node remembers that this archive has answered before."""
+    """The key under which a node remembers that this origin has answered before."""
     return f"archive {settings.directory or ''}"
 
 
-class ArchiveMonitor:
-    """Whether the archive is reachable; `trouble` says why it does not answer, None if it does."""
+class OriginMonitor:
+    """Whether the origin is reachable; `trouble` says why it does not answer, None if it does."""
 
     def __init__(self, archive: Archive, settings: ArchiveSettings, records: NodeRecords, was_there: bool) -> None:
         self._settings = settings
@@ -116,7 +116,7 @@ class ArchiveMonitor:
         """Whether `try_write` has failed on its condition; None until that is known."""
 
     async def run_pass(self) -> None:
-        """Probe the archive, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
+        """Probe the origin, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
         if not self._has_responded or self.trouble is not None:
             await self._try_list()
         if self._settings.s3 and self._settings.evict and self.checks_puts is None and self.trouble is None:
@@ -144,27 +144,27 @@ class ArchiveMonitor:
             self.failed(error)
             return
         if self.trouble is not None:
-            log.info("the archive is reachable again")
+            log.info("the origin is reachable again")
         self._has_responded, self.trouble = True, None
         if not self._was_there:
             await self._records.set_counter(key_of(self._settings), 1)
             self._was_there = True
 
     def failed(self, error: ArchiveError) -> None:
-        """Record that a request got no response, or that the archive refuses all requests."""
+        """Record that a request got no response, or that the origin refuses all requests."""
         if self.trouble is None:
-            log.error("the archive does not answer; writes wait for it on the disks", reason=str(error))
+            log.error("the origin does not answer; writes wait for it on the disks", reason=str(error))
         self.trouble = str(error)
 
 
-async def open_tier(context: NodeContext) -> ArchiveTier:
+async def open_tier(context: NodeContext) -> OriginTier:
     """Open the default origin. Raises ConfigError."""
     wanted, store, topology = context.settings.archive, context.store, context.topology
     was_there = bool(await store.records.counter(key_of(wanted)))
     is_added = context.settings.node(topology.node_id).is_added
     is_joining = not topology.is_serving or (is_added and store.records.incarnation == 1)
-    if not was_there and (store.disks.behind or is_joining):  # only a founding node begins an archive
+    if not was_there and (store.disks.behind or is_joining):  # only a founding node begins an origin
         await store.records.set_counter(key_of(wanted), 1)
         was_there = True
     archive = await context.environment.open_archive(wanted, was_there)
-    return ArchiveTier(default_id(wanted), archive, wanted, ArchiveMonitor(archive, wanted, store.records, was_there))
+    return OriginTier(default_id(wanted), archive, wanted, OriginMonitor(archive, wanted, store.records, was_there))

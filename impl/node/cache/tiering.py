@@ -24,8 +24,8 @@ from impl.errors import (
     KeyTooLong,
     NoQuorum,
     NoSuchRoute,
-    NotArchived,
     NotInArchive,
+    NotShipped,
     OriginConflict,
     OriginReadOnly,
     OutcomeUnknown,
@@ -52,7 +52,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import ChosenHead
-from impl.node.interface import ArchiveRecord, Lag
+from impl.node.interface import Lag, OriginRecord
 from impl.node.parts.uploads import Source
 from impl.protocol.change import Change, was_undone
 from impl.storage.cache_file import Usage
@@ -60,7 +60,7 @@ from impl.storage.cache_file import Usage
 NAMED_MAX: Final = 10
 """The quarantined paths in a node's report on a bucket."""
 THROUGH_S: Final = 30.0
-"""How long a client waits for the archive, apart from the parts of a large body, which have timeouts of their own."""
+"""How long a client waits for the origin, apart from the parts of a large body, which have timeouts of their own."""
 
 
 class Tiering(Job):
@@ -105,7 +105,7 @@ class Tiering(Job):
         self._waiting: set[asyncio.Task[object]] = set()
         sweep = partial(shipper.stager.abort_abandoned, shipper.finish_copy)
         self.tasks = (
-            BackgroundTask("reaching the archive", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
+            BackgroundTask("reaching the origin", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
             BackgroundTask("staged uploads", sweep, every(clock, settings.request_lifetime_s), waits_first=True),
             *limit.tasks,
@@ -175,18 +175,18 @@ class Tiering(Job):
         return await self.lookup.run(path, replace(change, origin=origin) if origin else change)
 
     async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
-        """If the path's mode is write-through, return once the archive has what was written, or something newer.
+        """If the path's mode is write-through, return once the origin has what was written, or something newer.
 
-        `began_s` is when the write began. Raises OutcomeUnknown if the archive takes too long or fails: then the write
-        is chosen, and shipped later. Raises NotArchived if it refuses this object, and OriginConflict if it has another
+        `began_s` is when the write began. Raises OutcomeUnknown if the origin takes too long or fails: then the write
+        is chosen, and shipped later. Raises NotShipped if it refuses this object, and OriginConflict if it has another
         writer's; the write is chosen, and quarantined.
         """
-        head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the archive
+        head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the origin
         if change.staged and change.staged != (chosen.result.applied and chosen.result.applied.staged):
             await self.streams.discard(path, change.staged)
         if head is not None and chosen.result.applied is not None and chosen.result.applied.staged:
             await self._await_copy(path, head, chosen.result.applied)
-        # a change of an imported object's tags stays here, as its body is only in the archive
+        # a change of an imported object's tags stays here, as its body is only in the origin
         if head is None or head.is_imported:
             return
         # a retried delete may find that the first attempt, whose outcome was unknown, did delete
@@ -237,12 +237,12 @@ class Tiering(Job):
                 await self._is_refused(path, head.generation, error)
                 raise OriginConflict(f"{path!r} is written here, but {error}; an operator must choose") from error
             if isinstance(error, ArchiveRefused) and await self._is_refused(path, head.generation, error):
-                raise NotArchived(
-                    f"{path!r} is written, but the archive refuses this particular object: {error}"
+                raise NotShipped(
+                    f"{path!r} is written, but the origin refuses this particular object: {error}"
                 ) from error
             reason = str(error) or f"it did not answer within {THROUGH_S:g} s"
             raise OutcomeUnknown(
-                f"{path!r} is written, but not yet in the archive: {reason}; it is shipped as soon as possible: "
+                f"{path!r} is written, but not yet in the origin: {reason}; it is shipped as soon as possible: "
                 "retry with the same x-amberio-write-id to find out"
             ) from error
 
@@ -256,7 +256,7 @@ class Tiering(Job):
         shipping.result()
 
     async def _is_refused(self, path: str, generation: int, error: AmberioError) -> bool:
-        """Does the archive refuse this object, and take others? Then it is quarantined, now or in a later pass."""
+        """Does the origin refuse this object, and take others? Then it is quarantined, now or in a later pass."""
         try:
             return await self.refusals.refused(path, generation, error)
         except AmberioError:
@@ -270,18 +270,18 @@ class Tiering(Job):
     async def archive(self, path: str) -> tuple[int, str]:
         """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
         if (tier := (await self.resolver.route(path)).target) is None:
-            raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/archive.md")
+            raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/origins.md")
         await self.lookup.head(path)
         await self.assigner.assign(path, on_demand=True)
         shipped = await self.refusals.retry(path)
         return shipped.generation, tier.key_of(path)
 
     async def is_held(self, path: str, head: Head) -> bool:
-        """Whether the archive's copy of a path is labelled as this head's. Raises ArchiveError."""
+        """Whether the origin's copy of a path is labelled as this head's. Raises ArchiveError."""
         return bool(head.origin) and await self._shipper.is_held(path, head)
 
     async def verify(self, path: str, generation: int) -> bool:
-        """Read the archive's copy of this generation of a path. False if the path has been changed or deleted since.
+        """Read the origin's copy of this generation of a path. False if the path has been changed or deleted since.
 
         If its register was evicted meanwhile, the same object is back as an import with a later generation.
         Raises ChecksumMismatch if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
@@ -294,11 +294,11 @@ class Tiering(Job):
         except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
             if await self.lookup.head(path) != head:
                 return False
-            raise ChecksumMismatch(f"the archive has no intact copy: {error}") from error
+            raise ChecksumMismatch(f"the origin has no intact copy: {error}") from error
         return True
 
     async def envelope(self, path: str) -> str:
-        """The envelope of the archive's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
+        """The envelope of the origin's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
         tier = (await self.resolver.route(path)).target
         if tier is None or not tier.can_hold(path):
             return ""
@@ -311,7 +311,7 @@ class Tiering(Job):
 
     @property
     def evicts(self) -> bool:
-        """Has the operator allowed bodies to be in the archive alone?"""
+        """Has the operator allowed bodies to be in the origin alone?"""
         return self._settings.evict
 
     def evict_transitioned(self) -> None:
@@ -333,7 +333,7 @@ class Tiering(Job):
         """The bodies of a bucket that this node has as their replica. Raises InternalError."""
         return await self.limit.usage.of(bucket)
 
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[ArchiveRecord], str | None]:
+    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[OriginRecord], str | None]:
         """What this node has recorded for the next paths, and the last path scanned if there are more."""
         rows = await self._queries.scan(prefix, after, limit)
         found = []
@@ -346,7 +346,7 @@ class Tiering(Job):
             here = frozenset(digests) - frozenset(missing)
             tier = await self.resolver.find(path, head) or self.resolver.latest(path)
             target = "" if tier is None else tier.key_of(path)
-            found.append(ArchiveRecord(path, head, register.archived, register.is_finalized, target, here))
+            found.append(OriginRecord(path, head, register.archived, register.is_finalized, target, here))
         return found, _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
 
     def lag(self) -> Lag:

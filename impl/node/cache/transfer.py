@@ -30,7 +30,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.interface import ObjectNode
-from impl.node.replica.records import ArchiveRecords
+from impl.node.replica.records import OriginRecords
 from impl.protocol.change import Change, Condition
 from impl.protocol.retention import NO_LOCK, Clearance, lock_of
 
@@ -66,7 +66,7 @@ class Transferrer:
         self._tiering = tiering
         self.resolver = tiering.resolver
         self._node = node
-        self._records = ArchiveRecords(context, "t")
+        self._records = OriginRecords(context, "t")
 
     async def has_registers(self, bucket: str) -> bool:
         """Whether a bucket has an object or a tombstone in the cluster. Raises NoQuorum."""

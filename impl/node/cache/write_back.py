@@ -1,8 +1,8 @@
-"""Ships this node's unshipped registers to the archive in the background, then finalizes them.
+"""Ships this node's unshipped registers to the origin in the background, then finalizes them.
 
 The registers themselves are the queue, so it is as durable as they are, and every replica of a slot has it. The first
 live node of the slot's replica set ships. If two nodes both believe they are the first, both may ship (`shipper.py`).
-The other replicas wait for its report, then ask it for one, then check the archive for what is still unreported, and
+The other replicas wait for its report, then ask it for one, then check the origin for what is still unreported, and
 finally ship it themselves. Spec: Finalize, Invalidate.
 
 Each origin has a scheduler of its own (`lanes.py`), which skips the registers of the others.
@@ -18,11 +18,11 @@ import structlog
 
 from impl.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
 from impl.model import NOTHING_AFTER, Register, Unshipped
-from impl.node.cache.refusals import ArchiveQuarantine
+from impl.node.cache.refusals import OriginQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
 from impl.node.context import NodeContext
-from impl.node.replica.records import ArchiveRecords
+from impl.node.replica.records import OriginRecords
 
 POLL_S: Final = 1.0
 """How often to scan the queue when nothing new has arrived: for failures, and for what another node had to ship."""
@@ -31,7 +31,7 @@ THROUGH_S: Final = 5.0
 REPORT_S: Final = 1.0
 """How long to wait for another node to ship and report, before we ask it."""
 LEFT_S: Final = 10.0
-"""How long to wait after asking, before we check the archive ourselves."""
+"""How long to wait after asking, before we check the origin ourselves."""
 UNCHOSEN_S: Final = 5.0
 """How long a head that is accepted here, but not chosen, is left to its writer, which a full round would interrupt."""
 PAUSE_FIRST_S: Final = 0.1
@@ -71,8 +71,8 @@ class WriteBackScheduler:
         context: NodeContext,
         resolver: Resolver,
         shipper: Shipper,
-        refusals: ArchiveQuarantine,
-        records: ArchiveRecords,
+        refusals: OriginQuarantine,
+        records: OriginRecords,
         *,
         is_in_lane: Callable[[str], bool],
     ) -> None:
@@ -128,19 +128,19 @@ class WriteBackScheduler:
         """Raises Overloaded if the lane's backlog, of this size, is too large or too old to take more writes."""
         if size_bytes > self._settings.lag_bytes_max:
             raise Overloaded(
-                f"{size_bytes} bytes wait for the archive, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
-                "nothing was written; try again when the archive has caught up"
+                f"{size_bytes} bytes wait for the origin, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
+                "nothing was written; try again when the origin has caught up"
             )
         if self.oldest_s > self._settings.lag_s_max:
             raise Overloaded(
-                f"a write has waited {self.oldest_s:.0f} s for the archive, archive.lag_s_max is "
-                f"{self._settings.lag_s_max:g}; nothing was written; try again when the archive has caught up"
+                f"a write has waited {self.oldest_s:.0f} s for the origin, archive.lag_s_max is "
+                f"{self._settings.lag_s_max:g}; nothing was written; try again when the origin has caught up"
             )
 
     # -- shipping
 
     async def ship_due(self) -> None:
-        """Start shipping what is due, oldest first; stop early if the archive is in trouble.
+        """Start shipping what is due, oldest first; stop early if the origin is in trouble.
 
         Raises InternalError if the queue cannot be read.
         """
@@ -183,7 +183,7 @@ class WriteBackScheduler:
         return self._limit.taken
 
     async def until_more(self) -> None:
-        """Wait until there may be something to ship and any pause for the archive is over."""
+        """Wait until there may be something to ship and any pause for the origin is over."""
         if not self._resolver.tiers() and not self._store.registers.backlog.registers:
             await self._store.registers.backlog.grew.wait()
         with contextlib.suppress(TimeoutError):
@@ -299,7 +299,7 @@ class WriteBackScheduler:
                 self._again[path] = _Again(self._clock.monotonic_s() + wait_s, wait_s)
 
     def _pause(self, error: AmberioError) -> None:
-        """Pause shipping while the archive is in trouble, for longer each time."""
+        """Pause shipping while the origin is in trouble, for longer each time."""
         now_s = self._clock.monotonic_s()
         if now_s < self._paused_until_s:
             return
@@ -371,4 +371,4 @@ class WriteBackScheduler:
             self.finalized += 1
         elif is_held is False:
             self.invalidated += 1
-            log.warning("object missing from the archive; shipping it again", path=path, generation=archived)
+            log.warning("object missing from the origin; shipping it again", path=path, generation=archived)

@@ -68,7 +68,7 @@ class Stripes:
                 content = await source(stripe)
             except ArchiveError as too:
                 kind = type(error) if isinstance(too, NotInArchive | ArchiveCorrupted) else NoQuorum
-                raise kind(f"{error}; the archive: {too}") from too
+                raise kind(f"{error}; the origin: {too}") from too
         with suppress(NoQuorum):
             await self.store(slot, stripe, [content])
         return content[span.start : span.stop]

@@ -107,7 +107,7 @@ class MoveProgress(msgspec.Struct):
 class RowCopy(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A row whose checksums are right. `parts` are those that it needs in its slot.
 
-    It needs the `evictable` ones only if the archive lacks the body. `archived` is its generation if the archive
+    It needs the `evictable` ones only if the origin lacks the body. `archived` is its generation if the origin
     should hold that, else 0. `uploaded` are the slot and the parts of an unfinished upload's part.
     """
 

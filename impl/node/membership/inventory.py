@@ -124,7 +124,7 @@ class Inventory:
         needed = versions[:-1] if may_be_evicted else versions
         stripes = (ref for ref in head.parts if may_be_evicted and ref.code is not None)  # shards are never evicted
         is_archived = head.is_imported or (not head.deleted and register.archived >= head.generation)
-        is_archived &= not any(each.is_imported for each in head.older)  # the archive has no older version
+        is_archived &= not any(each.is_imported for each in head.older)  # the origin has no older version
         inline_bytes = sum(each.size_bytes for each in versions if not each.parts and not each.is_imported)
         return RowCopy(
             register.accepted,

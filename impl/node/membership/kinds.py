@@ -10,11 +10,11 @@ DataKind = Literal["objects", "shards", "archive", "uploads", "volumes", "system
 KINDS: Final[dict[DataKind, str]] = {
     "objects": "heads, and the inline and replicated bodies of all versions",
     "shards": "erasure-coded bodies",
-    "archive": "copies in the archive, with evicted and imported bodies",
+    "archive": "copies in the origin, with evicted and imported bodies",
     "uploads": "unfinished multipart uploads, and their parts",
     "volumes": "journals, maps and extents of volumes",
     "system": "buckets, identities, catalogs, shares and outboxes",
-    "log": "logged buckets: the log, and its runs in the archive",
+    "log": "logged buckets: the log, and its runs in the origin",
     "keys": "keys that decrypt objects and credentials, except those of SSE-C",
 }
 NOTES_MAX: Final = 20

@@ -2,15 +2,15 @@
 
 A copy counts if its node is a replica and not dead, its row has the right checksums and is no older than the newest
 one found, and each part of each version has its digest. A body may lack its parts where eviction is on, or if
-it is imported, provided that its copy in the archive was just read and verified. A node keeps a slot on one disk, so
+it is imported, provided that its copy in the origin was just read and verified. A node keeps a slot on one disk, so
 losses of disks and of nodes are the same number.
 
 Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
 
 A pass that *repairs* sends an object again if a replica that answers, and is to keep it, has no good copy, and
-rebuilds shards that are missing. It takes what no replica has from the archive, and ships what the archive lacks.
+rebuilds shards that are missing. It takes what no replica has from the origin, and ships what the origin lacks.
 
-A move needs only the replicas of its slots. A *full* pass also reads shards, the archive, and the parts of uploads.
+A move needs only the replicas of its slots. A *full* pass also reads shards, the origin, and the parts of uploads.
 """
 
 import asyncio
@@ -62,7 +62,7 @@ class StripeHealth(msgspec.Struct, frozen=True):
 
 
 class InArchive(msgspec.Struct, frozen=True):
-    """The archive's copy of an object, and the `reason` unless it is verified. `is_needed`: no node has the body."""
+    """The origin's copy of an object, and the `reason` unless it is verified. `is_needed`: no node has the body."""
 
     state: Literal["verified", "damaged", "unchecked"]
     reason: str = ""
@@ -88,7 +88,7 @@ class Durability(msgspec.Struct):
     """A pass over all objects, which is over if it has `ended_ms` or `trouble`.
 
     `slots` has the weakest object of each slot that has any. `short` counts objects with fewer than `factor` copies,
-    without all their shards, or with a damaged copy in the archive; `lost` those of them without any copy that could
+    without all their shards, or with a damaged copy in the origin; `lost` those of them without any copy that could
     be read; `coded` those that have stripes. `kinds` has a tally for each kind of data that the pass covers.
     """
 
@@ -251,7 +251,7 @@ class Ledger:
         return LedgerEntry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
 
     async def _with_archive(self, entry: LedgerEntry, generation: int, repairs: bool) -> LedgerEntry:
-        """Unless the archive's copy is verified, only replicas that hold the whole body count."""
+        """Unless the origin's copy is verified, only replicas that hold the whole body count."""
         archive = await self._in_archive(entry.path, generation)
         # the rows again: the path may have been written, or its parts evicted, since they were read
         responses = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), RowCopies)
@@ -270,7 +270,7 @@ class Ledger:
         return replace(entry, verified=whole, missing=entry.missing + lacking)
 
     async def _in_archive(self, path: str, generation: int) -> InArchive | None:
-        """None if there is no archive, or the path has been changed meanwhile."""
+        """None if there is no origin, or the path has been changed meanwhile."""
         try:
             if self._tiering is None or not await self._tiering.verify(path, generation):
                 return None

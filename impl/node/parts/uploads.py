@@ -66,7 +66,7 @@ async def unless_replaced(
 ) -> AsyncGenerator[bytes | memoryview, None]:
     """Yield the body. If a part is missing only because the object was replaced meanwhile, raise ReplacedMeanwhile.
 
-    That includes a write that keeps the body as an older version: an evicted part then moves from the archive to the
+    That includes a write that keeps the body as an older version: an evicted part then moves from the origin to the
     disks, and the read may have missed it in both places. It also includes a change of the body's code.
     """
     async with contextlib.aclosing(body):
@@ -294,7 +294,7 @@ class Uploads:
                 return part
             except ArchiveError as error:
                 is_lost = is_lost and isinstance(error, NotInArchive | ArchiveCorrupted)
-                reasons.append(f"the archive: {error}")
+                reasons.append(f"the origin: {error}")
         message = f"part {ref.digest} could not be fetched: {'; '.join(reasons)}"
         raise ChecksumMismatch(message) if is_lost else NoQuorum(message)
 

@@ -14,7 +14,7 @@ when. And a node can tell from its own registers alone which of its parts are ga
 - *A part is referred to, but no longer exists anywhere* (bit rot, a lost disk): parts of the replica's own current head
   are not required again, so the path can still be overwritten and deleted. Repair is left to the scrubber. A replica
   that lost its disk takes the head over without the part: otherwise one lost body would keep it out forever.
-- *A part was evicted*: it is only in the archive, which keeps one body for each path. Only a head that keeps this body
+- *A part was evicted*: it is only in the origin, which keeps one body for each path. Only a head that keeps this body
   as it is can do without the part. For any other, such as that of a new version, the part is brought back first.
 
 Of a part that is a stripe, the replica need not have any shard. It finds enough of them on their holders instead
@@ -72,7 +72,7 @@ class PartPinning:
         in_archive: Callable[[str, Head], Source | None],
         on_accepted: Callable[[str, Head], None],
     ) -> None:
-        """`in_archive` finds the archive's copy of a body. `on_accepted` gets each accepted head that has parts."""
+        """`in_archive` finds the origin's copy of a body. `on_accepted` gets each accepted head that has parts."""
         self._registers = context.store.registers
         self._parts = context.parts
         self._uploads = uploads
@@ -158,7 +158,7 @@ class PartPinning:
             return UNPROMISED
 
     def _source(self, path: str, head: Head, own: Head | None) -> Source | None:
-        """The archive, which may have the body of `head` by now, or still that of `own`.
+        """The origin, which may have the body of `head` by now, or still that of `own`.
 
         An inline body that other replicas have evicted may still be in `own`.
         """
@@ -218,7 +218,7 @@ def _relied_on(own: Register, head: Head) -> set[str]:
 
 
 def _invalidated(own: Register, head: Head) -> list[PartRef]:
-    """The parts that `head` takes over, and that may have been evicted before the archive's record was dropped.
+    """The parts that `head` takes over, and that may have been evicted before the origin's record was dropped.
 
     Such a register (spec: Invalidate) looks like one that was never archived.
     """
@@ -231,7 +231,7 @@ def _invalidated(own: Register, head: Head) -> list[PartRef]:
 def _keeps_body(own: Head, head: Head) -> bool:
     """Is `head` the replica's own head or the one right after it, with the same body as its null version?
 
-    After a gap, the archive may have had another body in between, and no longer have this one. Another
+    After a gap, the origin may have had another body in between, and no longer have this one. Another
     origin does not have it yet.
     """
     if head.origin != own.origin:

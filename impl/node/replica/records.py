@@ -33,7 +33,7 @@ def take_over(registers: Registers, path: str, slot: int, states: Iterable[State
             registers.apply_then(path, slot, refuse, lambda _: None)
 
 
-class ArchiveRecords:
+class OriginRecords:
     """Asks other replicas for their records. `name` keeps its reads apart from others in the trace."""
 
     def __init__(self, context: NodeContext, name: str = "a") -> None:

@@ -126,7 +126,7 @@ class Replica(Job):
         return await self._store.queries.accepted_page(slots, after, limit)
 
     def archived(self, archived: Archived) -> None:
-        """Record what another replica reports about the archive, if the disk accepts it."""
+        """Record what another replica reports about the origin, if the disk accepts it."""
         if self._is_behind(archived.path):
             return
         decide = partial(
@@ -140,7 +140,7 @@ class Replica(Job):
         self._store.registers.apply_then(archived.path, self._slot_of(archived.path), decide, lambda _: None)
 
     def refused(self, refused: Refused) -> None:
-        """The archive refuses a head: stop waiting for it to be shipped, as the reporting replica did."""
+        """The origin refuses a head: stop waiting for it to be shipped, as the reporting replica did."""
         if self._is_behind(refused.path):
             return
         decide = partial(on_quarantine, generation=refused.generation, why=refused.why)

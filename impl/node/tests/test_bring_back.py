@@ -1,4 +1,4 @@
-"""A new version on top of a body that only the archive may hold: the body comes back, and conditions stay exact."""
+"""A new version on top of a body that only the origin may hold: the body comes back, and conditions stay exact."""
 
 import asyncio
 import hashlib
@@ -60,7 +60,7 @@ class Register:
 
 
 class Bodies:
-    """The bodies of the register's heads, from the archive, and the parts that are on the disks by now."""
+    """The bodies of the register's heads, from the origin, and the parts that are on the disks by now."""
 
     def __init__(self, register: Register) -> None:
         self.on_disk: set[PartRef] = set()
@@ -80,7 +80,7 @@ class Bodies:
 
 
 class Tiering:
-    """An archive that may hold any body, and that has too much to take already if it `lags`.
+    """An origin that may hold any body, and that has too much to take already if it `lags`.
 
     Otherwise, it has space for exactly one more write.
     """
@@ -92,7 +92,7 @@ class Tiering:
 
     async def check_free_space(self, path: str) -> None:
         if self._lags or self._register.head_now != self._shipped:
-            raise Overloaded("too much waits for the archive")
+            raise Overloaded("too much waits for the origin")
 
     async def may_be_elsewhere(self, path: str) -> bool:
         return True
@@ -160,7 +160,7 @@ def test_what_others_write_meanwhile_comes_back_too_or_the_client_must_slow_down
 def test_a_write_that_is_refused_for_the_backlog_adds_nothing_to_it() -> None:
     register = Register(1)
     before = register.head_now
-    with pytest.raises(Overloaded, match="waits for the archive"):
+    with pytest.raises(Overloaded, match="waits for the origin"):
         write(node(register, Bodies(register), lags=True), "put", Condition())
     assert register.head_now == before
 

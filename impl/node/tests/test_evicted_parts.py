@@ -1,4 +1,4 @@
-"""Despite evictions and missed writes, each version of a path stays on enough disks or in the archive."""
+"""Despite evictions and missed writes, each version of a path stays on enough disks or in the origin."""
 
 import asyncio
 from collections.abc import Collection, Iterable, Sequence
@@ -79,7 +79,7 @@ class Replica:
 
 
 class World:
-    """Three replicas, those of them that can be reached, and the archive, which has one body."""
+    """Three replicas, those of them that can be reached, and the origin, which has one body."""
 
     def __init__(self) -> None:
         self.replicas = [Replica(self) for _ in GROUP.nodes]
@@ -92,7 +92,7 @@ class World:
         async def fetch(ref: PartRef) -> bytes:
             offset = offsets(head.parts).get(ref.digest)
             if offset is None or offsets(self.archive).get(ref.digest) != offset:
-                raise ArchiveCorrupted("the archive has other bytes there")
+                raise ArchiveCorrupted("the origin has other bytes there")
             return b""
 
         return fetch if head.parts else None
@@ -133,7 +133,7 @@ class World:
         return True
 
     def ship(self, telling: Collection[int]) -> None:
-        """Replace the body in the archive; these replicas learn of it, and that it will stay."""
+        """Replace the body in the origin; these replicas learn of it, and that it will stay."""
         if self.chosen is None:
             return
         self.archive = self.chosen.parts
@@ -150,11 +150,11 @@ class World:
             for digest, offset in offsets(version.parts).items():
                 copies = sum(digest in replica.here for replica in self.replicas)
                 is_safe = copies >= GROUP.write_quorum or in_archive.get(digest) == offset
-                assert is_safe, f"{digest} of version {version.id} is on {copies} disks, and not in the archive"
+                assert is_safe, f"{digest} of version {version.id} is on {copies} disks, and not in the origin"
 
 
 class Step(NamedTuple):
-    """A write that one replica may miss. Unless `learning` is None, the archive then gets it, and these learn of it."""
+    """A write that one replica may miss. Unless `learning` is None, the origin then gets it, and these learn of it."""
 
     change: Change
     evicting: Collection[int] = ()

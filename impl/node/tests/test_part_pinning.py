@@ -79,7 +79,7 @@ class Node:
         return await self.parts.discard(SLOT, ref.digest)
 
     async def evict(self, ref: PartRef) -> bool:
-        """Delete a part as the evictor does once the archive has the first generation."""
+        """Delete a part as the evictor does once the origin has the first generation."""
         self.parts.uses.seen([], [(SLOT, ref.digest)], 0.0)
         await self.store.registers.apply(PATH, SLOT, partial(on_confirm, path=PATH, generation=1, by="probe", cause=""))
         return await self.parts.discard(SLOT, ref.digest)

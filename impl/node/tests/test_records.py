@@ -1,4 +1,4 @@
-"""What other replicas have recorded about the archive comes with the heads that are taken over, or is asked for."""
+"""What other replicas have recorded about the origin comes with the heads that are taken over, or is asked for."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
@@ -10,7 +10,7 @@ from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import PeerError
 from impl.model import Ballot, Quarantine, ReplicaSet
 from impl.node.cache.write_back import REPORT_S, WriteBackScheduler
-from impl.node.replica.records import ArchiveRecords, take_over
+from impl.node.replica.records import OriginRecords, take_over
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.messages import Read, State
 from impl.storage.store import Store
@@ -45,7 +45,7 @@ class Others:
 
 
 def run(directory: Path, scenario: Callable[[Store], Awaitable[None]]) -> None:
-    """Run a scenario on n1, where one head waits for the archive."""
+    """Run a scenario on n1, where one head waits for the origin."""
 
     async def main() -> None:
         async with asyncio.timeout(20), opened(directory) as store:
@@ -63,9 +63,9 @@ async def until_nothing_waits(store: Store) -> None:
 def write_back(
     store: Store, others: Others, doubles: Any = None, advanced: AdvancedSettings = ADVANCED_DEFAULTS
 ) -> WriteBackScheduler:
-    """An WriteBackScheduler as in start.py; without `doubles`, it must not get as far as the archive."""
+    """An WriteBackScheduler as in start.py; without `doubles`, it must not get as far as the origin."""
     given: Any = others
-    records = ArchiveRecords(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
+    records = OriginRecords(context_of(topology=seen_by("n1", GROUP), registers=store.registers, peers=others))
     return WriteBackScheduler(
         context_of(advanced, topology=seen_by("n1", GROUP), store=store, liveness=given, clock=given),
         Mock(find=AsyncMock()),
@@ -119,6 +119,6 @@ def test_the_node_that_ships_is_asked_only_once(tmp_path: Path) -> None:
             others.now_s += REPORT_S
         await until(lambda: others.asked)
         assert others.asked == ["n2"]
-        assert not ships.failures, "it went to the archive, where none is"
+        assert not ships.failures, "it went to the origin, where none is"
 
     run(tmp_path, scenario)

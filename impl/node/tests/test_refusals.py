@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock, call
 import pytest
 
 from impl.model import Quarantine, ReplicaSet
-from impl.node.cache.refusals import ArchiveQuarantine
+from impl.node.cache.refusals import OriginQuarantine
 from impl.node.tests.rig import context_of, seen_by
 
 
@@ -16,7 +16,7 @@ def test_a_head_that_hits_a_bug_does_not_keep_later_ones_from_being_retried() ->
     shipper = Mock(ship=AsyncMock(side_effect=[ValueError("a bug"), None]))
     topology, liveness = seen_by("n1", ReplicaSet(("n1",), 1)), Mock(first_live=lambda _: "n1")
     asyncio.run(
-        ArchiveQuarantine(
+        OriginQuarantine(
             context_of(topology=topology, store=store, peers=Mock(), liveness=liveness, clock=Mock()), Mock(), shipper
         ).retry_due()
     )
@@ -28,5 +28,5 @@ def test_a_head_that_this_node_must_not_send_is_looked_up_in_the_archive(first: 
     store = Mock(queries=Mock(quarantined=AsyncMock(side_effect=[[("a", Quarantine("denied", 0, is_dropped))], []])))
     topology, liveness = seen_by("n1", ReplicaSet(("n1", "n2"), 2)), Mock(first_live=lambda _: first)
     context = context_of(topology=topology, store=store, peers=Mock(), liveness=liveness, clock=Mock())
-    asyncio.run(ArchiveQuarantine(context, Mock(), shipper := AsyncMock()).retry_due())
+    asyncio.run(OriginQuarantine(context, Mock(), shipper := AsyncMock()).retry_due())
     shipper.ship.assert_called_once_with("a", False)

@@ -1,4 +1,4 @@
-"""What clients learn of the archive's failures; and a closing node waits for its archive, but not for ever."""
+"""What clients learn of the origin's failures; and a closing node waits for its origin, but not for ever."""
 
 import asyncio
 from types import SimpleNamespace
@@ -8,10 +8,10 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 import pytest
 
 from impl.config.tiers import ArchiveSettings
-from impl.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotArchived, OutcomeUnknown
+from impl.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotShipped, OutcomeUnknown
 from impl.model import NO_BALLOT, Head
 from impl.node.cache import resolver
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.cache.tiering import Tiering
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import ChosenHead
@@ -48,7 +48,7 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
         Part(name, closed, is_silent=is_silent and name == "archive") for name in ("archive", "write-back", "fetcher")
     ]
     archive, write_back, fetcher = parts
-    origins = resolver.Resolver(_context(), ArchiveTier("o", archive, ArchiveSettings(), Mock()), AsyncMock(), Mock())
+    origins = resolver.Resolver(_context(), OriginTier("o", archive, ArchiveSettings(), Mock()), AsyncMock(), Mock())
     built = Tiering(
         _context(),
         origins,
@@ -107,7 +107,7 @@ class Refusing:
 @pytest.mark.parametrize(
     ("error", "is_of_object", "expected", "outcome"),
     [
-        (ArchiveRefused("403 AccessDenied"), True, NotArchived, "unknown"),
+        (ArchiveRefused("403 AccessDenied"), True, NotShipped, "unknown"),
         (ArchiveRefused("403 InvalidAccessKeyId"), False, OutcomeUnknown, "unknown"),
         (ArchiveRefused("403 AccessDenied"), DiskFull("here"), OutcomeUnknown, "unknown"),
         (ArchiveUnavailable("no answer"), True, OutcomeUnknown, "unknown"),
@@ -135,7 +135,7 @@ def test_a_write_through_waits_beyond_its_timeout_only_while_parts_are_sent(monk
 
 async def written_through(shipper: Mock, refusals: Any = None) -> None:
     absent: Any = SimpleNamespace()
-    tier = ArchiveTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
+    tier = OriginTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
     origins = resolver.Resolver(_context(), tier, AsyncMock(), Mock())
     unused = dict.fromkeys(
         ("assigner", "fetcher", "discovery", "lookup", "lister", "paged", "streams", "copies"), absent

@@ -105,7 +105,7 @@ class Finalizer(Others):
 
 
 async def archive(store: Store, *paths: str) -> None:
-    """Write a second generation of each path, and record that the archive holds it."""
+    """Write a second generation of each path, and record that the origin holds it."""
     for path in paths:
         await store.registers.apply(path, SLOT, accepting(path, 2))
         await store.registers.apply(path, SLOT, partial(on_confirm, path=path, generation=2, by="learned", cause=""))

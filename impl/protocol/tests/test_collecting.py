@@ -55,7 +55,7 @@ def test_only_what_nothing_is_left_of_is_forgotten() -> None:
     ("archived", "is_finalized", "is_tiered", "may"),
     [
         (0, False, False, True),
-        (0, False, True, False),  # the archive may have the deleted object, and no other node would delete it there
+        (0, False, True, False),  # the origin may have the deleted object, and no other node would delete it there
         (1, True, True, False),
         (2, False, True, False),  # a request that ships the deleted object may still arrive
         (1, False, False, True),  # the record is of an origin that was detached
@@ -82,7 +82,7 @@ def test_what_found_nothing_needs_no_archive_to_be_forgotten(floor: int, archive
 
 
 def test_what_is_forgotten_has_no_record_again() -> None:
-    """Such a record would never be removed, and the archive would be checked for it for ever."""
+    """Such a record would never be removed, and the origin would be checked for it for ever."""
     assert not on_confirm(collected(), "p", 2, "learned", "e1", True).taken
     assert not on_confirm(collected(), "p", 2, "probe", "e1").taken
     assert on_confirm(UNPROMISED, "p", 2, "learned", "e1").taken, "here the head is yet to come"

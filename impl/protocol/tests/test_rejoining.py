@@ -74,7 +74,7 @@ def test_a_replica_takes_over_the_highest_head_that_others_have_and_promises_as_
     generations = [state.head.generation for state in states.values() if state.head]
     taken = step.register.head.generation if step.register.head else 0
     assert taken == max(generations, default=0), "also of what is forgotten"
-    assert not step.register.archived, "its record of the archive is lost, too"
+    assert not step.register.archived, "its record of the origin is lost, too"
     again = on_rejoin(step.register, "p", Ballot(12, "n1"), states, group)
     assert not again.taken and again.register == step.register, "what it has by now may be newer than what was reported"
 

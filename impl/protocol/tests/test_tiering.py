@@ -109,7 +109,7 @@ def test_only_the_shipped_null_version_is_evicted_and_bytes_that_have_returned_o
     must_wait = has_returned and not register.is_finalized
     assert may_evict(msgspec.structs.replace(register, head=head)) == (is_held and not must_wait)
     written = msgspec.structs.replace(register, head=msgspec.structs.replace(head, generation=register.archived + 1))
-    assert not may_evict(written), "a newer head is not in the archive yet"
+    assert not may_evict(written), "a newer head is not in the origin yet"
 
 
 def test_nothing_is_evicted_where_nothing_is() -> None:

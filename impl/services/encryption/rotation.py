@@ -29,8 +29,8 @@ from impl.errors import (
     KeyUnavailable,
     NoQuorum,
     NoSuchMasterKey,
-    NotArchived,
     NotReady,
+    NotShipped,
 )
 from impl.keys.cluster_keys import Canary, ClusterKeys, KeyUse, State
 from impl.keys.master import MasterKeys, key_ids_in
@@ -248,7 +248,7 @@ class Rotation(Job):
             if _sealed_by(key_ids, path, version.attributes):
                 if head.older:  # many amends would push an unconfirmed change out of the head's recent writes
                     await self._outboxes.update(path)
-                with suppress(NotArchived):  # it is written, and what the archive has is checked next
+                with suppress(NotShipped):  # it is written, and what the archive has is checked next
                     await self._reseal(store, path, version.id, key_ids)
         if await _is_needed_by_archive(store, path, key_ids):
             await store.rearchive(path)

@@ -152,7 +152,7 @@ class KeyValueEngine(KeyValueView):
             register.accepted,
             deletion_of(register),
         )
-        is_unshipped = register.waits_for_archive
+        is_unshipped = register.waits_for_origin
         if head is None or head.body is None:
             return RegisterRecord(put.slot, register, False, is_agreed, is_unshipped), b""
         unbodied = msgspec.structs.replace(register, head=without_body(head))

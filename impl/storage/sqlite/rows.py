@@ -74,7 +74,7 @@ def row_of(path: str, slot: int, register: Register) -> SqlRow:
     if head is not None:
         body = head.body
         encoded = _encode(head if body is None else without_body(head))
-        if register.waits_for_archive:
+        if register.waits_for_origin:
             since_ms, size_bytes = head.updated_at_ms, head.size_bytes
     quarantined = None if register.quarantined is None else _encode(register.quarantined)
     name = path.encode()

@@ -172,7 +172,7 @@ class Model(msgspec.Struct, frozen=True):
         waiting = [
             Unshipped(each.head.updated_at_ms, path, slot_of(path), each.head.size_bytes)
             for path, each in rows.items()
-            if each.head and each.waits_for_archive
+            if each.head and each.waits_for_origin
         ]
         waiting.sort(key=lambda each: each.since_ms)
         refused = [(path, each.quarantined) for path, each in rows.items() if each.quarantined]

@@ -52,7 +52,7 @@ def unbodied(register: Register) -> Register:
 def expected(registers: dict[str, Register]) -> dict[str, list[object]]:
     """What each query must return in all."""
     rows = sorted(registers.items(), key=lambda row: row[0].encode())
-    waiting = [(path, register) for path, register in rows if register.waits_for_archive]
+    waiting = [(path, register) for path, register in rows if register.waits_for_origin]
     return {
         "scan": [(path, unbodied(register)) for path, register in rows],
         "scan of a prefix": [(path, unbodied(register)) for path, register in rows if path.startswith(PREFIX)],

@@ -1,6 +1,6 @@
 ----------------------------- MODULE TieringMC -----------------------------
 (***************************************************************************)
-(* Bounded models of Tiering: the archive; the requests to it, which may   *)
+(* Bounded models of Tiering: the origin; the requests to it, which may    *)
 (* arrive late, once or never, and whose answers may be lost; and          *)
 (* restarts.                                                               *)
 (*                                                                         *)
@@ -27,7 +27,7 @@ CONSTANTS
     Placed,        \* sets of replicas: where the body of a head may lie when it is chosen
     Heads,         \* the heads that are chosen, in order: etags, or Deleted for one that has no
                    \* body
-    Found,         \* what the archive may hold at the start
+    Found,         \* what the origin may hold at the start
     RequestMax,    \* bound on requests in progress
     Notifies,      \* whether nodes report their records to each other
     Restarts,      \* whether nodes restart
@@ -56,10 +56,10 @@ VARIABLES
                    \* have made a record since then
     calm,          \* [Node -> BOOLEAN]: whether, when it probed, nothing was alive from before its
                    \* record
-    reached,       \* the highest generation that the archive ever held
+    reached,       \* the highest generation that the origin ever held
     undone,        \* whether something newer was replaced for another reason than that its bytes
                    \* are those that were seen
-    early          \* whether a write-through was acknowledged before the archive had held its
+    early          \* whether a write-through was acknowledged before the origin had held its
                    \* generation
 
 history == <<newest, has, evicted, forgot, archive, requests, round, calm, reached, undone, early>>
@@ -75,7 +75,7 @@ NoRound == [generation |-> 0, since |-> {}]
 Max(a, b) == IF a >= b THEN a ELSE b
 Highest(generations) == CHOOSE g \in generations : \A other \in generations : other <= g
 
-(* What the archive holds; if it is empty, that is what every deleted head leaves there. *)
+(* What the origin holds; if it is empty, that is what every deleted head leaves there.  *)
 Held(object, upTo) ==
     IF object.present THEN object.generation ELSE Highest({0} \cup { g \in 1..upTo : IsDeleted(g) })
 
@@ -163,7 +163,7 @@ MCShip(n) ==
     /\ calm' = [calm EXCEPT ![n] = FALSE]
     /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
 
-(* The archive carries out a request if it holds what the condition requires. *)
+(* The origin carries out a request if it holds what the condition requires.  *)
 Satisfies(condition) ==
     CASE condition.kind = "absent"  -> ~archive.present
       [] condition.kind = "etag_is" -> archive.present /\ archive.etag = condition.etag
@@ -331,7 +331,7 @@ MCNext ==
 
 MCSpec == MCInit /\ [][MCNext]_allVars
 
-(* A node presumes that the archive is empty, or holds any object that it may replace. *)
+(* A node presumes that the origin is empty, or holds any object that it may replace.  *)
 (* The latter only for a recent head, and of the objects that this head knows of.      *)
 MCPresume(n) ==
     /\ round[n] # NoRound
@@ -375,7 +375,7 @@ ForeignWrite ==
 ForeignSpec == MCInit /\ [][PresumingNext \/ ForeignWrite]_allVars
 
 -----------------------------------------------------------------------------
-(* The newest body is on a disk, or in the archive. *)
+(* The newest body is on a disk, or in the origin.  *)
 NothingLost ==
     newest > 0 /\ ~IsDeleted(newest) =>
         \/ \E n \in Node : has[n] = newest /\ ~evicted[n]
@@ -385,10 +385,10 @@ NothingLost ==
 (* its bytes are those of something older, which was seen. *)
 NothingUndone == ~undone
 
-(* When a write-through is acknowledged, the archive has held its generation, or a newer one. *)
+(* When a write-through is acknowledged, the origin has held its generation, or a newer one.  *)
 AcknowledgedIsArchived == ~early
 
-(* The archive holds this generation or a newer one for    *)
+(* The origin holds this generation or a newer one for     *)
 (* good: no request can put anything older there any more. *)
 IsFinal(generation) ==
     /\ Held(archive, newest) >= generation
@@ -408,14 +408,14 @@ CopiedIsKept == \A n \in Node : copied[n] > 0 /\ copied[n] = has[n] => ~evicted[
 
 FinalizedStays == \A n \in Node : finalized[n] => IsFinal(archived[n])
 
-(* What is forgotten is gone from the archive for good: no node would ship its deletion again. *)
+(* What is forgotten is gone from the origin for good: no node would ship its deletion again.  *)
 ForgottenIsFinal == \A n \in Node : forgot[n] > 0 => IsFinal(forgot[n])
 
 (* No request can replace or delete an object of another writer that was not admitted. *)
 ForeignIsKept ==
     archive.etag \in ForeignEtags \ admitted => \A r \in requests : ~Satisfies(r.condition)
 
-(* When nothing is left to do, the archive holds the newest head and nothing else. *)
+(* When nothing is left to do, the origin holds the newest head and nothing else.  *)
 ConvergesWhenQuiet ==
     (newest > 0 /\ requests = {} /\ \A n \in Node : archived[n] = newest /\ finalized[n]) =>
         archive = IF IsDeleted(newest) THEN NoObject ELSE Object(newest, Heads[newest])

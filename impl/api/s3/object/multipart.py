@@ -274,7 +274,7 @@ async def _completed_before(call: S3Call, write_id: str) -> Response:
     for applied in head.recent if head is not None else ():
         known, _, suffix = applied.write_id.partition(_CHECKSUM_FOLLOWS)
         if known == write_id and head is not None:
-            await call.node.await_archive(call.path, head, applied)
+            await call.node.await_origin(call.path, head, applied)
             await call.buckets.guard.revalidate(call.found, call.path, applied, call.request.request_id)
             made = head.at(applied.version)
             kept = made.attributes if made is not None and made.etag == applied.etag else ()

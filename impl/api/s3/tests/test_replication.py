@@ -17,7 +17,7 @@ from impl.api.s3.tests.rig import BUCKET, S3Rig
 from impl.config.apis import RuleSettings, TargetSettings
 from impl.config.tiers import ArchiveSettings
 from impl.errors import TargetUnavailable
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message
 from impl.services.jobs.dispatcher import Dispatcher
@@ -153,4 +153,4 @@ def test_no_request_is_signed_for_a_key_that_could_leave_its_bucket(key: str) ->
 
     path = f"{BUCKET[1:]}/{key}"
     asyncio.run(check())
-    assert ArchiveTier("o", Mock(), ArchiveSettings("s3"), Mock()).can_hold(path) == (".." not in key)
+    assert OriginTier("o", Mock(), ArchiveSettings("s3"), Mock()).can_hold(path) == (".." not in key)

@@ -40,7 +40,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.NoQuorum: ErrorCode("ServiceUnavailable", 503),
     node.ReplacedMeanwhile: ErrorCode("ServiceUnavailable", 503),
     node.OutcomeUnknown: ErrorCode("ServiceUnavailable", 503),
-    node.NotArchived: ErrorCode("NotArchived", 424),
+    node.NotShipped: ErrorCode("NotShipped", 424),
     node.OriginReadOnly: ErrorCode("AccessDenied", 403),
     node.PeerError: ErrorCode("ServiceUnavailable", 503),
     node.NoSuchMasterKey: ErrorCode("KMS.NotFoundException", 400),

@@ -17,12 +17,12 @@ from impl.errors import AmberioError
 from impl.model import Head, Register
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.protocol.lineage import earlier_operations
 from impl.protocol.tiering import holds, may_evict
 
-NOT_HELD: Final = "the archive does not have this version; have its bucket, directory or key_prefix been changed?"
+NOT_HELD: Final = "the origin does not have this version; have its bucket, directory or key_prefix been changed?"
 LISTED_MIN: Final = 3
 """For fewer objects, a list is not worth its cost."""
 
@@ -83,12 +83,12 @@ class Confirmation:
         probed = await asyncio.gather(*(self._probe(tier, path, heads[path]) for path in left))
         return confirmed | dict(zip(left, probed, strict=True))
 
-    def _is_recent(self, tier: ArchiveTier, head: Head) -> bool:
+    def _is_recent(self, tier: OriginTier, head: Head) -> bool:
         """The configuration may have changed at the node's start, and in an outage a cached body is worth most."""
         is_since_start = head.recent[-1].at_ms > self._started_ms
         return is_since_start and not tier.monitor.trouble and _is_written_around(tier, head, self._clock.now_ms())
 
-    async def _probe(self, tier: ArchiveTier, path: str, head: Head) -> ArchiveEntry | str:
+    async def _probe(self, tier: OriginTier, path: str, head: Head) -> ArchiveEntry | str:
         try:
             async with self._probing:
                 seen = await self._shipper.seen(path, head)
@@ -99,7 +99,7 @@ class Confirmation:
         return ArchiveEntry(tier.key_of(path), head.stored_bytes, seen.etag, seen.modified_at_ms)
 
 
-async def _listed(tier: ArchiveTier, heads: dict[str, Head]) -> Confirmed:
+async def _listed(tier: OriginTier, heads: dict[str, Head]) -> Confirmed:
     """Those of the heads, which are in order, that lists confirm. It stops at a page that confirms too few."""
     confirmed: Confirmed = {}
     left = {tier.key_of(path): path for path in heads}
@@ -114,7 +114,7 @@ async def _listed(tier: ArchiveTier, heads: dict[str, Head]) -> Confirmed:
     return confirmed
 
 
-def _has_body_of(tier: ArchiveTier, head: Head, entry: ArchiveEntry) -> bool:
+def _has_body_of(tier: OriginTier, head: Head, entry: ArchiveEntry) -> bool:
     has_md5_etags = tier.origin is None or tier.origin.has_md5_etags
     if head.body is not None and has_md5_etags:
         return entry.etag == hashlib.md5(head.body + labels.trailer(head), usedforsecurity=False).hexdigest()
@@ -127,5 +127,5 @@ def _has_body_of(tier: ArchiveTier, head: Head, entry: ArchiveEntry) -> bool:
     return is_opaque and _is_written_around(tier, head, entry.modified_at_ms)
 
 
-def _is_written_around(tier: ArchiveTier, head: Head, at_ms: int) -> bool:
+def _is_written_around(tier: OriginTier, head: Head, at_ms: int) -> bool:
     return abs(at_ms - head.recent[-1].at_ms) < 1000 * tier.settings.lookup_lifetime_s

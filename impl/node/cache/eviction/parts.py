@@ -2,8 +2,8 @@
 
 A part may go only if every use of it here is by a current version that may be evicted (`tiering.may_evict`; spec:
 Evict). A part that an older version or an unfinished upload refers to stays: an upload that copied it needs it at
-another place than the archive has it. So does a part that is written, read or held in the meantime, as with the garbage
-collector (impl/storage/uses.py). A crash at any point leaves a whole part or none, and the archive has it either way.
+another place than the origin has it. So does a part that is written, read or held in the meantime, as with the garbage
+collector (impl/storage/uses.py). A crash at any point leaves a whole part or none, and the origin has it either way.
 A part that no head names may go if its object was replaced; any other may belong to a write that is in progress.
 
 The record of an upload's part may be in any slot, whatever slot the part is in. While some slot has no quorum, the last

@@ -21,7 +21,7 @@ from impl.node.cache.lookup import OPTIONAL_S, Lookup
 from impl.node.cache.staging.records import StagedUpload
 from impl.node.cache.staging.stager import Stager
 from impl.node.cache.staging.streams import Streams, receipt, token_of
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.interface import CopiedPart, NewObject, SourceRange
 from impl.node.parts.uploads import Uploads
@@ -79,15 +79,15 @@ class Copies:
         sealed = await self._streams.sealed(upload, stored)
         return replace(sealed, pending_generation=upload.generation) if sealed.staged else None
 
-    async def _common_origin(self, path: str, source: SourceRange) -> ArchiveTier | None:
+    async def _common_origin(self, path: str, source: SourceRange) -> OriginTier | None:
         tier = await self._streams.target(path) if source.head.size_bytes > INLINE_BODY_BYTES_MAX else None
         return tier if tier and tier.bucket and tier.id == source.head.origin else None
 
-    async def _object_of(self, tier: ArchiveTier, source: SourceRange) -> ArchiveEntry | None:
+    async def _object_of(self, tier: OriginTier, source: SourceRange) -> ArchiveEntry | None:
         async with asyncio.timeout(OPTIONAL_S):  # a copy of what is cached must go on in an outage
             return await self._stager.object_of(tier, source.path, source.head)
 
-    async def _is_new(self, tier: ArchiveTier, path: str) -> bool:
+    async def _is_new(self, tier: OriginTier, path: str) -> bool:
         found = await self._lookup.try_to_find(tier, path)
         return found is not None and found[0] is None
 

@@ -21,7 +21,7 @@ from impl.node.cache.fetcher import Fetcher
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.staging.records import Part, StagedUpload, StagingRecords, equal_parts
 from impl.node.cache.staging.window import PARTS_IN_FLIGHT_MAX, PartWindow
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
@@ -68,7 +68,7 @@ class Stager:
         self._fetcher = fetcher
         self.memory = Budget(MEMORY_BYTES, "bytes for parts on their way to origins")
 
-    async def find(self, tier: ArchiveTier, path: str, head: Head) -> StagedUpload | None:
+    async def find(self, tier: OriginTier, path: str, head: Head) -> StagedUpload | None:
         """The upload that has some or all of a head's body. One of its write that is of no use is aborted."""
         try:
             upload = await self.records.find(path, write_of(head.recent[-1]))
@@ -86,7 +86,7 @@ class Stager:
         await self.abort(upload)
         return None
 
-    async def stage(self, tier: ArchiveTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
+    async def stage(self, tier: OriginTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
         """An upload with all of a head's body; None if the origin or another node has ended it meanwhile.
 
         `begun` is from `find`. Raises what Archive does, and what reading the body does.
@@ -115,7 +115,7 @@ class Stager:
         return upload and await self._fill(upload, partial(self._send_part, tier, upload, head))
 
     async def begin(
-        self, tier: ArchiveTier, plan: StagedUpload, label: Callable[[str], ObjectLabel]
+        self, tier: OriginTier, plan: StagedUpload, label: Callable[[str], ObjectLabel]
     ) -> StagedUpload | None:
         """Create and record an upload; None if its write has one already. `label` takes the id of the trace event.
 
@@ -131,7 +131,7 @@ class Stager:
                 return None
         return upload
 
-    async def copy(self, tier: ArchiveTier, upload: StagedUpload, source: ArchiveEntry) -> StagedUpload | None:
+    async def copy(self, tier: OriginTier, upload: StagedUpload, source: ArchiveEntry) -> StagedUpload | None:
         """As `stage`, with the bytes of another object at the origin. Raises ArchiveChanged if that has changed.
 
         It is an upload, too, as many stores ignore a condition on the target of CopyObject.
@@ -139,7 +139,7 @@ class Stager:
         upload = replace(upload, parts=equal_parts(source.size_bytes, COPY_PART_BYTES))
         return await self._fill(upload, partial(tier.archive.copy_part, tier.key_of(upload.path), upload.id, source))
 
-    async def object_of(self, tier: ArchiveTier, path: str, head: Head) -> ArchiveEntry | None:
+    async def object_of(self, tier: OriginTier, path: str, head: Head) -> ArchiveEntry | None:
         """The object at this origin that has exactly the bytes of a head, if any. Raises what Archive does."""
         if head.origin != tier.id or head.deleted or labels.trailer(head) or not tier.can_hold(path):
             return None
@@ -152,7 +152,7 @@ class Stager:
         is_held = as_ours(head, labels.seen(about, self._cluster_id)).generation == head.generation
         return ArchiveEntry(about.key, about.size_bytes, about.etag, 0) if is_held else None
 
-    async def complete(self, tier: ArchiveTier, upload: StagedUpload, condition: ArchiveCondition) -> str:
+    async def complete(self, tier: OriginTier, upload: StagedUpload, condition: ArchiveCondition) -> str:
         """Make the object, and return its etag. Raises as `Archive.put`, and UploadLost."""
         parts = [part.sent for part in upload.parts if part.sent]
         assert len(parts) == len(upload.parts), "only a whole body is shipped"
@@ -263,7 +263,7 @@ class Stager:
             return False
 
     async def _send_part(
-        self, tier: ArchiveTier, upload: StagedUpload, head: Head, number: int, span: range
+        self, tier: OriginTier, upload: StagedUpload, head: Head, number: int, span: range
     ) -> UploadedPart:
         body = await self.read(upload.path, head, span)
         return await tier.archive.upload_part(tier.key_of(upload.path), upload.id, number, body)
@@ -280,7 +280,7 @@ class Stager:
             pieces = [piece async for piece in body]
         return b"".join((*pieces, labels.trailer(head)[span.start - start : span.stop - stop]))
 
-    async def _source_of_copy(self, tier: ArchiveTier, head: Head) -> ArchiveEntry | None:
+    async def _source_of_copy(self, tier: OriginTier, head: Head) -> ArchiveEntry | None:
         generation, _, path = attribute(head.attributes, COPIED_FROM).partition(" ")
         source = await self._reader.head(path) if path and not labels.trailer(head) else None
         return await self.object_of(tier, path, source) if source and source.generation == int(generation) else None
@@ -290,7 +290,7 @@ class UploadLost(ArchiveChanged):
     """The origin will not complete an upload. The shipment must probe again, and stage another."""
 
 
-def needs_staging(tier: ArchiveTier, head: Head) -> bool:
+def needs_staging(tier: OriginTier, head: Head) -> bool:
     """Is this head shipped by completing an upload, and not by one PUT or DELETE?"""
     if not labels.object_bytes(head):
         return False
@@ -298,12 +298,12 @@ def needs_staging(tier: ArchiveTier, head: Head) -> bool:
     return is_large or bool(head.recent[-1].staged or attribute(head.attributes, COPIED_FROM))
 
 
-def _part_bytes_max(tier: ArchiveTier, head: Head) -> int:
+def _part_bytes_max(tier: OriginTier, head: Head) -> int:
     """A larger part might never get through a slow link."""
     return 2 * tier.archive.part_bytes(labels.object_bytes(head))
 
 
-def _parts_of(tier: ArchiveTier, head: Head) -> tuple[Part, ...]:
+def _parts_of(tier: OriginTier, head: Head) -> tuple[Part, ...]:
     """The client's parts, if they suit: the object then has the same ETag at the origin."""
     size_bytes, sizes = labels.object_bytes(head), part_sizes(head.attributes)
     is_regular = len(set(sizes[:-1])) <= 1 and sum(sizes) == size_bytes and 0 < sizes[-1] <= sizes[0]

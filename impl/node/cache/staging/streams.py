@@ -26,7 +26,7 @@ from impl.node.cache.resolver import Resolver
 from impl.node.cache.staging.records import Part, StagedUpload, equal_parts
 from impl.node.cache.staging.stager import MEMORY_BYTES, Stager
 from impl.node.cache.staging.window import PartWindow
-from impl.node.cache.tier import ArchiveTier
+from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.coordinator import Coordinator
@@ -113,7 +113,7 @@ class Streams:
         return stored
 
     async def upload_of(
-        self, tier: ArchiveTier, new: NewObject, token: str, *, is_copy: bool = False
+        self, tier: OriginTier, new: NewObject, token: str, *, is_copy: bool = False
     ) -> StagedUpload | None:
         """The upload with this token, which is begun if need be; None if it cannot take such parts now."""
         with suppress(AmberioError, TimeoutError):
@@ -127,7 +127,7 @@ class Streams:
                 return upload
         return None
 
-    async def _begin(self, tier: ArchiveTier, new: NewObject, token: str, is_copy: bool) -> StagedUpload | None:
+    async def _begin(self, tier: OriginTier, new: NewObject, token: str, is_copy: bool) -> StagedUpload | None:
         if not await self._lookup.try_to_find(tier, new.path):  # an import takes a generation
             return None
         generation = await self.next_generation(new.path)
@@ -142,14 +142,14 @@ class Streams:
         found = (await self._coordinator.run(path, READ)).result.head
         return (found.generation if found else 0) + 1
 
-    async def target(self, path: str) -> ArchiveTier | None:
+    async def target(self, path: str) -> OriginTier | None:
         """The origin of a path, if uploads can be staged there now. Those of a directory belong to one process."""
         tier = (await self._resolver.route(path)).target
         if tier is None or tier.settings.kind != "s3" or (tier.origin and tier.origin.is_read_only):
             return None
         return tier if tier.mode_of(path) != "none" and tier.can_hold(path) and not tier.monitor.trouble else None
 
-    async def _written_through(self, path: str) -> ArchiveTier | None:
+    async def _written_through(self, path: str) -> OriginTier | None:
         tier = await self.target(path)
         return tier if tier and tier.mode_of(path) == "write_through" else None
 
@@ -177,7 +177,7 @@ class _Tee:
     It skips a part for which there is no memory, and all after a failure.
     """
 
-    def __init__(self, body: BodySource, tier: ArchiveTier, upload: StagedUpload, memory: Budget) -> None:
+    def __init__(self, body: BodySource, tier: OriginTier, upload: StagedUpload, memory: Budget) -> None:
         self.size_bytes = body.size_bytes
         self._body = body
         self._send = partial(tier.archive.upload_part, tier.key_of(upload.path), upload.id)

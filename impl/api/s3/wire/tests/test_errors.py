@@ -101,7 +101,7 @@ S3_CODES = {kind.code for kind in S3} | {
     "RequestTimeout",
     "RequestHeaderSectionTooLarge",
     "InsufficientStorage",
-    "NotArchived",
+    "NotShipped",
     "ArchiveRefused",
     "ArchiveCorrupted",
     "BadEnvelope",

@@ -1,4 +1,4 @@
-"""Buckets with an exclusive origin of their own (docs/operate/archive.md).
+"""Buckets with an exclusive origin of their own (docs/operate/origins.md).
 
 Clients must not notice such an origin, so their requests have the ordinary rules. This module adds what the origin
 holds, and what follows when somebody else writes there.

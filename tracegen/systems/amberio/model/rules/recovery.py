@@ -129,7 +129,7 @@ def _imported(request: Request, bucket: Bucket, key: str) -> Version:
 
 
 def archived_metadata(version: Version) -> dict[str, str]:
-    """As much of its user metadata as an archive has space for (docs/operate/archive.md)."""
+    """As much of its user metadata as an archive has space for (docs/operate/origins.md)."""
     pairs = sorted(version.headers.get("Metadata", {}).items())
     sizes = accumulate(len(name) + len(value) for name, value in pairs)
     return dict(pair for pair, size_bytes in zip(pairs, sizes, strict=True) if size_bytes <= 1700)

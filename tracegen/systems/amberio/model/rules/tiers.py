@@ -1,4 +1,4 @@
-"""The archive and the log, as far as users see them (docs/operate/archive.md, log-tier.md)."""
+"""The archive and the log, as far as users see them (docs/operate/origins.md, log-tier.md)."""
 
 from dataclasses import replace
 from typing import Final
@@ -78,7 +78,7 @@ def _authorized(request: Request, action: str | None, key: str | None, keys: Doc
 
 
 @rule("operator:AwaitArchive")
-def await_archive(request: Request) -> None:
+def await_origin(request: Request) -> None:
     request.require("archive" in request.state.features, "no archive")
 
 

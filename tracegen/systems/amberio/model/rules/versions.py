@@ -257,7 +257,7 @@ def copy_source(request: Request) -> tuple[Bucket, Version]:
 
 
 def is_copied_by_origin(request: Request, bucket: Bucket, source: Version, copy: Version) -> bool:
-    """Is a copy made without its bytes, as the source is not cached? (docs/operate/archive.md, "Copies")"""
+    """Is a copy made without its bytes, as the source is not cached? (docs/operate/origins.md, "Copies")"""
     is_current_here = request["CopySource"]["Bucket"] == bucket.name and "VersionId" not in request["CopySource"]
     is_plain = not (source.encryption or copy.encryption) and len(source.body) > INLINE_BYTES_MAX
     is_new = not bucket.objects.get(request["Key"])

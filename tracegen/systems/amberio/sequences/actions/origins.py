@@ -1,4 +1,4 @@
-"""Attaching, moving, flushing and detaching exclusive origins (docs/operate/archive.md)."""
+"""Attaching, moving, flushing and detaching exclusive origins (docs/operate/origins.md)."""
 
 import asyncio
 from collections.abc import Sequence

@@ -28,7 +28,7 @@ _RUN: Final = re.compile(r"_amberio-log/.*-(\d+)-(\d+)-term-")
 """The key of a run, with its first and last entry (docs/reference/log-formats.md)."""
 
 
-async def await_archive(operator: Operator) -> None:
+async def await_origin(operator: Operator) -> None:
     """Wait until all is shipped, and evicted if it may be."""
     await _await_shipped(operator)
     await asyncio.sleep(EVICTED_S if "eviction" in operator.state.features else 0)
@@ -56,7 +56,7 @@ async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
     write = asyncio.create_task(operator.requests.execute(Step(0, ROOT, "s3:PutObject", **put), state))
     await asyncio.sleep(OUTAGE_S)
     if write.done():
-        error = "424 NotArchived" if state.archive_mode == "write_through" else ""
+        error = "424 NotShipped" if state.archive_mode == "write_through" else ""
         expect("the error of a write that is not archived", write.result().reply.error, error)
         expect("whether nothing is said to wait in an outage", await _has_no_lag(operator), False)
     for node in state.nodes:

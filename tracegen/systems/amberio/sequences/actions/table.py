@@ -21,7 +21,7 @@ from tracegen.systems.amberio.sequences.actions import (
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 
 ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
-    "AwaitArchive": recovery.await_archive,
+    "AwaitArchive": recovery.await_origin,
     "AwaitTtl": lambda operator: asyncio.sleep(SHORT_TTL_S),
     "CycleOrigin": origins.cycle_origin,
     "AttachExclusive": origins.attach,

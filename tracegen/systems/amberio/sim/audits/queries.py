@@ -214,7 +214,7 @@ class QueryAudit:
         waiting = [
             Unshipped(each.head.updated_at_ms, path, self._slots[path], each.head.size_bytes)
             for path, each in rows
-            if each.head and each.waits_for_archive
+            if each.head and each.waits_for_origin
         ]
         waiting.sort(key=lambda each: each.since_ms)
         yield "what waits for the archive", await self._pages(unshipped, NOTHING_AFTER), waiting

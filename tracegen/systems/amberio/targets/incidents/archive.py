@@ -1,4 +1,4 @@
-"""Incidents in which the archive refuses, loses or corrupts objects (docs/operate/archive.md)."""
+"""Incidents in which the archive refuses, loses or corrupts objects (docs/operate/origins.md)."""
 
 import asyncio
 import shutil

@@ -1,4 +1,4 @@
-"""Incidents with bodies that only the archive has, or that a node is about to leave to it (docs/operate/archive.md)."""
+"""Incidents with bodies that only the archive has, or that a node is about to leave to it (docs/operate/origins.md)."""
 
 import asyncio
 from contextlib import suppress

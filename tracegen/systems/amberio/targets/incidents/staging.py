@@ -1,4 +1,4 @@
-"""Incidents in which uploads at a bucket's exclusive origin are interrupted or lost (docs/operate/archive.md)."""
+"""Incidents in which uploads at a bucket's exclusive origin are interrupted or lost (docs/operate/origins.md)."""
 
 import asyncio
 from collections.abc import AsyncIterator

@@ -1,4 +1,4 @@
-"""Incidents in which a bucket's exclusive origin is attached, moved and detached (docs/operate/archive.md)."""
+"""Incidents in which a bucket's exclusive origin is attached, moved and detached (docs/operate/origins.md)."""
 
 import asyncio
 from collections.abc import AsyncIterator

@@ -91,7 +91,7 @@ def _audit_totals(process: StoreProcess, rows: dict[str, Register], cache_bytes:
     model.expect_equal(
         "the digests of slots", store.registers.digests.all(), {slot: at for slot, at in digests.items() if at}
     )
-    heads = [row.head for row in model.rows.values() if row.waits_for_archive]
+    heads = [row.head for row in model.rows.values() if row.waits_for_origin]
     refused = sum(row.quarantined is not None for row in model.rows.values())
     expected = len(heads), sum(head.size_bytes for head in heads if head), refused
     backlog = store.registers.backlog
