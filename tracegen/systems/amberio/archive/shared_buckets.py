@@ -37,6 +37,8 @@ STAMP: Final = f"x-amz-meta-{GENERATION}"
 """The origin logs this header of each version."""
 MIX: Final = {"get": 8, "range": 3, "head": 2, "revalidate": 2, "bypass": 2, "list": 2}
 WRITE_MIX: Final = {"put": 3, "swap": 3, "copy": 1, "delete": 1}
+FINAL_DEADLINE_S: Final = 10.0
+"""With small limits, a large object takes more fetches than fit into the deadline of the load."""
 _EXPLAINED_BY: Final = {403: ("archive_refuse",), 500: ("disk_error",), 507: ("disk_full", "glitches")}
 """As in any bucket, a read may have to write a register first."""
 
@@ -53,6 +55,7 @@ class _Request:
     body: bytes | None = None
     argument: dict[str, object] = field(default_factory=dict)
     span: tuple[int, int | None] = (0, None)
+    deadline_s: float | None = None
 
 
 class SharedBucketClients(Workload):
@@ -155,6 +158,7 @@ class SharedBucketClients(Workload):
     async def _insist(self, kind: str, site: str, key: str, statuses: Sequence[int] = (200, 404)) -> None:
         async def is_answered() -> bool:
             request, node = self._draw(kind, site, key), self._rng.choice(self._cluster.nodes)
+            request.deadline_s = FINAL_DEADLINE_S
             return await self._perform("final", site, node, request) in statuses
 
         try:
@@ -227,7 +231,8 @@ class SharedBucketClients(Workload):
         headers = [*request.headers.items(), *(SOMEBODY if site == DIRECT else ())]
         with closing(self._to_origin() if site == DIRECT else self._cluster.connection(node)) as connection:
             target = _path(site, request.key) + request.query
-            return await connection.request(request.method, target, headers, request.body, self._load.deadline_s)
+            deadline_s = request.deadline_s or self._load.deadline_s
+            return await connection.request(request.method, target, headers, request.body, deadline_s)
 
     def _outcome(self, request: _Request, response: Response) -> tuple[Outcome, str]:
         status = response.status

@@ -28,7 +28,7 @@ SAMPLES: Final = {
     "erasure": (range(2_000_000, 2_000_040), 3),
     "glitches": (range(4_000_201, 4_000_401), 4),
     "lookups": (range(1, 11), 2),
-    "cache": (range(111, 169), 4),
+    "cache": (range(111, 171), 4),
     **dict.fromkeys(("store", "volumes", "log-tier"), (range(1, 21), 2)),
 }
 """The seeds of each target, and how many of them the gate draws."""
