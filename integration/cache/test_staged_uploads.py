@@ -23,7 +23,8 @@ XML_BYTES = 8 * KIB
 
 
 def cluster(root: Path, count: int, lifetime_s: int = 900) -> Nodes:
-    more = {"archive": {"request_lifetime_s": lifetime_s}}
+    rules = {"lifecycle_every_s": 1, "lifecycle_day_s": 1}
+    more = {"archive": {"request_lifetime_s": lifetime_s}, "s3": {"rules": rules}}
     return Nodes(root, count, preset=ADMINISTERED, more=more, replication={"total_slots": 16})
 
 
@@ -111,12 +112,30 @@ def test_what_the_origin_lacks_of_an_upload_is_sent_from_the_disks(nodes: Nodes,
     assert bucket.origin.get("k") == BODY and times_sent(moto, 1) == (lost == "upload")
 
 
-def test_an_aborted_upload_is_aborted_at_the_origin(nodes: Nodes, moto: Moto) -> None:
+@pytest.mark.parametrize("by", ["client", "lifecycle"])
+def test_an_aborted_upload_is_aborted_at_the_origin(nodes: Nodes, moto: Moto, by: str) -> None:
     bucket = attached(nodes, moto, mode="write_through")
     upload_id = upload_parts(bucket, (1, b"part"))["UploadId"]
     assert has_uploads(bucket)
-    bucket.clients[1].abort_multipart_upload(Key="k", UploadId=upload_id)
+    if by == "client":
+        bucket.clients[1].abort_multipart_upload(Key="k", UploadId=upload_id)
+    else:
+        rule = {"Status": "Enabled", "Filter": {}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}}
+        bucket.clients[1].put_bucket_lifecycle_configuration(LifecycleConfiguration={"Rules": [rule]})
+        wait_until(lambda: "Uploads" not in bucket.clients[1].list_multipart_uploads())
     assert not has_uploads(bucket)
+
+
+def test_the_upload_of_a_write_that_fails_at_the_last_moment_is_aborted(tmp_path: Path, moto: Moto) -> None:
+    def make_read_only(request: dict[str, Any]) -> None:
+        if "partNumber=1" in request["QUERY_STRING"]:
+            bucket.admin("POST origin", is_read_only=True)
+
+    with running(cluster(tmp_path, 1, lifetime_s=6)) as own:
+        bucket = attached(own, moto, mode="write_through")
+        moto.trouble = make_read_only
+        assert refusal(bucket.clients[0].put, "k", BODY)[0] == 403
+        wait_until(lambda: not has_uploads(bucket))
 
 
 def test_after_a_crash_shipments_resume_however_slow_and_outdated_ones_are_aborted(tmp_path: Path, moto: Moto) -> None:
@@ -192,21 +211,46 @@ def test_a_managed_copy_in_parts_transfers_none_of_it(nodes: Nodes, moto: Moto, 
     wait_until(lambda: bucket.origin.get("b") == BODY)
 
 
-def test_copied_parts_are_fetched_if_their_key_is_written_meanwhile(nodes: Nodes, moto: Moto) -> None:
-    bucket = with_source(nodes, moto, "imported", "write_through")
+def copy_as_part(bucket: Attached) -> dict[str, Any]:
+    """Copy 70,000 bytes of `a` into an upload of `b`; returns the arguments that complete it."""
     client = bucket.clients[0]
     upload = {"Key": "b", "UploadId": client.create_multipart_upload(Key="b")["UploadId"]}
     source = {"CopySource": f"{bucket.name}/a", "CopySourceIfMatch": client.head_object(Key="a")["ETag"]}
     part = client.upload_part_copy(PartNumber=1, CopySourceRange="bytes=5-70004", **upload, **source)["CopyPartResult"]
+    return upload | {"MultipartUpload": {"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}}
+
+
+def test_the_origin_copies_nothing_beyond_the_quota(nodes: Nodes, moto: Moto) -> None:
+    bucket = with_source(nodes, moto, "imported")
+    bucket.admin("PUT quota", bytes_max=1000)
+    assert refusal(bucket.clients[0].copy_object, Key="b", CopySource=f"{bucket.name}/a")[1] == "QuotaExceeded"
+    assert refusal(copy_as_part, bucket)[1] == "QuotaExceeded"
+    assert not has_uploads(bucket)
+
+
+def test_a_repeated_completion_of_copied_parts_does_not_need_their_source(nodes: Nodes, moto: Moto) -> None:
+    bucket = with_source(nodes, moto, "imported")
+    client, completion = bucket.clients[0], copy_as_part(bucket)
+    moto.trouble = lambda request: "throttle" if is_completion(request) else None
+    assert refusal(client.complete_multipart_upload, **completion)[0] == 503
+    moto.reset()
+    client.delete_object(Key="a")
+    client.complete_multipart_upload(**completion)
+    assert client.get("b") == BODY[5:70_005]
+
+
+def test_copied_parts_are_fetched_if_their_key_is_written_meanwhile(nodes: Nodes, moto: Moto) -> None:
+    bucket = with_source(nodes, moto, "imported", "write_through")
+    client, completion = bucket.clients[0], copy_as_part(bucket)
     client.put("b", b"in between")
-    client.complete_multipart_upload(MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}, **upload)
+    client.complete_multipart_upload(**completion)
     assert client.get("b") == bucket.origin.get("b") == BODY[5:70_005] and not has_uploads(bucket)
 
 
 @pytest.mark.parametrize(
     ("then", "expected"),
-    [("nothing", BODY[:100_000]), ("lost", None), ("written", b"new")],
-    ids=["made", "lost", "written"],
+    [("nothing", BODY[:100_000]), ("lost", None), ("refused", None), ("written", b"new")],
+    ids=["made", "lost", "refused", "written"],
 )
 def test_any_node_completes_or_undoes_an_interrupted_copy(
     nodes: Nodes, moto: Moto, then: str, expected: bytes | None
@@ -218,9 +262,10 @@ def test_any_node_completes_or_undoes_an_interrupted_copy(
     bucket = with_source(nodes, moto, "imported")
     moto.trouble = lambda request: "throttle" if is_completion(request) else None
     assert copy() == 503
-    moto.trouble = lambda request: "no-upload" if then == "lost" and is_completion(request) else None
+    faults: dict[str, Fault] = {"lost": "no-upload", "refused": "conflict"}
+    moto.trouble = lambda request: faults.get(then) if is_completion(request) else None
     if then == "written":
         bucket.clients[1].put("b", b"new")
     assert bucket.clients[2].get("b") == expected
-    assert copy() == (503 if then == "lost" else 200)
+    assert copy() == (503 if then in faults else 200)
     wait_until(lambda: bucket.origin.get("b") == expected and not has_uploads(bucket))

@@ -14,10 +14,10 @@ import moto.s3.models
 from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler, create_backend_app
 from werkzeug.serving import make_server
 
-Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload"]
+Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload", "conflict"]
 """What happens to a request: 503 SlowDown; 500; executed, but the connection cut; 403; the connection cut before
 anything; one bit of the answer's body flipped; a 200 with a 500 in its body, as S3 may answer when it completes an
-upload; 404 NoSuchUpload, for which moto has a 500."""
+upload; 404 NoSuchUpload, for which moto has a 500; 412, whatever the condition."""
 
 XML = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{code}</Code><Message>as the test wants</Message></Error>"
 RESPONSES = {
@@ -25,6 +25,7 @@ RESPONSES = {
     "fail": (500, "InternalError"),
     "refuse": (403, "InvalidAccessKeyId"),
     "no-upload": (404, "NoSuchUpload"),
+    "conflict": (412, "PreconditionFailed"),
 }
 
 

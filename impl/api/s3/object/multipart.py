@@ -223,7 +223,7 @@ async def complete(call: S3Call) -> Response:
     write_id = _with_checksum(write_id, checksum)
     # its parts count already
     await call.buckets.quotas.reserve(call.found, call.path, 0, lambda earlier: earlier.write_id == write_id)
-    stored = await copied_parts.assembled(call, [(part.number, found[part.number]) for part in listed], etag)
+    stored = await copied_parts.assembled(call, [(part.number, found[part.number]) for part in listed], etag, write_id)
     if call.found.is_versioned:
         head = await call.head(call.path)
         versions.check_free_space(head, len(stored.parts), write_id)
@@ -257,7 +257,7 @@ async def _end_outdated(call: S3Call, stamp: Stamp) -> Head | None:
         async for path, upload in call.buckets.uploads.of_key(call.found, call.key):
             its = Stamp.of(attribute(upload.attributes, _STAMP))
             if its and its.source == stamp.source and its.position <= latest.position:
-                await call.buckets.uploads.end(path)
+                await call.buckets.uploads.abort(path)
     return head
 
 
@@ -306,9 +306,7 @@ async def abort(call: S3Call) -> Response:
         return Response(204)
     if begun is not None and conditions.http_date_s(begun) != upload.updated_at_ms // 1000:
         raise PreconditionFailed(Condition=_BEGUN)
-    if streaming := await call.node.streaming(call.path):
-        await streaming.abort(call.path, call.arguments["uploadId"])
-    await call.buckets.uploads.end(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
+    await call.buckets.uploads.abort(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
     return Response(204)
 
 

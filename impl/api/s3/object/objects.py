@@ -328,6 +328,8 @@ async def _pending_copy(call: S3Call, source: Content, new: NewObject) -> tuple[
     needs_bytes = named is not None and (checksum is None or named.upper() != checksum.algorithm)
     if needs_bytes or call.found.is_versioned or (copying := await call.node.copying(call.path)) is None:
         return None
+    await call.buckets.quotas.reserve(call.found, call.path, source.head.size_bytes, call.may_repeat)
+    await call.node.check_free_space(call.path)
     stored = await copying.copy(new, SourceRange(source.path, source.head, range(source.head.size_bytes)))
     return None if stored is None else (stored, checksum)
 

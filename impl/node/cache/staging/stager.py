@@ -38,7 +38,7 @@ HEARTBEAT_S: Final = 1.0
 HEARTBEATS_MISSED_MAX: Final = 4
 """Then another node takes over. If it is wrong to, parts are only sent twice."""
 FAILURES_MAX: Final = 5
-"""Then an upload is made again: some stores answer 500 for one that they no longer have."""
+"""Then an upload is given up: some stores answer 500 for one that they no longer have, or always report a conflict."""
 IDLE_MS_MAX: Final = 7 * 24 * 3600 * 1000
 """An upload whose record has not changed for this long is aborted."""
 
@@ -158,7 +158,7 @@ class Stager:
         assert len(parts) == len(upload.parts), "only a whole body is shipped"
         try:
             return await tier.archive.complete_upload(tier.key_of(upload.path), upload.id, parts, condition)
-        except ArchiveUnavailable:
+        except (ArchiveUnavailable, ArchiveChanged):
             failed = replace(upload, failures=upload.failures + 1)
             await (self._try_to_save(failed) if failed.failures < FAILURES_MAX else self.abort(failed))
             raise
@@ -203,8 +203,8 @@ class Stager:
                     await self.abort(upload)
 
     async def _is_outdated(self, upload: StagedUpload, head: Head | None) -> bool:
-        if head is None or head.generation < upload.generation:  # its client may still be sending
-            return False
+        if head is None or head.generation < upload.generation:
+            return upload.etag is not None  # its write has failed; otherwise its client may still be sending
         if head.is_imported or not upload.is_of(head) or upload.write != write_of(head.recent[-1]):
             return True
         return (await self._context.store.registers.read(upload.path)).archived >= head.generation
