@@ -74,6 +74,7 @@ class MutantSearch:
         journal: Path | None = None,
     ) -> None:
         self.records: defaultdict[str, MutantRecord] = defaultdict(MutantRecord)
+        self.records |= {name: MutantRecord() for name in mutants}  # or two threads might each make one
         self.baselines: dict[str, RunResult] = {}
         self._mutants = mutants
         self._ranges = {name: mutant.ranges() for name, mutant in mutants.items()}
