@@ -13,6 +13,7 @@ from impl.archive import labels
 from impl.errors import (
     AmberioError,
     ArchiveChanged,
+    ArchiveCorrupted,
     ChecksumMismatch,
     Conflict,
     NeverWritten,
@@ -76,7 +77,7 @@ class Conflicts:
             if head.is_imported:
                 await self.report(path, head)
             raise _replaced(path) from error
-        except ChecksumMismatch:
+        except (ChecksumMismatch, ArchiveCorrupted):
             await self.report(path, head)
             raise
 

@@ -103,7 +103,7 @@ def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
 async def _verified(
     path: str, pieces: AsyncGenerator[bytes, None], at: int, parts: Sequence[tuple[range, str]]
 ) -> Pieces:
-    """The pieces from the offset `at` on. Raises ChecksumMismatch in place of the end of a part that is corrupt."""
+    """The pieces from the offset `at` on. Raises ArchiveCorrupted in place of the end of a part that is corrupt."""
     index, digest = 0, hashlib.sha256()
     held: list[bytes] = []
     async for piece in pieces:
@@ -114,7 +114,7 @@ async def _verified(
             if span.stop > at:
                 break
             if digest.hexdigest() != wanted:
-                raise ChecksumMismatch(f"the origin's copy of {path!r} is corrupt between {span.start} and {span.stop}")
+                raise ArchiveCorrupted(f"the origin's copy of {path!r} is corrupt between {span.start} and {span.stop}")
             index, digest = index + 1, hashlib.sha256()
             while held:
                 yield held.pop(0)

@@ -171,7 +171,7 @@ async def import_is_corrupt(site: IncidentSite) -> None:
     await site.lose_cluster()
     site.archive.flip_bit(f"{KEY_PREFIX}a")
     await site.start("n1")
-    await site.must(500, "GET", "a")
+    await site.must(502, "GET", "a")
     await site.put("a")
 
 
