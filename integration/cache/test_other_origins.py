@@ -140,3 +140,20 @@ def test_a_folder_marker_is_written_again_and_deleted_without_its_objects(bucket
     client.delete_object(Key="folder/")
     assert client.listed(Prefix="folder/k") == ["folder/k"] and bucket.origin.get("p/folder/k") == b""
     assert f"{bucket.name}/folder/" not in bucket.admin("POST origin/flush")["failed"]
+
+
+def test_a_body_under_the_key_of_a_folder_is_shipped_or_refused(bucket: Attached) -> None:
+    """SeaweedFS acknowledges it, and stores `a/` as `a/a`."""
+    if bucket.name.startswith("shared"):
+        pytest.skip("the origin answers for itself")
+    client, body = bucket.clients[0], BODY[:MIB]
+    bucket.origin.put("p/uncached", body)
+    for key, write in (
+        ("put/", partial(client.put_object, Body=body)),
+        ("copied/", partial(client.copy_object, CopySource=f"{bucket.name}/uncached")),
+    ):
+        with suppress(ClientError):
+            write(Key=key)
+            assert bucket.origin.get(f"p/{key}") == body
+        assert client.get(key) == body and bucket.origin.listed(Prefix=f"p/{key}") in ([], [f"p/{key}"])
+        client.delete_object(Key=key)

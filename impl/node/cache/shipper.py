@@ -224,6 +224,8 @@ class Shipper:
                 return None
             if not tier.can_hold(path):
                 raise ObjectRefused(tier.no_key(path))
+            if probed.head.size_bytes and tier.may_be_directory(path):
+                raise ObjectRefused("a key that ends with '/' may be a directory there, without a body; rename it")
             upload = await self._upload_of(tier, path, probed.head, upload)
             if needs_staging(tier, probed.head) and not (upload and upload.is_whole):
                 upload = await self._stage(tier, path, probed.head, upload)

@@ -69,9 +69,13 @@ class OriginTier:
         """May this be the temporary object of a test of the origin, as when its key is changed? Lists leave it out."""
         return path.startswith(f"{self.bucket}/{probe.KEY_START}")
 
+    def may_be_directory(self, path: str) -> bool:
+        """May the store keep this key as a directory? It then drops a body, or stores it under another key."""
+        return bool(self.origin and self.origin.merges_slashes) and path.endswith("/")
+
     def is_folder(self, path: str, etag: str | None) -> bool:
         """Is this object an empty folder marker, in a store that may keep it as a directory and drop its label?"""
-        return bool(self.origin and self.origin.merges_slashes) and path.endswith("/") and etag == _EMPTY_MD5
+        return self.may_be_directory(path) and etag == _EMPTY_MD5
 
     def excess_bytes(self, path: str) -> int:
         """By how many bytes a path's key exceeds the limit of every origin; 0 or less if it fits."""

@@ -147,7 +147,8 @@ class Streams:
         tier = (await self._resolver.route(path)).target
         if tier is None or tier.settings.kind != "s3" or (tier.origin and tier.origin.is_read_only):
             return None
-        return tier if tier.mode_of(path) != "none" and tier.can_hold(path) and not tier.monitor.trouble else None
+        takes_body = tier.can_hold(path) and not tier.may_be_directory(path)
+        return tier if tier.mode_of(path) != "none" and takes_body and not tier.monitor.trouble else None
 
     async def _written_through(self, path: str) -> OriginTier | None:
         tier = await self.target(path)
