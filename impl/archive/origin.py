@@ -123,7 +123,9 @@ class OriginBucket(S3Operations):
             metadata = {"HTTPStatusCode": refusal.status, "HTTPHeaders": dict(refusal.headers)}
             failure: Any = {"Error": {"Code": refusal.code, "Message": str(refusal)}, "ResponseMetadata": metadata}
             raise as_archive_error(ClientError(failure, model.name), what) from refusal
-        except (OriginUnavailable, OutcomeUnknown, KeyUnavailable, ResponseParserError) as error:
+        except OutcomeUnknown as error:  # while the circuit is open, readers get this message too
+            raise ArchiveUnavailable("the origin has failed a request, or not answered it") from error
+        except (OriginUnavailable, KeyUnavailable, ResponseParserError) as error:
             raise ArchiveUnavailable(f"{what}: {error}") from error
 
 

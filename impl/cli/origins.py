@@ -187,7 +187,7 @@ def flush(
         _await_transfer(session, bucket)
     session.show(
         {"objects": objects, "size_bytes": size_bytes, "failed": failed},
-        f"{objects:,} at the origin ({size(size_bytes)}), {failed:,} failed",
+        f"the origin has {objects:,} objects of this cluster ({size(size_bytes)}), {failed:,} failed",
     )
     raise typer.Exit(1 if failed else 0)
 

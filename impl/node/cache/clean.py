@@ -142,6 +142,7 @@ class Cache(Job):
         if self.exclusive and origin and not origin.is_shared:
             bodies = await self.exclusive.usage_of(call.bucket)
             usage = Usage(usage.cached_bytes + bodies.cached_bytes, usage.pinned_bytes + bodies.pinned_bytes)
+        used_bytes = max(store.used_bytes + store.reserved_bytes, usage.cached_bytes)
         return NodeReport(
-            self.origins.links[call.bucket].traffic, usage, store.used_bytes, store.limit_bytes, store.trouble, lag
+            self.origins.links[call.bucket].traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag
         )

@@ -21,7 +21,8 @@ export const actionsOf = (origin) => ({
   Warm: warm,
   Pin: pin,
   Evict: evict,
-  ...(isShared(origin) ? { Invalidate: invalidate } : { Flush: flush }),
+  Invalidate: invalidate,
+  ...(isShared(origin) ? {} : { Flush: flush }),
   Detach: detach,
 });
 
@@ -49,7 +50,7 @@ function evict({ bucket }, done) {
 }
 
 function invalidate({ bucket }) {
-  const text = "The next read of each of these keys asks the origin.";
+  const text = "The next read of each of these keys asks the origin. An exclusive bucket keeps what was written here.";
   ask({ ...aboutKeys("Invalidate", bucket), text, done: () => toast("Invalidated") });
 }
 
