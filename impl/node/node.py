@@ -325,7 +325,7 @@ class Node:
             or self.is_logged(path)
         ):
             return
-        head = await self.head(path)
+        head = await self._reader.head(path)
         source = None if head is None else self._tiering.source(path, head)
         try:
             for ref in replicated(stored.parts):

@@ -102,6 +102,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     """The prefixes of keys that are evicted only if nothing else is left."""
     accepts_ignored_conditions: bool = False
     """Whether an operator has allowed an exclusive mode although the origin ignores conditions of shipments."""
+    exclusive_since_ms: int = 0
+    """By the origin's clock, the time after which only this cluster should have written there; 0 if unknown."""
     transfer: Transfer = ""
     previous: "Origin | None" = None
     """During a `move`, where the objects come from."""

@@ -4,6 +4,7 @@ Some stores accept a condition and do not check it. So each condition is tried w
 """
 
 from contextlib import suppress
+from email.utils import parsedate_to_datetime
 from hashlib import md5
 from typing import Final
 from urllib.parse import quote
@@ -55,6 +56,8 @@ async def probe(client: OriginClient, token: str) -> Origin:
     try:
         await trial.write()
         origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
+        if not origin.is_shared and not origin.exclusive_since_ms:
+            origin = replace(origin, exclusive_since_ms=await trial.modified_at_ms())
         merges_slashes = await trial.is_executed(OriginRequest("HEAD", "/" + trial.key))
         return replace(origin, merges_slashes=merges_slashes, ignored_conditions=await trial.ignored_conditions())
     finally:
@@ -72,6 +75,14 @@ class _Trial:
 
     async def write(self) -> None:
         await self._call(OriginRequest("PUT", self.key, headers=content_md5(_BODY), body=_BODY))
+
+    async def modified_at_ms(self) -> int:
+        """The object's Last-Modified, or 0. It has whole seconds, so this waits until a new object gets a later one."""
+        response, _ = await self._client.call(OriginRequest("HEAD", self.key))
+        await self._client.clock.sleep(1)
+        with suppress(ValueError, OverflowError):
+            return round(1000 * parsedate_to_datetime(response.headers.get("last-modified", "")).timestamp())
+        return 0
 
     async def ignored_conditions(self) -> tuple[str, ...]:
         source = quote(f"{self._location.bucket}/{self._location.prefix}{self.key}")

@@ -2,11 +2,13 @@
 
 import random
 from collections.abc import Callable
+from contextlib import nullcontext
 from itertools import product
 
 import pytest
+from botocore.exceptions import ClientError
 
-from integration.support.attached import BucketClient, attached
+from integration.support.attached import BucketClient, attached, unattached
 from integration.support.cluster import Nodes, wait_until
 from integration.support.moto_server import Moto
 
@@ -84,3 +86,38 @@ def test_an_object_that_only_claims_to_be_encrypted_is_the_origins_error(nodes: 
     bucket = attached(nodes, moto, mode="write_through")
     bucket.origin.put("k", b"no envelope", Metadata={"amberio-encrypted": label})
     assert [nodes.request(f"{method} /{bucket.name}/k").status for method in ("GET", "DELETE")] == [502, 204]
+
+
+@pytest.mark.parametrize("mode", ["write_through", "write_back"])
+def test_a_write_destroys_no_unread_object_that_has_appeared_since_attaching(
+    nodes: Nodes, moto: Moto, mode: str
+) -> None:
+    def multipart(key: str) -> None:
+        upload = {"Key": key, "UploadId": client.create_multipart_upload(Key=key)["UploadId"]}
+        part = {"PartNumber": 1, "ETag": client.upload_part(**upload, PartNumber=1, Body=OURS)["ETag"]}
+        client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+
+    bucket = unattached(nodes, moto)
+    client = bucket.clients[0]
+    writes: dict[str, Callable[[str], object]] = {
+        "put": lambda key: client.put(key, OURS),
+        "copy": lambda key: client.copy_object(Key=key, CopySource=f"{bucket.name}/source"),
+        "multipart": multipart,
+    }
+    bucket.origin.put("source", OURS)
+    for name in writes:
+        bucket.origin.put(f"{name}-before", THEIRS)
+    bucket.admin("PUT origin", **bucket.settings(), mode=mode)
+    for name, write in writes.items():
+        for key in (f"{name}-unread", f"{name}-read"):
+            bucket.origin.put(key, THEIRS)
+        client.head_object(Key=f"{name}-read")
+        write(f"{name}-before")
+        write(f"{name}-read")
+        with pytest.raises(ClientError, match="OriginConflict") if mode == "write_through" else nullcontext():
+            write(f"{name}-unread")
+    unread = {f"{name}-unread" for name in writes}
+    assert {path.partition("/")[2] for path in bucket.admin("POST origin/flush")["failed"]} == unread
+    assert {key for key in bucket.origin.listed() if bucket.origin.get(key) == THEIRS} == unread
+    nodes.json("origin", "keep-ours", f"{bucket.name}/put-unread")
+    assert bucket.origin.get("put-unread") == OURS

@@ -10,7 +10,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from impl.config.schema import KIB, MIB
-from integration.support.attached import Attached, attached, refusal
+from integration.support.attached import Attached, attached, refusal, unattached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto
 from integration.support.presets import ADMINISTERED
@@ -67,8 +67,9 @@ def test_a_put_reaches_the_origin_while_it_arrives(nodes: Nodes, moto: Moto, is_
             bucket.clients[1].put("k", b"in between")
         yield BODY[-1:]
 
-    bucket = attached(nodes, moto, mode="write_through")
-    bucket.origin.put("k", b"old")
+    (bucket := unattached(nodes, moto)).origin.put("k", b"old")
+    bucket.admin("PUT origin", **bucket.settings(), mode="write_through")
+    moto.reset()
     url = bucket.clients[0].s3.generate_presigned_url(
         "put_object", {"Bucket": bucket.name, "Key": "k", "ContentType": "text/csv"}
     )

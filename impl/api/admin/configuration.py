@@ -174,7 +174,7 @@ class ConfigurationAdmin:
         token = self._random.token()
         if head is None:
             wanted = replace(wanted, creation_id=token)  # a request to the deleted bucket must not reach this one
-            wanted = replace(wanted, origin=_attaching(wanted.origin))
+            wanted = replace(wanted, origin=_attaching(wanted.origin, self._node.quorum_time().latest_ms))
         else:
             found = buckets.of_head(wanted.name, head)
             if found.owner not in ("", wanted.owner) and not found.is_same(wanted):
@@ -231,9 +231,13 @@ def _result(found: Head | None) -> RestoreResult:
     return "created" if found is None else "replaced"
 
 
-def _attaching(origin: Origin | None) -> Origin | None:
+def _attaching(origin: Origin | None, now_ms: int = 0) -> Origin | None:
     """An exclusive origin begins with a transfer, as the cluster may have registers under its bucket's name."""
-    return origin if origin is None or origin.is_shared or origin.transfer else replace(origin, transfer="attach")
+    if origin is None or origin.is_shared:
+        return origin
+    return replace(
+        origin, transfer=origin.transfer or "attach", exclusive_since_ms=0 if origin.is_read_only else now_ms
+    )
 
 
 def _loses_protection(found: buckets.Bucket, wanted: buckets.Bucket) -> bool:

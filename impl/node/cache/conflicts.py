@@ -22,7 +22,7 @@ from impl.errors import (
     RangeNotSatisfiable,
     ReplacedMeanwhile,
 )
-from impl.model import NULL_VERSION, STORED_BYTES, WHOLE_OBJECT, Head, StreamedBody, attribute
+from impl.model import FOREIGN, NULL_VERSION, STORED_BYTES, WHOLE_OBJECT, Head, StreamedBody, attribute, with_attribute
 from impl.node.cache.refusals import OriginQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
@@ -119,7 +119,7 @@ class Conflicts:
             size_bytes=theirs.size_bytes,
             content_type=about.content_type,
             updated_at_ms=about.modified_at_ms,
-            attributes=theirs.attributes,
+            attributes=with_attribute(theirs.attributes, FOREIGN, "true"),
             is_imported=not is_versioned,
             versioned=is_versioned,
             origin_etag=about.etag,

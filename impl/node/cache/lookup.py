@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from impl.archive import labels
 from impl.archive.interface import ArchivedObject
 from impl.client import ARRIVAL, note_miss
-from impl.errors import ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive
-from impl.model import INLINE_BODY_BYTES_MAX, Head, Register, present
+from impl.errors import ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive, OriginConflict
+from impl.model import FOREIGN, INLINE_BODY_BYTES_MAX, Head, Register, present, with_attribute
 from impl.node.cache.resolver import Resolver, Route
 from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
@@ -61,6 +61,7 @@ class Lookup:
         self._coordinator = coordinator
         self._clock = context.clock
         self._clocks = context.liveness.clocks
+        self._cluster_id = context.topology.identity.cluster_id
         self._random = context.random
         self._missing_max = context.settings.advanced.grace_timers_max
         log_tier = context.settings.log
@@ -96,7 +97,11 @@ class Lookup:
         if (tier := (await self._resolver.route(path)).lookup) is None:
             return await self._coordinator.run(path, change)
         if change.operation == "put" and change.condition.kind == "none" and not change.versioned:
-            if found := await self.try_to_find(tier, path):
+            try:
+                found = await self.try_to_find(tier, path)
+            except OriginConflict:  # it admits nothing, so its shipment reports the conflict
+                return await self._coordinator.run(path, change)
+            if found:
                 with suppress(LookupExpired):  # its register was evicted meanwhile
                     return await self._coordinator.run(path, change, absent_until_s=found[1])
             change = replace(change, unseen_before_ms=self._clocks.quorum_time().latest_ms)
@@ -129,10 +134,13 @@ class Lookup:
         return ArchiveUnavailable(f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again")
 
     async def try_to_find(self, tier: OriginTier, path: str) -> tuple[Head | None, float] | None:
-        """An overwrite should know which object it replaces, but must go on in an outage."""
+        """An overwrite should know which object it replaces, but must go on in an outage.
+
+        Raises OriginConflict instead of importing a foreign object, which would be destroyed unread.
+        """
         if tier.monitor.trouble is None:
             with suppress(ArchiveError):
-                return await self._find(path, timeout_s=OPTIONAL_S)
+                return await self._find(path, is_overwrite=True)
         return None
 
     async def _read(self, path: str) -> Head | None:
@@ -141,7 +149,7 @@ class Lookup:
         return await self._finish_copy(path) if head is not None and head.is_pending_copy else head
 
     async def _find(
-        self, path: str, *, with_body: bool = False, timeout_s: float | None = None
+        self, path: str, *, with_body: bool = False, is_overwrite: bool = False
     ) -> tuple[Head | None, float]:
         """The head, and until when the path has no object if it is found without a register."""
         asked: dict[str, float] = {}
@@ -156,13 +164,13 @@ class Lookup:
             if self._clock.monotonic_s() - since_s < self.valid_s:
                 return head, since_s + self.valid_s
             note_miss()
-            if path in self._asking and not attempt and timeout_s is None:
+            if path in self._asking and not attempt and not is_overwrite:
                 await self._asking[path].wait()
                 continue
             asking = self._asking.setdefault(path, asyncio.Event())
             try:
                 with suppress(LookupExpired, ArchiveChanged):
-                    await self._import(tier, path, head, with_body, timeout_s)
+                    await self._import(tier, path, head, with_body, is_overwrite)
                 # other lookups may displace the entry before the next attempt
                 asked[tier.id] = self._missing_since_s.get((tier.id, path), -math.inf)
             finally:
@@ -172,17 +180,19 @@ class Lookup:
         raise self.too_slow(path)
 
     async def _import(
-        self, tier: OriginTier, path: str, found: Head | None, with_body: bool, timeout_s: float | None
+        self, tier: OriginTier, path: str, found: Head | None, with_body: bool, is_overwrite: bool
     ) -> None:
         """Write the head of the origin's object in the place of `found`, or remember that there is none."""
         asked_s = self._clock.monotonic_s()
-        if (response := await _ask(tier, path, with_body, timeout_s)) is None:
+        if (response := await _ask(tier, path, with_body, OPTIONAL_S if is_overwrite else None)) is None:
             self._missing_since_s[tier.id, path] = asked_s
             self._missing_since_s.move_to_end((tier.id, path))
             if len(self._missing_since_s) > self._missing_max:
                 self._missing_since_s.popitem(last=False)
             return
         about, body = response
+        if (is_foreign := tier.is_foreign(about, self._cluster_id)) and is_overwrite:
+            raise OriginConflict(f"someone else has written {path!r} at the origin")
         seen = await labels.imported(tier.archive, tier.key_of(path), about)
         change = Change(
             operation="put",
@@ -193,7 +203,7 @@ class Lookup:
             content_type=about.content_type,
             updated_at_ms=about.modified_at_ms,
             body=body,
-            attributes=seen.attributes,
+            attributes=with_attribute(seen.attributes, FOREIGN, "true" if is_foreign else ""),
             is_imported=True,
             origin=tier.id,
         )

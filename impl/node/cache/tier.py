@@ -13,7 +13,8 @@ from zlib import crc32
 
 import structlog
 
-from impl.archive.interface import Archive
+from impl.archive import labels
+from impl.archive.interface import Archive, ArchivedObject
 from impl.config.tiers import DEFAULT_START, KEY_BYTES_MAX, ArchiveSettings, Mode
 from impl.errors import ArchiveChanged, ArchiveError, ArchiveRefused
 from impl.model import stays_in_bucket
@@ -64,6 +65,11 @@ class OriginTier:
         if self.origin and self.origin.merges_slashes and self.origin.may_mistake(key):
             return True
         return (self.settings.kind == "s3" and ".." in key and not stays_in_bucket(key)) or not self.key_of(path)
+
+    def is_foreign(self, about: ArchivedObject, cluster_id: str) -> bool:
+        """Has someone else written this object since the origin is exclusive?"""
+        since_ms = self.origin.exclusive_since_ms if self.origin else 0
+        return 0 < since_ms < about.modified_at_ms and not labels.seen(about, cluster_id).generation
 
     def is_probe(self, path: str) -> bool:
         """May this be the temporary object of a test of the origin, as when its key is changed? Lists leave it out."""

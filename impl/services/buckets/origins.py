@@ -120,7 +120,7 @@ class Attachments:
             )
 
     def _renamed(self, origin: Origin) -> Origin:
-        return replace(origin, id=self._buckets.random.token()[:16])
+        return replace(origin, id=self._buckets.random.token()[:16], exclusive_since_ms=0)
 
     async def _announce(self, name: str, origin: Origin) -> None:
         """A node that reports on an origin notices it and its transfer; any other does so within a minute."""

@@ -16,7 +16,7 @@ from typing import Final, Literal
 
 from impl.archive import labels
 from impl.errors import AmberioError
-from impl.model import NULL_VERSION, Head, Register
+from impl.model import FOREIGN, NULL_VERSION, Head, Register, attribute
 from impl.node.cache.eviction.confirmation import Confirmation
 from impl.node.cache.eviction.usage import heads_below
 from impl.node.cache.resolver import Resolver
@@ -161,7 +161,7 @@ class RowEvictor:
         its requests that could replace an object (spec: NamesNoBytes of TieringMC.tla).
         """
         head, settings = register.head, self._context.settings.archive
-        if head is None:
+        if head is None or attribute(head.attributes, FOREIGN):
             return False
         if head.is_imported and head.lineage is None:
             return self._comes_back(path, head)

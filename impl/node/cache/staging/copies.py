@@ -15,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.archive.interface import ArchiveEntry
-from impl.errors import AmberioError, ChecksumMismatch, NoQuorum
+from impl.errors import AmberioError, ChecksumMismatch, NoQuorum, OriginConflict
 from impl.model import INLINE_BODY_BYTES_MAX, Head, Stored
 from impl.node.cache.lookup import OPTIONAL_S, Lookup
 from impl.node.cache.staging.records import StagedUpload
@@ -88,7 +88,10 @@ class Copies:
             return await self._stager.object_of(tier, source.path, source.head)
 
     async def _is_new(self, tier: OriginTier, path: str) -> bool:
-        found = await self._lookup.try_to_find(tier, path)
+        try:
+            found = await self._lookup.try_to_find(tier, path)
+        except OriginConflict:
+            return False
         return found is not None and found[0] is None
 
     async def _is_cached(self, source: SourceRange) -> bool:

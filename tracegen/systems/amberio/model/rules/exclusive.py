@@ -110,6 +110,7 @@ def steps_of_conflict(state: State, step: Step) -> Iterator[Step]:
         "origin:PutObject" if "theirs" in given else "origin:DeleteObject", url=origin.url, **given.get("theirs", {})
     )
     yield in_bucket("conflict:ListObjectsV2", EncodingType="url")
+    yield of_key("conflict:HeadObject", position=-1)  # a key without a register is admitted by reading it
     for position, (name, parameters) in enumerate(given.get("ours", ())):
         yield of_key(f"conflict:{name}", position=position, **parameters)
     yield flushing
