@@ -134,7 +134,7 @@ def test_a_bucket_is_attached_warmed_steered_and_detached(console: Console, node
     console.submit("Change", TTL="7200")
     console.sees("TTL 2 h")
     bucket.origin.put("hot/k", b"new")
-    assert all(bucket.clients[0].get("hot/k") == bytes(1024) for _ in range(142))
+    assert all(bucket.clients[0].get(key) == bytes(1024) for key in ("hot/k", "cold/0"))  # a hit and a miss
     console.sees("50%")
     console.submit("Invalidate", Prefix="hot/")
     assert bucket.clients[0].get("hot/k") == b"new"

@@ -77,10 +77,12 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
     for key in keys:
         await of.archive.put(PREFIX + key, key.encode())
     registers: Any = Registers()
-    context = context_of(settings=replace(SETTINGS, init_scan=ScanSettings(enabled=True)), liveness=Mock())
+    context = context_of(
+        settings=replace(SETTINGS, init_scan=ScanSettings(enabled=True)), liveness=Mock(), topology=Mock()
+    )
     tier = OriginTier("o", of.archive, ArchiveSettings(kind="directory", key_prefix=PREFIX), Mock())
     resolver = Resolver(context, tier, registers.head, Mock())
-    overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers), registers)
+    overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers, Mock()), registers)
     paths, after = list[str](), None
     while page := await overlay.page("", 7, after, False, False, False):
         paths += (path for path, _ in page.items)

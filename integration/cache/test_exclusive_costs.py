@@ -13,7 +13,7 @@ import pytest
 from impl import metrics
 from impl.config.schema import KIB, MIB
 from impl.tests.moved import assert_moved
-from integration.support.attached import Attached, attached, refusal
+from integration.support.attached import Attached, attached, refusal, unattached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto
 from integration.support.presets import ADMINISTERED
@@ -73,8 +73,8 @@ def test_a_small_write_takes_two_requests_with_its_lookup_or_its_finalization(
     tmp_path: Path, moto: Moto, mode: str
 ) -> None:
     with running(cluster(tmp_path, 3, 6)) as own:
-        bucket = attached(own, moto, mode=mode)
-        bucket.origin.put("0", b"theirs")
+        (bucket := unattached(own, moto)).origin.put("0", b"theirs")
+        bucket.admin("PUT origin", **bucket.settings(), mode=mode)
         for body in (b"new", b"overwritten"):
             moto.reset()
             for number, client in enumerate(bucket.clients * 6):

@@ -38,12 +38,15 @@ def port(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
 
 @pytest.fixture(scope="module", params=["shared", "write_through"])
 def bucket(request: pytest.FixtureRequest, nodes: Nodes, port: int) -> Attached:
-    name = f"{request.param.replace('_', '-')}-{port}"
+    return attached_to(nodes, port, f"{request.param.replace('_', '-')}-{port}", request.param)
+
+
+def attached_to(nodes: Nodes, port: int, name: str, mode: str) -> Attached:
     origin = BucketClient(boto_client("s3", f"http://127.0.0.1:{port}", Credentials("key", ORIGIN_SECRET)), name)
     origin.create_bucket()
     bucket = Attached(nodes, name, origin)
     assert bucket.ask("PUT origin", **bucket.settings("p") | {"secret_access_key": "wrong"}).status == 400
-    bucket.admin("PUT origin", **bucket.settings("p"), mode=request.param)
+    bucket.admin("PUT origin", **bucket.settings("p"), mode=mode)
     return bucket
 
 
@@ -142,10 +145,9 @@ def test_a_folder_marker_is_written_again_and_deleted_without_its_objects(bucket
     assert f"{bucket.name}/folder/" not in bucket.admin("POST origin/flush")["failed"]
 
 
-def test_a_body_under_the_key_of_a_folder_is_shipped_or_refused(bucket: Attached) -> None:
+def test_a_body_under_the_key_of_a_folder_is_shipped_or_refused(nodes: Nodes, port: int) -> None:
     """SeaweedFS acknowledges it, and stores `a/` as `a/a`."""
-    if bucket.name.startswith("shared"):
-        pytest.skip("the origin answers for itself")
+    bucket = attached_to(nodes, port, f"folders-{port}", "write_through")
     client, body = bucket.clients[0], BODY[:MIB]
     bucket.origin.put("p/uncached", body)
     for key, write in (
