@@ -2,7 +2,8 @@
 
 httptools parses (measured: 3 µs a request, against 18 for Tornado's headers alone). Every state of the parser is
 bounded, including those in which it makes no callback: blank lines before a request, an endless header line, and the
-framing of a chunked body.
+framing of a chunked body. A body with a Content-Length has no framing, so once its head is parsed, it bypasses
+httptools, which would copy it.
 
 Trailers of a chunked body are dropped (RFC 9110 section 6.5.1): they arrive after the headers were verified, and no
 signature covers them. The trailing checksums of an S3 body are inside it, in its aws-chunked encoding.
@@ -26,10 +27,11 @@ from tornado.httputil import (
 
 from impl.api.http.connection import HEADERS_MAX, Connection, HttpServer
 from impl.api.http.headers import BODILESS, ParsedHeaders, head_bytes
+from impl.api.http.router import LENGTH_DIGITS_MAX
 from impl.errors import AmberioError, MalformedRequest
 
 FEED_BYTES: Final = 8 * 1024
-BODY_FEED_BYTES: Final = 64 * 1024
+CHUNKED_FEED_BYTES: Final = 64 * 1024
 """How much is parsed in one step. Pipelined requests are parsed at most one step ahead."""
 OWS: Final = b" \t"
 """Optional whitespace around a header's value (RFC 9110 section 5.5); httptools leaves some of it in place."""
@@ -55,6 +57,7 @@ class _Message(HTTPConnection):
         self.headers = headers
         self.keep_alive = keep_alive
         self.pieces: list[bytes] = []
+        self.body_bytes = 0
         self.delegate: HTTPMessageDelegate | None = None
         self.on_close: Callable[[], None] | None = None
         self.is_parsed = False
@@ -64,6 +67,13 @@ class _Message(HTTPConnection):
     @property
     def expects_continue(self) -> bool:
         return self.headers.get(b"expect", b"").lower() == b"100-continue" and self.start_line.version == "HTTP/1.1"
+
+    @property
+    def missing_bytes(self) -> int:
+        """How much of the body is still to be parsed; 0 if it has no plain Content-Length."""
+        length = self.headers.get(b"content-length", b"")
+        is_plain = length.isdigit() and len(length) <= LENGTH_DIGITS_MAX and b"transfer-encoding" not in self.headers
+        return int(length) - self.body_bytes if is_plain else 0
 
     def set_close_callback(self, callback: Callable[[], None] | None) -> None:
         self.on_close = callback
@@ -177,8 +187,13 @@ class _Stream:
         return True
 
     def _parse(self) -> None:
-        end = self._parsed_bytes + (FEED_BYTES if self._parser.message is None else BODY_FEED_BYTES)
-        self._parsed_bytes += self._parser.feed(self._received[self._parsed_bytes : end])
+        parser, start = self._parser, self._parsed_bytes
+        if parser.message is None:
+            self._parsed_bytes += parser.feed(self._received[start : start + FEED_BYTES])
+        elif missing_bytes := parser.message.missing_bytes:
+            self._parsed_bytes += parser.bypass(self._received[start : start + missing_bytes])
+        else:
+            self._parsed_bytes += parser.feed(self._received[start : start + CHUNKED_FEED_BYTES])
         if self._parsed_bytes == len(self._received):
             self._received, self._parsed_bytes = b"", 0
 
@@ -221,6 +236,16 @@ class _Parser:
         self._overhead_bytes = 0 if self._has_changed_state else self._overhead_bytes + len(piece)
         if self._overhead_bytes and self.error is None:
             self.error = self._overhead_error()
+        return len(piece)
+
+    def bypass(self, piece: bytes) -> int:
+        """Add up to `message.missing_bytes` to its body as they are, and return how many they are."""
+        assert self.message is not None
+        self.on_body(piece)
+        self._overhead_bytes = 0
+        if not self.message.missing_bytes:
+            self.on_message_complete()
+            self._parser = httptools.HttpRequestParser(self)  # the old one still waits for these bytes
         return len(piece)
 
     def _overhead_error(self) -> AmberioError | None:
@@ -285,6 +310,7 @@ class _Parser:
         self._overhead_bytes -= len(piece)
         if self.message is not None:
             self.message.pieces.append(piece)
+            self.message.body_bytes += len(piece)
 
     def on_message_complete(self) -> None:
         self._has_changed_state = True

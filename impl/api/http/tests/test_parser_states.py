@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from itertools import pairwise
 from typing import Final
 
 import pytest
@@ -156,5 +157,56 @@ def test_trailers_are_no_headers_whenever_they_come(trailers: dict[str, str], is
             assert (await client.reply()).status == 204
         sent = {b"host": b"t", b"content-type": b"text/plain", b"transfer-encoding": b"chunked"}
         assert seen == [sent, sent]
+
+    asyncio.run(scenario())
+
+
+SMUGGLED: Final = b"GET /smuggled HTTP/1.1\r\nHost: t\r\n\r\n" * 2500
+
+
+@settings(max_examples=30, deadline=None)
+@given(
+    sizes=st.lists(st.integers(0, len(SMUGGLED)), min_size=2, max_size=3),
+    cuts=st.lists(st.integers(0, 2 * len(SMUGGLED)), max_size=6),
+    more=st.sampled_from([b"", b"Connection: upgrade\r\nUpgrade: h2c\r\n"]),
+)
+def test_a_body_ends_at_its_length_however_the_bytes_arrive(sizes: list[int], cuts: list[int], more: bytes) -> None:
+    async def scenario() -> None:
+        bodies: list[bytes] = []
+
+        async def handle(request: Request) -> Response:
+            body = request.body
+            bodies.append(body if isinstance(body, bytes) else await body.read_all(len(SMUGGLED)))
+            return Response(204)
+
+        head = b"PUT /_/api/v1/blobs/a HTTP/1.1\r\nHost: t\r\n%bContent-Length: %d\r\n\r\n"
+        sent = b"".join(head % (more, size) + SMUGGLED[:size] for size in sizes)
+        async with serving("httptools", operation=Operation("seen", handle)) as rig:
+            connection, socket = connected(rig, "httptools")
+            for start, stop in pairwise(sorted({0, len(sent), *(cut % len(sent) for cut in cuts)})):
+                connection.data_received(sent[start:stop])
+                await asyncio.sleep(0)
+            await until(lambda: socket.written.count(b"HTTP/1.1 ") >= len(sizes))
+            assert bodies == [SMUGGLED[:size] for size in sizes] and connection.stream.is_idle
+            connection.connection_lost(None)
+
+    asyncio.run(scenario())
+
+
+def test_a_body_with_a_length_is_not_copied() -> None:
+    async def scenario() -> None:
+        read: list[bytes] = []
+
+        async def handle(request: Request) -> Response:
+            read.append(await request.body.read())  # type: ignore[union-attr]  # a long body is a stream
+            return Response(204)
+
+        async with serving("httptools", operation=Operation("seen", handle)) as rig:
+            connection, _ = connected(rig, "httptools")
+            connection.data_received(b"PUT /_/api/v1/blobs/a HTTP/1.1\r\nHost: t\r\nContent-Length: 1000000\r\n\r\n")
+            connection.data_received(SMUGGLED)
+            await until(lambda: bool(read))
+            assert read[0] is SMUGGLED
+            connection.connection_lost(None)
 
     asyncio.run(scenario())
