@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import hashlib
 from collections.abc import Callable, Sequence
 from typing import Final
 
@@ -17,9 +18,16 @@ from impl.cluster.wire import BadFrame, Forged, Frame, FrameDecoder, FrameKind, 
 
 QUEUE_BYTES_MAX: Final = 32 * 1024 * 1024
 """Bytes that may be queued for a node that does not read; beyond that, the connection is closed."""
-
+HASHED_ON_LOOP_BYTES_MAX: Final = 64 * 1024
+"""Handing this much to a thread would cost about as much as hashing it."""
 
 log = structlog.get_logger(__name__)
+
+
+async def digest_of_pages(pages: bytes) -> str:
+    """The SHA-256 that authenticates pages of the cache on a link. A whole block would stall the event loop."""
+    is_short = len(pages) <= HASHED_ON_LOOP_BYTES_MAX
+    return (hashlib.sha256(pages) if is_short else await asyncio.to_thread(hashlib.sha256, pages)).hexdigest()
 
 
 class Link(asyncio.Protocol):

@@ -6,7 +6,6 @@ retried here; the protocol above knows what a retry means.
 """
 
 import asyncio
-import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Final
@@ -17,6 +16,7 @@ import structlog
 from impl.cluster import wire
 from impl.cluster.channel import PING_S, Channel
 from impl.cluster.endpoint import Endpoint
+from impl.cluster.link import digest_of_pages
 from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError, PeerError
@@ -153,7 +153,7 @@ class Peers:
         if kind is not FrameKind.PART_FOLLOWS:
             return response, b""
         header, pages = wire.decode(response, type=wire.PartHeader), b"".join(chunks)
-        if hashlib.sha256(pages).hexdigest() != header.digest:
+        if await digest_of_pages(pages) != header.digest:
             channel.distrust(reason := f"pages from {node} do not match their digest")
             raise PeerError(reason)
         return header.cache_response, pages

@@ -1,7 +1,6 @@
 """The server side of peer links: handles each frame of an initialised node. How links open: listener.py."""
 
 import asyncio
-import hashlib
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple, Protocol
@@ -10,7 +9,7 @@ import structlog
 
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
-from impl.cluster.link import Link
+from impl.cluster.link import Link, digest_of_pages
 from impl.cluster.listener import PeerListener, Upgraded
 from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError, DigestMismatch, as_ours
@@ -195,7 +194,7 @@ class PeerServer:
         if not pages:
             await link.send_large(FrameKind.RESPONSE, request_id, response)
             return
-        header = wire.PartHeader(0, hashlib.sha256(pages).hexdigest(), len(pages), cache_response=response)
+        header = wire.PartHeader(0, await digest_of_pages(pages), len(pages), cache_response=response)
         await link.send_part(
             FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(pages, self._advanced.piece_bytes)
         )
