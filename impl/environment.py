@@ -12,14 +12,17 @@ import random
 import secrets
 import ssl
 import time
+from collections import deque
 from collections.abc import Callable, Sequence
 from functools import lru_cache
-from itertools import chain, takewhile
+from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import BinaryIO, Final, Protocol
 
 DIRECTORIES_MAX: Final = 8192
 """The most directories that are remembered as durable: some for each slot."""
+WRITE_CHUNKS_MAX: Final = 1024
+"""The most buffers that one system call takes (IOV_MAX)."""
 
 
 class Clock(Protocol):
@@ -50,7 +53,10 @@ class Disk(Protocol):
     def log_pages_max(self) -> int | None: ...
 
     def write_durably(self, file: Path, chunks: Sequence[bytes]) -> None:
-        """Create the file and its directory, so that a power cut leaves all of it or nothing; raises OSError."""
+        """Create the file and its directory, so that a power cut leaves all of it or nothing; raises OSError.
+
+        This includes `keep_names` for that directory.
+        """
         ...
 
     def write(self, file: Path, content: bytes) -> None:
@@ -66,6 +72,10 @@ class Disk(Protocol):
 
     def read(self, file: Path, span: range | None = None) -> bytes:
         """The content of a file, or what it has of these bytes; raises OSError."""
+        ...
+
+    def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
+        """The same for each of several spans."""
         ...
 
     def size_bytes(self, file: Path) -> int | None: ...
@@ -151,10 +161,14 @@ class RealDisk:
             _sync_directory(directory)
 
     def read(self, file: Path, span: range | None = None) -> bytes:
-        if span is None:
-            return file.read_bytes()
-        with file.open("rb", buffering=0) as opened:
-            return os.pread(opened.fileno(), len(span), span.start)
+        return file.read_bytes() if span is None else self.read_spans(file, (span,))[0]
+
+    def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
+        descriptor = os.open(file, os.O_RDONLY)
+        try:
+            return [os.pread(descriptor, len(span), span.start) for span in spans]
+        finally:
+            os.close(descriptor)
 
     def size_bytes(self, file: Path) -> int | None:
         try:
@@ -210,10 +224,13 @@ class RealNetwork:
 
 
 def _write_all(descriptor: int, chunks: Sequence[bytes]) -> None:
-    for chunk in chunks:
-        view = memoryview(chunk)
-        while view:
-            view = view[os.write(descriptor, view) :]
+    left = deque(memoryview(chunk) for chunk in chunks if chunk)
+    while left:
+        written_bytes = os.writev(descriptor, list(islice(left, WRITE_CHUNKS_MAX)))
+        while left and written_bytes >= len(left[0]):
+            written_bytes -= len(left.popleft())
+        if written_bytes:
+            left[0] = left[0][written_bytes:]
 
 
 def make_directory_durably(directory: Path) -> None:

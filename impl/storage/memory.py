@@ -145,6 +145,9 @@ class MemoryDisk:
             raise _error(errno.ENOENT, file)
         return content if span is None else content[span.start : span.stop]
 
+    def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
+        return [self.read(file, span) for span in spans]
+
     def size_bytes(self, file: Path) -> int | None:
         content = self._get(file)
         return None if content is None else len(content)

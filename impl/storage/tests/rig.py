@@ -72,6 +72,10 @@ class BadSectors(RealDisk):
         self._check(file)
         return super().read(file, span)
 
+    def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
+        self._check(file)
+        return super().read_spans(file, spans)
+
     def names(self, directory: Path) -> list[str]:
         self._check(directory)
         return super().names(directory)

@@ -243,6 +243,9 @@ class SimDisk:
             self._refuse()
         return bytes(found.content if span is None else found.content[span.start : span.stop])
 
+    def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
+        return [self.read(file, span) for span in spans]
+
     def size_bytes(self, file: Path) -> int | None:
         self._check()
         found = self._files.get(str(file))

@@ -167,6 +167,9 @@ class SimDisks:
     def read(self, file: Path, span: range | None = None) -> bytes:
         return self._of(file).read(file, span)
 
+    def read_spans(self, file: Path, spans: Sequence[range]) -> list[bytes]:
+        return self._of(file).read_spans(file, spans)
+
     def size_bytes(self, file: Path) -> int | None:
         return self._of(file).size_bytes(file)
 
