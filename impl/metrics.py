@@ -191,6 +191,7 @@ DISK_SLOTS: Final = Gauge("amberio_disk_slots", "Slots whose data the disk holds
 PARTS_STORED: Final = Counter("amberio_parts_stored", "Parts written.")
 PARTS_STORED_BYTES: Final = Counter("amberio_parts_stored_bytes", "Bytes of parts written.")
 PARTS_READ: Final = Counter("amberio_parts_read", "Parts read with a valid digest.")
+PARTS_HOT_READ_BYTES: Final = Counter("amberio_parts_hot_read_bytes", "Bytes of parts that were read from memory.")
 PARTS_CORRUPT: Final = Counter("amberio_parts_corrupt", "Parts read with a digest mismatch.")
 PARTS_COLLECTED: Final = Counter("amberio_parts_collected", "Parts deleted because no head names them.")
 PARTS_COLLECTED_BYTES: Final = Counter("amberio_parts_collected_bytes", "Bytes of parts deleted for that reason.")

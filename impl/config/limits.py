@@ -185,6 +185,8 @@ class AdvancedSettings(Section, frozen=True):
     """The blocks by which a range of a part is verified, once the whole part has been."""
     checksum_parts_max: Positive = 8192
     """Parts whose block checksums are cached: by default about 10 MiB for 64 GiB."""
+    hot_pieces_bytes_max: Annotated[int, Range(0, 2**50)] = 64 * MIB
+    """Memory for verified pieces of parts that are read repeatedly. With 0, every read goes to the disk."""
     shard_lookups_max: Annotated[int, Range(0, 2**20)] = 32
     """To find more stripes than this, a node lists their directory first."""
     eviction_failures_max: Positive = 64

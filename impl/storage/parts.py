@@ -1,10 +1,12 @@
 """Parts: content-addressed pieces of bodies, one file each. Durable before they are acknowledged, verified when read.
 
-Storing, reading or holding a part keeps it from being collected (`uses.py`), however old it is. Blocking work runs on a
-few dedicated threads, so that the event loop never waits for the disk.
+Storing, reading or holding a part keeps it from being collected (`uses.py`), however old it is. Blocking work runs on
+dedicated threads, a few more than there are cores, so that the event loop never waits for the disk.
 
-Verifying a few bytes of a part against its SHA-256 means reading all 8 MiB. That is done once. From then on, a read
-fetches only the blocks that it needs, and compares their XXH3 (`BlockChecksums`), which is twenty times as fast.
+Verifying a few bytes of a part against its SHA-256 means reading all 8 MiB. That is done once: when it is stored, or at
+its first read after a start. From then on, a read fetches only the blocks that it needs, and compares their XXH3
+(`BlockChecksums`), which is at least twenty times as fast. Only `check` always uses SHA-256. Pieces that are read often
+stay in memory (`hot_pieces.py`).
 
 The shards of stripes are stored beside the parts of their slot, in the same way (`ShardStore`).
 """
@@ -31,11 +33,10 @@ from impl.bodies import shard
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Disk
 from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
+from impl.storage.hot_pieces import HotPieces
 from impl.storage.layout import STRIPING, PartLayout
 from impl.storage.uploaded import UploadedParts
 from impl.storage.uses import Part, Uses
-
-THREADS: Final = 4
 
 log = structlog.get_logger(__name__)
 
@@ -57,19 +58,21 @@ class PartStore(Collector):
         self._has_free_space = has_free_space
         self._layout = layout
         self._disk = disk
-        self._threads = ThreadPoolExecutor(THREADS, "parts")
+        self._threads = ThreadPoolExecutor(thread_name_prefix="parts")
         self._stored = 0
         self._stored_bytes = 0
         self._slot_bytes: Counter[int] = Counter()
         self.used_bytes = 0
         """The size of all parts, once `sizes` has listed each slot. Each listing corrects it."""
         self._read = 0
+        self._hot_read_bytes = 0
         self._corrupt = 0
         self._collected = 0
         self._collected_bytes = 0
         self.uses = Uses(advanced)
         self.uploaded = UploadedParts(advanced.parts_batch)
         self.verified = BlockChecksums(advanced)
+        self._hot = HotPieces(advanced.hot_pieces_bytes_max)
         # how many writes of each part are in progress, or failed and left a name that a power cut may remove
         self._unfinalized: Counter[Part] = Counter()
         self._lock = threading.Lock()
@@ -89,12 +92,27 @@ class PartStore(Collector):
         self.uploaded.mark(digest)
 
     async def get(self, slot: int, digest: str) -> bytes:
-        """Read a part and verify its digest. Raises NeverWritten, or ChecksumMismatch if it is corrupt."""
+        """Read a part from the disk and verify it. Raises NeverWritten, or ChecksumMismatch if it is corrupt."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._get, slot, digest)
 
-    async def get_span(self, slot: int, digest: str, span: range) -> bytes | None:
-        """Some bytes of a part that is in `verified`, checked by blocks. None if the check fails: then `get` it."""
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._get_span, slot, digest, span)
+    async def get_pieces(self, slot: int, digest: str, spans: Sequence[range]) -> dict[range, bytes] | None:
+        """These bytes of a part that is in `verified`, checked by blocks. None if the check fails: then `get` it.
+
+        Each piece is read into a buffer of its own, and is not copied if it consists of whole blocks.
+        """
+        pieces = await asyncio.get_running_loop().run_in_executor(self._threads, self._get_pieces, slot, digest, spans)
+        for span, piece in (pieces or {}).items():
+            self._hot.offer((digest, span), piece)
+        return pieces
+
+    def hot_piece(self, slot: int, digest: str, span: range) -> bytes | None:
+        """A piece that `get_pieces` has returned, if it is in memory. This counts as a use of the part."""
+        # once a part is deleted or found corrupt, a read must notice that, and store it again
+        piece = self._hot.get((digest, span)) if digest in self.verified else None
+        if piece is not None:
+            self.uses.used((slot, digest))
+            self._hot_read_bytes += len(piece)
+        return piece
 
     async def check(self, slot: int, digest: str) -> int | None:
         """Verify a part; returns its size in bytes, or None if it is not here. Raises ChecksumMismatch.
@@ -152,6 +170,7 @@ class PartStore(Collector):
         yield metrics.PARTS_STORED.of(self._stored)
         yield metrics.PARTS_STORED_BYTES.of(self._stored_bytes)
         yield metrics.PARTS_READ.of(self._read)
+        yield metrics.PARTS_HOT_READ_BYTES.of(self._hot_read_bytes)
         yield metrics.PARTS_CORRUPT.of(self._corrupt)
         yield metrics.PARTS_COLLECTED.of(self._collected)
         yield metrics.PARTS_COLLECTED_BYTES.of(self._collected_bytes)
@@ -172,6 +191,7 @@ class PartStore(Collector):
             self._write(slot, digest, chunks)
         except OSError as error:
             raise _as_error(error, digest) from error
+        self._learn(digest, chunks)
         self._stored += 1
         self._stored_bytes += size_bytes
         self._count(slot, size_bytes)
@@ -185,13 +205,17 @@ class PartStore(Collector):
     def _fits(self, digest: str, chunks: Sequence[bytes]) -> bool:
         return sha256(chunks) == digest
 
+    def _learn(self, digest: str, chunks: Sequence[bytes]) -> None:
+        self.verified.learn(digest, chunks)
+
     def _is_whole(self, file: Path, size_bytes: int, digest: str) -> bool:
         if self._disk.size_bytes(file) != size_bytes:
             return False
         try:
-            return self._fits(digest, (self._disk.read(file),))
+            part = self._disk.read(file)
         except OSError:  # an unreadable sector, or the scrubber has just quarantined it: the new file replaces it
             return False
+        return self.verified.confirm_whole(digest, part) or self._fits(digest, (part,))
 
     def _write(self, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
         part, file = (slot, digest), self._layout.parts(slot) / digest
@@ -204,31 +228,38 @@ class PartStore(Collector):
                 with self._lock:
                     self._unfinalized -= Counter([part])
             raise
+        self._synced_slots.add(slot)
         with self._lock:
             del self._unfinalized[part]
 
     def _get(self, slot: int, digest: str) -> bytes:
-        part = self._right(slot, digest)
+        part = self._read_file(slot, digest)
+        if not self.verified.confirm_whole(digest, part):
+            part = self._right(slot, digest, part)
+            self._learn(digest, (part,))
         self.uses.used((slot, digest))  # not before: attempts to repair unreadable garbage would keep it forever
-        self.verified.learn(digest, part)
         self._read += 1
         return part
 
-    def _get_span(self, slot: int, digest: str, span: range) -> bytes | None:
-        blocks = self.verified.covering(span)
+    def _get_pieces(self, slot: int, digest: str, spans: Sequence[range]) -> dict[range, bytes] | None:
+        covering = [self.verified.covering(span) for span in spans]
         try:
-            content = self._disk.read(self._layout.parts(slot) / digest, blocks)
+            contents = self._disk.read_spans(self._layout.parts(slot) / digest, covering)
         except OSError:
-            content = b""
-        if not self.verified.confirm(digest, blocks, content):
+            self.verified.forget(digest)
             return None
+        pieces = {}
+        for span, blocks, content in zip(spans, covering, contents, strict=True):
+            if not self.verified.confirm(digest, blocks, content):
+                return None
+            pieces[span] = content[span.start - blocks.start : span.stop - blocks.start]
         self.uses.used((slot, digest))
         self._read += 1
-        return content[span.start - blocks.start : span.stop - blocks.start]
+        return pieces
 
     def _check(self, slot: int, digest: str) -> int | None:
         try:
-            return len(self._right(slot, digest))
+            return len(self._right(slot, digest, self._read_file(slot, digest)))
         except NeverWritten:
             return None
 
@@ -289,23 +320,27 @@ class PartStore(Collector):
             return False
         except OSError as error:
             raise _as_error(error, digest) from error
+        self.verified.forget(digest)
         self._count(slot, -size_bytes)
         self._collected += 1
         self._collected_bytes += size_bytes
         return True
 
-    def _right(self, slot: int, digest: str) -> bytes:
-        """Read and verify a part; a corrupt one is quarantined."""
-        file = self._layout.parts(slot) / digest
+    def _read_file(self, slot: int, digest: str) -> bytes:
+        """What the disk has under a part's name, not yet verified."""
         try:
-            part = self._disk.read(file)
+            return self._disk.read(self._layout.parts(slot) / digest)
         except FileNotFoundError:
             raise NeverWritten(f"there is no part {digest} here") from None
         except OSError as error:
             raise _as_error(error, digest) from error
+
+    def _right(self, slot: int, digest: str, part: bytes) -> bytes:
+        """Verify a part that was just read against its digest; a corrupt one is quarantined."""
         if self._fits(digest, (part,)):
             return part
-        quarantined = self._layout.corrupt(slot, digest)
+        self.verified.forget(digest)
+        file, quarantined = self._layout.parts(slot) / digest, self._layout.corrupt(slot, digest)
         try:
             self._disk.move(file, quarantined)
             if self._fits(digest, (self._disk.read(quarantined),)):
@@ -382,8 +417,11 @@ class ShardStore(PartStore):
             return False
         return True
 
+    def _learn(self, name: str, chunks: Sequence[bytes]) -> None:
+        """Nothing: a shard's name does not fix its content, so each read checks the digests inside it."""
+
     def _get(self, slot: int, name: str) -> bytes:
-        return self._right(slot, name)
+        return self._right(slot, name, self._read_file(slot, name))
 
 
 _CHECKSUM_BYTES: Final = 8
@@ -401,17 +439,27 @@ class BlockChecksums:
     def __contains__(self, digest: str) -> bool:
         return digest in self._of_parts
 
-    def learn(self, digest: str, part: bytes) -> None:
+    def learn(self, digest: str, chunks: Sequence[bytes]) -> None:
         """Keep the checksums of a part that matches its digest."""
-        checksums = self._checksums(part)
+        checksums = self._checksums(chunks)
         with self._lock:
             self._of_parts[digest] = checksums
             if len(self._of_parts) > self._advanced.checksum_parts_max:
                 self._of_parts.popitem(last=False)
 
+    def forget(self, digest: str) -> None:
+        """Drop the checksums of a part, if there are any."""
+        with self._lock:
+            self._of_parts.pop(digest, None)
+
+    def confirm_whole(self, digest: str, content: bytes) -> bool:
+        """Are the checksums of this part known, and is this all of it?"""
+        known = self._of_parts.get(digest)
+        return known is not None and known == self._checksums((content,))
+
     def confirm(self, digest: str, blocks: range, content: bytes) -> bool:
         """Is this the content of these whole blocks? If not, the part must be verified again."""
-        found = self._checksums(content)
+        found = self._checksums((content,))
         first, end = (place // self._block_bytes * _CHECKSUM_BYTES for place in (blocks.start, blocks.stop))
         with self._lock:
             known = self._of_parts.pop(digest, None)
@@ -424,8 +472,18 @@ class BlockChecksums:
         """The bytes of the blocks that contain these bytes."""
         return range(span.start - span.start % self._block_bytes, span.stop + -span.stop % self._block_bytes)
 
-    def _checksums(self, content: bytes) -> bytes:
-        view = memoryview(content)
-        return b"".join(
-            xxhash.xxh3_64_digest(view[at : at + self._block_bytes]) for at in range(0, len(view), self._block_bytes)
-        )
+    def _checksums(self, chunks: Sequence[bytes]) -> bytes:
+        checksums = []
+        block, missing_bytes = xxhash.xxh3_64(), self._block_bytes
+        for chunk in chunks:
+            view = memoryview(chunk)
+            while len(view) >= missing_bytes:
+                block.update(view[:missing_bytes])
+                checksums.append(block.digest())
+                block.reset()
+                view, missing_bytes = view[missing_bytes:], self._block_bytes
+            block.update(view)
+            missing_bytes -= len(view)
+        if missing_bytes < self._block_bytes:
+            checksums.append(block.digest())
+        return b"".join(checksums)

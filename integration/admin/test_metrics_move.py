@@ -133,6 +133,13 @@ def test_by_an_archive_that_is_away(nodes: WatchedNodes) -> None:
     away.rename(nodes.archive)
 
 
+def test_by_a_part_that_is_read_repeatedly(nodes: WatchedNodes) -> None:
+    parts_of_new(nodes, "local/hot")
+    nodes.assert_moved(
+        metrics.PARTS_HOT_READ_BYTES, by=lambda: [nodes.ask("n1", "GET", blob("local/hot")) for _ in range(3)]
+    )
+
+
 def test_by_parts_that_are_corrupt_or_vanish_or_are_deleted(nodes: WatchedNodes) -> None:
     parts_of_new(nodes, "local/corrupt")[0].write_bytes(bytes(PART_BYTES))
     parts_of_new(nodes, "local/vanishes")[0].unlink()

@@ -4,7 +4,8 @@ Where the configuration says so, a part is stored as a stripe of shards instead 
 
 Memory is bounded, whatever the size and number of objects. An upload holds the part that is being filled and up to
 PARTS_IN_FLIGHT_MAX more, a download the part that is being sent and the next one. All together have a limit, which they
-share fairly (`impl/budget.py`).
+share fairly (`impl/budget.py`). A download sends pieces that are objects of their own, never views of a part: a slow
+client would keep all of that in memory.
 """
 
 import asyncio
@@ -12,6 +13,7 @@ import contextlib
 import hashlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
+from itertools import pairwise
 from typing import Final, Protocol
 
 from impl.budget import TIMEOUT_S, Budget
@@ -40,6 +42,8 @@ HEDGE_S: Final = 1.0
 
 Source = Callable[[PartRef], Awaitable[bytes]]
 """Fetches a part that no replica has from elsewhere; its digest is verified already."""
+Fetched = bytes | dict[range, bytes]
+"""Some bytes of a part: together, or as the pieces in which they will be sent."""
 MID_STREAM_WAIT_S: Final = 60.0
 """How long a download that has begun may wait for memory: it is too late for a 503, it can only be cut off."""
 
@@ -165,39 +169,50 @@ class Uploads:
     ) -> AsyncGenerator[bytes | memoryview, None]:
         """The bytes [start, end) of a body in parts; each part is verified, and the next one read ahead.
 
-        A part that no replica has any more comes from `source`, and is stored here again. Raises Overloaded if there is
-        no memory for a part: soon for the first piece, later only after MID_STREAM_WAIT_S, when the client would have
-        given up.
+        Hot pieces come from memory, and take none of `read_budget`. From the first other piece, the rest of its part is
+        read. A part that no replica has any more comes from `source`, and is stored here again. Raises Overloaded if
+        there is no memory for a part: soon for the first piece, later only after MID_STREAM_WAIT_S, when the client
+        would have given up.
         """
         wanted = _overlapping(head.parts, start, end)
-        wait_s = self._timing.request_s
+        wait_s, piece_bytes = self._timing.request_s, self._advanced.piece_bytes
         current: LentPart | None = None
         ahead: LentPart | None = None
 
-        def lend(ref: PartRef, first: int, last: int) -> LentPart:
+        def is_verified_here(ref: PartRef) -> bool:
+            return ref.code is None and self._node_id in group.nodes and ref.digest in self._parts.verified
+
+        def lend(ref: PartRef, spans: list[range]) -> LentPart:
+            first, last = spans[0].start, spans[-1].stop
             if ref.code is not None:  # to decode any of it takes as many bytes as the whole has
                 some = partial(self._stripes.read, slot, ref, range(first, last), source)
                 return LentPart(self.read_budget, range(first, last), some, ref.size_bytes)
             whole = partial(self._part, slot, group, ref, source)
-            if self._node_id not in group.nodes or ref.digest not in self._parts.verified:
+            if not is_verified_here(ref):
                 return LentPart(self.read_budget, range(ref.size_bytes), whole)
 
-            async def span() -> bytes:
-                return await self._parts.get_span(slot, ref.digest, range(first, last)) or (await whole())[first:last]
+            async def pieces() -> Fetched:
+                return await self._parts.get_pieces(slot, ref.digest, spans) or (await whole())[first:last]
 
-            return LentPart(self.read_budget, range(first, last), span)
+            return LentPart(self.read_budget, range(first, last), pieces)
 
         try:
-            for index, (ref, first, last) in enumerate(wanted):
-                current, ahead = ahead or lend(ref, first, last), None
-                for at in range(first, last, self._advanced.piece_bytes):
-                    piece = await current.piece(at, min(at + self._advanced.piece_bytes, last), wait_s)
+            for index, (ref, within) in enumerate(wanted):
+                current, ahead = ahead, None
+                spans = _split(within, piece_bytes)
+                for span in spans:
+                    may_be_hot = current is None and is_verified_here(ref)
+                    piece = self._parts.hot_piece(slot, ref.digest, span) if may_be_hot else None
+                    if piece is None:
+                        current = current or lend(ref, spans[spans.index(span) :])
+                        piece = await current.piece(span.start, span.stop, wait_s)
+                        if ahead is None and index + 1 < len(wanted):
+                            ahead = lend(wanted[index + 1][0], _split(wanted[index + 1][1], piece_bytes))
+                            ahead.read_ahead()
                     wait_s = MID_STREAM_WAIT_S
-                    if ahead is None and index + 1 < len(wanted):
-                        ahead = lend(*wanted[index + 1])
-                        ahead.read_ahead()
                     yield piece
-                current.close()
+                if current is not None:
+                    current.close()
         finally:
             for part in (current, ahead):
                 if part is not None:
@@ -347,16 +362,22 @@ def _is_recoded(read: Head, now: Head) -> bool:
     return version is not None and version.parts != read.parts
 
 
-def _overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[PartRef, int, int]]:
+def _overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[PartRef, range]]:
     """The parts that contain [start, end), each with the range inside it."""
     overlapping = []
     offset = 0
     for ref in parts:
         first, last = max(start - offset, 0), min(end - offset, ref.size_bytes)
         if first < last:
-            overlapping.append((ref, first, last))
+            overlapping.append((ref, range(first, last)))
         offset += ref.size_bytes
     return overlapping
+
+
+def _split(span: range, piece_bytes: int) -> list[range]:
+    """Cut at multiples of `piece_bytes`, so that pieces consist of whole blocks, and all reads have the same ones."""
+    cuts = range(span.start - span.start % piece_bytes + piece_bytes, span.stop, piece_bytes)
+    return [range(start, stop) for start, stop in pairwise((span.start, *cuts, span.stop))]
 
 
 class LentPart:
@@ -367,17 +388,19 @@ class LentPart:
     `size_bytes` is the memory that this takes, if that is more than the span.
     """
 
-    def __init__(self, budget: Budget, span: range, fetch: Callable[[], Awaitable[bytes]], size_bytes: int = 0) -> None:
+    def __init__(
+        self, budget: Budget, span: range, fetch: Callable[[], Awaitable[Fetched]], size_bytes: int = 0
+    ) -> None:
         self._loan = budget.loan(self._drop)
         self._first = span.start
         self._size_bytes = size_bytes or len(span)
         self._fetch = fetch
-        self._part: bytes | None = None
-        self._reading: asyncio.Task[bytes] | None = None
+        self._part: Fetched | None = None
+        self._reading: asyncio.Task[Fetched] | None = None
         self._idle_since_s = 0.0
 
     async def piece(self, start: int, end: int, wait_s: float) -> bytes:
-        """A copy of the bytes [start, end), so that the part can be dropped. Raises Overloaded, or as `fetch`."""
+        """The bytes [start, end), which do not keep the part in memory. Raises Overloaded, or as `fetch`."""
         if self._part is None and self._reading is None:
             await self._loan.take(self._size_bytes, wait_s)
             self._begin()
@@ -386,7 +409,7 @@ class LentPart:
             assert self._reading is not None
             part = await self._reading
         self._idle_since_s = asyncio.get_running_loop().time()
-        return part[start - self._first : end - self._first]
+        return part[range(start, end)] if isinstance(part, dict) else part[start - self._first : end - self._first]
 
     def read_ahead(self) -> None:
         """Start reading the part if there is memory to spare."""
@@ -404,7 +427,7 @@ class LentPart:
         self._reading = asyncio.get_running_loop().create_task(self._read())
         self._reading.add_done_callback(lambda reading: reading.cancelled() or reading.exception())
 
-    async def _read(self) -> bytes:
+    async def _read(self) -> Fetched:
         try:
             self._part = part = await self._fetch()
         except AmberioError:

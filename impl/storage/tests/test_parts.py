@@ -171,6 +171,20 @@ def test_a_part_is_durable_before_it_has_its_name(tmp_path: Path, monkeypatch: p
     assert steps == ["fsync .", "fsync slots", "fsync file", "rename", "fsync slots/7"]
 
 
+@pytest.mark.parametrize("taken_bytes", [1, 7, 10**6])
+def test_a_file_is_whole_however_little_each_write_takes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, taken_bytes: int
+) -> None:
+    def writev(descriptor: int, views: list[memoryview]) -> int:
+        assert len(views) <= os.sysconf("SC_IOV_MAX")
+        return os.write(descriptor, b"".join(views)[:taken_bytes])
+
+    monkeypatch.setattr(os, "writev", writev)
+    chunks = [PART[at : at + at % 3] for at in range(1800)]
+    RealDisk().write_durably(tmp_path / "part", chunks)
+    assert (tmp_path / "part").read_bytes() == b"".join(chunks)
+
+
 LONG = random.Random(1).randbytes(3 * ADVANCED_DEFAULTS.checksum_block_bytes + 17)
 PLACES = st.integers(0, len(LONG) - 1) | st.sampled_from(
     (
@@ -194,10 +208,9 @@ def test_a_span_is_served_unless_one_of_its_own_blocks_is_damaged(
 
     async def scenario() -> None:
         parts = parts_of(directory)
-        await parts.put(SLOT, digest, [LONG])
-        await parts.get(SLOT, digest)
+        await parts.put(SLOT, digest, [LONG[: ends[0]], LONG[ends[0] : ends[1]], LONG[ends[1] :]])
         (DiskLayout(directory).parts(SLOT) / digest).write_bytes(LONG[:damaged] + rest)
-        assert await parts.get_span(SLOT, digest, span) == (None if is_hit else LONG[span.start : span.stop])
+        assert await parts.get_pieces(SLOT, digest, [span]) == (None if is_hit else {span: LONG[ends[0] : span.stop]})
         await parts.close()
 
     asyncio.run(scenario())

@@ -69,6 +69,7 @@ SMALL: Final[Mapping[str, tuple[int, ...]]] = {
     "recent_parts_max": _PAGE,
     "checksum_block_bytes": (1000,),
     "checksum_parts_max": _PAGE,
+    "hot_pieces_bytes_max": (0, 2 * PIECE_BYTES),
     "shard_lookups_max": (0, 1),
     "eviction_failures_max": (8,),
     "cache_page_bytes": (4096,),

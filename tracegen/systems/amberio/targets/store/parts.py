@@ -90,6 +90,7 @@ class PartCalls:
         calls = (
             *(self._put, self._put, self._put, self._get, self._get, self._get_span, self._check, self._damage),
             *(self._hold, self._release, self._release, self._see, self._see, self._discard, self._evict),
+            self._get_hot,
         )
         part = self._bodies.last = self._rng.choice(list(self._states))
         call = self._rng.choice(calls)
@@ -138,14 +139,24 @@ class PartCalls:
         if await self._is_read(part, self.store.get(*part), content):
             self._used(part)
             span = self._span(part)
-            found = await self.store.get_span(*part, span)
+            found = (await self.store.get_pieces(*part, [span]) or {}).get(span)
             if found is not None or not self._is_under_fault:
                 self._model.expect_equal("a span of a part that was just read", found, content[span.start : span.stop])
 
     async def _get_span(self, part: Part) -> None:
-        span = self._span(part)
-        if (found := await self.store.get_span(*part, span)) is not None:
-            self._model.expect_equal("a span of a part", found, self._bodies.contents[part][span.start : span.stop])
+        content = self._bodies.contents[part]
+        expected = {span: content[span.start : span.stop] for span in (self._span(part), range(len(content)))}
+        spans = list(expected)[: self._rng.randint(1, 2)]
+        found = await self.store.get_pieces(*part, spans) or {}
+        for span, piece in found.items():
+            self._model.expect_equal("a span of a part", piece, expected[span])
+            self._used(part)
+
+    async def _get_hot(self, part: Part) -> None:
+        content = self._bodies.contents[part]
+        if (found := self.store.hot_piece(*part, range(len(content)))) is not None:
+            self._model.expect_equal("a part in memory", found, content)
+            self._model.expect(self._states[part] != "missing", "a part that is gone is read from memory")
             self._used(part)
 
     async def _check(self, part: Part) -> None:

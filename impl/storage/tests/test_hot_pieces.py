@@ -1,0 +1,25 @@
+"""The memory for hot pieces is bounded, and goes to what is read repeatedly."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from impl.storage.hot_pieces import COUNTED_BYTES_MIN, HotPieces
+
+SPANS = st.sampled_from([range(1), range(COUNTED_BYTES_MIN), range(1, 3 * COUNTED_BYTES_MIN)])
+
+
+@given(st.lists(st.tuples(st.sampled_from("abc"), SPANS), min_size=20), st.integers(0, 6 * COUNTED_BYTES_MIN))
+def test_hot_pieces_stay_within_their_limit(reads: list[tuple[str, range]], bytes_max: int) -> None:
+    hot = HotPieces(bytes_max)
+    for name in reads:
+        hot.offer(name, repr(name).encode())
+    kept = [name for name in set(reads) if hot.get(name) is not None]
+    assert all(hot.get(name) == repr(name).encode() for name in kept)
+    assert sum(max(len(span), COUNTED_BYTES_MIN) for _, span in kept) <= bytes_max
+
+
+def test_repeated_scans_of_more_than_fits_displace_nothing() -> None:
+    hot, span = HotPieces(4 * COUNTED_BYTES_MIN), range(COUNTED_BYTES_MIN)
+    for digest in "aa" + 3 * "bcdef":
+        hot.offer((digest, span), b"piece")
+    assert [digest for digest in "abcdef" if hot.get((digest, span))] == ["a"]
