@@ -98,6 +98,13 @@ class BodySource(Protocol):
         ...
 
 
+class HashedSource:
+    """A `BodySource` that may compute the SHA-256 of its bytes anyway. If they are one part, that is its name."""
+
+    sha256 = ""
+    """In hex, of all that `read` has returned, once that has ended. It stays "" if it was not computed."""
+
+
 DiscoveryState = Literal["off", "running", "done"]
 
 

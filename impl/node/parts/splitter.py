@@ -32,18 +32,20 @@ class _Block:
 
     def __init__(self) -> None:
         self.size_bytes = 0
+        self.known_digest = ""
+        """Set if it is a single part, and need not be hashed."""
         self._hasher = hashlib.sha256()
         self._hashed_parts = 0
         self._turn = asyncio.Lock()
 
     @property
     def digest(self) -> str:
-        return self._hasher.hexdigest()
+        return self.known_digest or self._hasher.hexdigest()
 
     async def part_digest(self, chunks: Sequence[bytes]) -> str:
         """The digest of the next part. Must be called in the order of the parts."""
         async with self._turn:
-            return await asyncio.to_thread(self._hash, chunks)
+            return self.known_digest or await asyncio.to_thread(self._hash, chunks)
 
     def _hash(self, chunks: Sequence[bytes]) -> str:
         for chunk in chunks:
@@ -78,8 +80,11 @@ class PartSplitter:
         """The body, if it is small enough for a head."""
         return None if self._sending or self._loan.size_bytes else b"".join(self._chunks)
 
-    async def add(self, chunk: bytes) -> None:
-        """Add more of the body. Raises Overloaded if there is no memory for it, and any error of an earlier part."""
+    async def add(self, chunk: bytes, *, is_last: bool = False) -> None:
+        """Add more of the body. Raises Overloaded if there is no memory for it, and any error of an earlier part.
+
+        With `is_last`, the last part is left to `finish` even if it is full.
+        """
         while chunk:
             fits = self._advanced.part_bytes - self._blocks[-1].size_bytes
             piece, chunk = chunk[:fits], chunk[fits:]
@@ -87,13 +92,18 @@ class PartSplitter:
                 # the chunks so far may not be accounted for yet, as the body could have been inline
                 await self._loan.take(self._chunks_bytes - self._loan.size_bytes + len(piece), self._wait_s)
             self._append(piece)
-            if self._blocks[-1].size_bytes == self._advanced.part_bytes:
+            if self._blocks[-1].size_bytes == self._advanced.part_bytes and (chunk or not is_last):
                 await self._cut()
                 self._blocks.append(_Block())
             self._raise_first()
 
-    async def finish(self) -> Stored:
-        """Wait until all parts are durable; for a body that is not `whole`. Raises any error of a part."""
+    async def finish(self, body_digest: str = "") -> Stored:
+        """Wait until all parts are durable; for a body that is not `whole`. Raises any error of a part.
+
+        `body_digest` is the SHA-256 of all chunks, if the caller has computed it.
+        """
+        if not self._sending:
+            self._blocks[0].known_digest = body_digest
         if self._chunks:
             await self._cut()
         refs = tuple([await task for task in self._sending])

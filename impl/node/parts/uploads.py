@@ -31,7 +31,7 @@ from impl.errors import (
 )
 from impl.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, Stored
 from impl.node.context import NodeContext
-from impl.node.interface import BodySource
+from impl.node.interface import BodySource, HashedSource
 from impl.node.limits import USUAL_MEMORY, MemoryLimits
 from impl.node.parts.replication import PartReplicator
 from impl.node.parts.splitter import PartSplitter
@@ -140,14 +140,15 @@ class Uploads:
             while chunk := await source.read():
                 if splitter.size_bytes + len(chunk) > self._object_bytes_max:
                     raise TooLarge(f"the body is over {self._object_bytes_max} bytes; raise limits.object_bytes_max")
-                await splitter.add(chunk)
+                await splitter.add(chunk, is_last=splitter.size_bytes + len(chunk) == source.size_bytes)
             size_bytes = splitter.size_bytes
             if source.size_bytes is not None and source.size_bytes != size_bytes:
                 raise BodyCutShort(
                     f"the body ended after {size_bytes} of {source.size_bytes} bytes; nothing was written"
                 )
             whole = splitter.whole
-            return await splitter.finish() if whole is None else inline(whole)
+            digest = source.sha256 if isinstance(source, HashedSource) and source.size_bytes is not None else ""
+            return await splitter.finish(digest) if whole is None else inline(whole)
         finally:
             splitter.close()
 

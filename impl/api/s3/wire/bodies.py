@@ -12,12 +12,16 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, Digests, t
 from impl.api.s3.wire.chunked import ChunkDecoder, decoder_for
 from impl.api.s3.wire.forms import FormFile
 from impl.errors import AmberioError
-from impl.node.interface import BodySource
+from impl.model import INLINE_BODY_BYTES_MAX
+from impl.node.interface import BodySource, HashedSource
 from impl.request_scope import reserve
 from impl.s3_errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
 
 HASHED_INLINE_BYTES: Final = 256 * 1024
 """How much is hashed at a time on a thread, while the next bytes arrive. Each upload holds this outside any budget."""
+
+ON_LOOP_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX
+"""Up to this much is hashed on the event loop, as handing it to a thread would cost about as much."""
 
 PIECES_MAX: Final = 1024
 """The most pieces that are hashed or joined at a time, whatever their size: a body may arrive in chunks of one byte."""
@@ -26,7 +30,7 @@ UNANNOUNCED: Final = 2**63 - 1
 """The size of a body whose length is not announced: more than any limit."""
 
 
-class CheckedBody:
+class CheckedBody(HashedSource):
     """A body to be read to its end: `read` returns b"" only after all that was declared has been verified.
 
     After that, `md5` (hex) and `checksums` are set. `size_bytes` is the size of the decoded body. The constructor
@@ -98,7 +102,7 @@ class CheckedBody:
             if not piece:
                 await self._finish()
                 return b""
-            self._decoded = [piece] if self._decoder is None else _joined(self._decoder.feed(piece))
+            self._decoded = [piece] if self._decoder is None else _joined(await self._decode(self._decoder, piece))
         piece = self._decoded.pop(0)
         await self._hash(piece)
         return piece
@@ -125,6 +129,11 @@ class CheckedBody:
             return piece
         return await self._body.read()
 
+    async def _decode(self, decoder: ChunkDecoder, piece: bytes) -> list[bytes]:
+        if self._payload.kind.signed_chunks and len(piece) > ON_LOOP_BYTES_MAX:  # each chunk is hashed
+            return await asyncio.to_thread(decoder.feed, piece)
+        return decoder.feed(piece)
+
     async def _hash(self, piece: bytes) -> None:
         self._unhashed.append(piece)
         self._unhashed_bytes += len(piece)
@@ -146,14 +155,18 @@ class CheckedBody:
     async def _finish(self) -> None:
         self._ended = True
         await self._hashed()
-        self._update(self._unhashed)
+        if self._unhashed_bytes > ON_LOOP_BYTES_MAX:
+            await asyncio.to_thread(self._update, self._unhashed)
+        else:
+            self._update(self._unhashed)
         self._unhashed = []
         trailers = self._decoder.finish() if self._decoder is not None else {}
         trailer = self.declared.trailer
         trailing = trailing_checksum(trailer, trailers) if trailer is not None else None
         self._digests.check(self.declared, trailing)
-        if self._payload.kind is PayloadKind.EXACT:
-            self._payload.check_digest(self._digests.checksum(Algorithm.SHA256).raw.hex())
+        if self._payload.kind is PayloadKind.EXACT or Algorithm.SHA256 in self._algorithms:
+            self.sha256 = self._digests.checksum(Algorithm.SHA256).raw.hex()
+            self._payload.check_digest(self.sha256)
         self.md5 = (self._digests.md5 or b"").hex()
         self.checksums = tuple(map(self._digests.checksum, self._algorithms))
 

@@ -113,6 +113,7 @@ def refused_twice(body: CheckedBody, error: type[Exception]) -> bool:
 def hashed_at_once(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Hash on a thread at every byte, sometimes, or never."""
     monkeypatch.setattr(bodies, "HASHED_INLINE_BYTES", request.param)
+    monkeypatch.setattr(bodies, "ON_LOOP_BYTES_MAX", request.param // 2)
 
 
 def without_deadline(examples: int = 60) -> settings:
