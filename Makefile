@@ -98,12 +98,12 @@ guest: .venv/.ready  ## Linux in QEMU on volumes: a database loses power, and NV
 bench: .venv/.ready  ## print the figures: checker, server, growth (installs nothing; needs wrk)
 	$(BIN)/python -m ci.bench
 
-bench-peers: .venv/.ready  ## S3 side by side with Ceph RGW, Garage and moto; installs them by apt, and micromamba or cargo
+bench-peers: .venv/.ready  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW and Garage, from apt and micromamba (30 minutes)
 	ci/debian-packages wrk radosgw ceph-mon ceph-osd || true
-	export PATH="$$PATH:$$PWD/build/garage/bin"
-	command -v garage || micromamba create --quiet --yes --prefix "$$PWD/build/garage" --channel conda-forge garage \
-	  || cargo install --locked --root build/garage garage || true
-	$(BIN)/python -m ci.bench server
+	export PATH="$$PATH:$$PWD/build/peers/bin"
+	test -d build/peers || micromamba create --quiet --yes --prefix "$$PWD/build/peers" --channel conda-forge \
+	  minio-server seaweedfs garage || true
+	$(BIN)/python -m ci.bench.server --chart build/performance.svg
 
 containers: .venv/.ready  ## fifty runs in containers: check for leftovers; measure runs per hour and startup time
 	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py

@@ -1,51 +1,67 @@
-"""S3 throughput and latency on one node and three, vs. Ceph RGW, Garage and moto in the same run.
+"""S3 throughput, latency, CPU time and memory of one node and of three, beside MinIO, SeaweedFS, Ceph RGW and Garage.
 
-`python -m ci.bench.server --help`. Client and servers share this machine's cores, and one store runs at a time. Compare
-ratios, not absolute numbers. A store that is not installed is left out, and the table says so.
+`python -m ci.bench.server --help`. The stores of a group all run, and take turns under each load, in several rounds and
+in changing order. So a change in the machine's speed affects them alike, and each round gives one ratio. The client
+shares the cores with them. A store that is not installed is left out, and the output says so.
 """
 
-import hashlib
+import math
+import os
 import shutil
+import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Annotated
 
+import jinja2
 import typer
 
 from ci.bench import stores
 from ci.bench.load import Load, Measured, send_once, wrk
 
 KIB, MIB = 1024, 1024 * 1024
-STORES = {
-    "one": partial(stores.amberio, nodes=1),
-    "rgw": stores.rgw,
-    "three": partial(stores.amberio, nodes=3),
-    "traced": partial(stores.amberio, nodes=3, trace=True),
-    "garage": stores.garage,
-    "moto": stores.moto,
+Start = Callable[[Path], AbstractContextManager[stores.S3Store]]
+GROUPS: dict[str, dict[str, Start]] = {
+    "one copy": {
+        "one": partial(stores.amberio, nodes=1),
+        "minio": partial(stores.minio, nodes=1),
+        "seaweedfs": partial(stores.seaweedfs, copies=1),
+        "rgw": stores.rgw,
+    },
+    "three nodes": {
+        "three": partial(stores.amberio, nodes=3),
+        "minio-3": partial(stores.minio, nodes=3),
+        "seaweedfs-3": partial(stores.seaweedfs, copies=3),
+        "garage": stores.garage,
+    },
 }
-PROGRAMS = {"rgw": "radosgw", "garage": "garage"}
-PEER_OF = {"one": "rgw", "three": "garage", "traced": "garage"}
-"""The store with as many replicas."""
+"""Ours comes first, and the peer of the chart second."""
+PROGRAMS = {"minio": "minio", "seaweedfs": "weed", "rgw": "radosgw", "garage": "garage"}
+NEW_KEYS_PER_S = 6000
+"""More small objects than any store writes here. wrk would begin again with the first key."""
+BUSY_CORES_MIN = 0.5
+"""A store that uses less CPU than this waits for something else, such as a timer, and its rate says little."""
 
 
 @dataclass(frozen=True)
 class Case:
-    """A load, and the objects that it needs."""
+    """A load, given the number of its round, and the objects that it needs."""
 
     name: str
-    load: Load
+    load: Callable[[int], Load]
     needs: Load | None = None
+    is_for_clusters: bool = True
 
 
 @dataclass(frozen=True)
 class CaseResult:
-    """`cpu_us` and `commits` are those of all the store's processes, per request; `peak_mib` is its largest one's."""
+    """`cpu_us` and `commits` are those of all the store's processes, per request; `peak_mib` is their sum so far."""
 
     store: str
     measured: Measured
@@ -54,58 +70,90 @@ class CaseResult:
     peak_mib: float
 
 
+Rounds = Sequence[CaseResult]
+Table = dict[str, list[Rounds]]
+"""By case, the rounds of each store."""
+
+
 def keys(folder: str, count: int) -> list[str]:
     return [f"{stores.BUCKET}/{folder}/{number:06}" for number in range(count)]
 
 
-def cases() -> Iterator[Case]:
-    """Reads come first, so that no store is still busy with what was written."""
+def cases(seconds: int) -> Iterator[Case]:
+    """Reads come first, so that no store is still busy with what was written.
+
+    "Cold" objects are more than our memory for them holds, and are read in turn. All stores have the page cache.
+    """
     sizes = {
         "4 KiB": (4 * KIB, 1000, 16),
         "64 KiB": (64 * KIB, 200, 16),
-        "1 MiB": (MIB, 32, 8),
-        "64 MiB": (64 * MIB, 4, 1),
+        "1 MiB": (MIB, 16, 8),
+        "64 MiB": (64 * MIB, 2, 2),
     }
-    written = {
-        name: Load("PUT", keys(str(size), count), size, clients) for name, (size, count, clients) in sizes.items()
-    }
-    small, large = written["4 KiB"], written["64 MiB"]
+    written = {name: Load("PUT", keys(str(size), n), size, clients) for name, (size, n, clients) in sizes.items()}
     for name, load in written.items():
-        yield Case(f"GET {name}", replace(load, method="GET", body_bytes=0), load)
-    yield Case("GET 64 KiB of 64 MiB", Load("GET", large.targets, 0, 4, {"range": "bytes=1048576-1114111"}), large)
-    yield Case("LIST 1,000", Load("GET", [f"{stores.BUCKET}?list-type=2&prefix=4096%2F"], 0, 4), small)
-    many = Load("PUT", keys("many", 10_000))
-    pages = [f"{stores.BUCKET}?list-type=2&prefix=many%2F&start-after=many%2F{at:06}" for at in range(0, 10_000, 1000)]
-    yield Case("LIST pages of 10,000", Load("GET", pages, 0, 1), many)
-    yield Case("PUT 4 KiB, new keys", replace(small, targets=keys("new", 40_000)))
+        yield _reading(f"GET {name}", load)
+    small, medium, large = written["4 KiB"], written["1 MiB"], written["64 MiB"]
+    cold = _reading("GET 4 KiB, cold", replace(small, targets=keys("cold/small", 20_000)))
+    yield replace(cold, is_for_clusters=False)  # Garage would take five minutes to write them
+    yield _reading("GET 1 MiB, cold", replace(medium, targets=keys("cold/medium", 192)))
+    yield _reading("GET 64 KiB of 64 MiB", large, connections=4, headers={"range": "bytes=1048576-1114111"})
+    yield _reading("LIST 1,000", small, connections=4, targets=[f"{stores.BUCKET}?list-type=2&prefix=4096%2F"])
     for name, load in written.items():
-        yield Case(f"PUT {name}", load, load)
-    yield Case("DELETE", replace(small, method="DELETE", body_bytes=0), small)
+        count = len(load.targets) if load.body_bytes > MIB else NEW_KEYS_PER_S * seconds
+        yield Case(f"PUT {name}", partial(_with_new_keys, load, count))
 
 
 def main(
-    store: Annotated[list[str] | None, typer.Option(help=f"Only these of {', '.join(STORES)}.")] = None,
+    store: Annotated[list[str] | None, typer.Option(help="Only these, such as one and minio; see GROUPS.")] = None,
     only: Annotated[list[str] | None, typer.Option(help="Only the cases with this in their name.")] = None,
-    seconds: Annotated[int, typer.Option(min=1, help="For each case and store.")] = 3,
+    seconds: Annotated[int, typer.Option(min=1, help="For each case, store and round.")] = 2,
+    rounds: Annotated[int, typer.Option(min=1)] = 5,
+    chart: Annotated[Path | None, typer.Option(help="Write the ratios to MinIO to this SVG file.")] = None,
 ) -> None:
-    """Measure each store, and print a table in Markdown."""
-    wanted = [case for case in cases() if not only or any(word in case.name for word in only)]
-    rows: dict[str, dict[str, CaseResult]] = {case.name: {} for case in wanted}
-    for name in store or STORES:
-        if name in PROGRAMS and shutil.which(PROGRAMS[name]) is None:
-            print(f"Left out: {PROGRAMS[name]} is not installed; try make bench-peers.\n")
+    """Measure each group of stores, and print a table in Markdown."""
+    wanted = [case for case in cases(seconds) if not only or any(word in case.name for word in only)]
+    charted: dict[str, Table] = {}
+    for group, members in GROUPS.items():
+        names = [name for name in members if (not store or name in store) and _is_installed(name)]
+        if not names:
             continue
-        with tempfile.TemporaryDirectory() as home, STORES[name](Path(home)) as target:
-            for case, row in zip(wanted, _rows(target, wanted, seconds), strict=True):
-                rows[case.name][name] = row
-                print(f"{row.store}: {case.name}: {row.measured.per_s:,.1f} a second", file=sys.stderr)
-    _print(rows)
-    print(f"\nOne core hashes {_md5_mib_s():,.0f} MiB a second with MD5, which bounds a large PUT.")
+        with tempfile.TemporaryDirectory() as home, ExitStack() as running:
+            for name in names:
+                (Path(home) / name).mkdir()
+            targets = [running.enter_context(members[name](Path(home) / name)) for name in names]
+            its_cases = [case for case in wanted if case.is_for_clusters or group == "one copy"]
+            table = compare(targets, its_cases, seconds, rounds)
+        print(f"\n{group}, on {os.cpu_count()} cores\n")
+        print_table(table)
+        if names[:2] == list(members)[:2]:
+            charted[group] = table
+    if chart is not None:
+        chart.write_text(_chart(charted))
+
+
+def compare(targets: Sequence[stores.S3Store], wanted: Iterable[Case], seconds: int, rounds: int) -> Table:
+    """Run each case on each store, in rounds that begin with a different one each."""
+    table: Table = {}
+    written: list[Load] = []
+    for case in wanted:
+        if case.needs is not None and case.needs not in written:
+            written.append(case.needs)
+            for target in targets:
+                send_once(target.host, case.needs)
+        results: list[list[CaseResult]] = [[] for _ in targets]
+        for number in range(rounds):
+            for place in ((number + turn) % len(targets) for turn in range(len(targets))):
+                _until_quiet(targets)
+                results[place].append(measure(targets[place], case.load(number), seconds))
+        table[case.name] = list(results)
+        print(f"{case.name}: {', '.join(f'{its[0].store} {_rate(its):,.0f}' for its in results)}", file=sys.stderr)
+    return table
 
 
 def measure(target: stores.S3Store, load: Load, seconds: int) -> CaseResult:
     """Run one load. Objects can be deleted only once, and wrk is slow to make large bodies: these are sent once."""
-    cpu_s, commits = target.cpu_s(), target.commits()
+    commits, cpu_s = target.commits(), target.cpu_s()
     is_once = load.method == "DELETE" or load.body_bytes > MIB
     measured = send_once(target.host, load) if is_once else wrk(target.host, load, seconds)
     requests = max(measured.requests, 1)
@@ -114,34 +162,71 @@ def measure(target: stores.S3Store, load: Load, seconds: int) -> CaseResult:
     return CaseResult(target.name, measured, cpu_us, each, target.peak_mib())
 
 
-def _rows(target: stores.S3Store, wanted: Sequence[Case], seconds: int) -> Iterator[CaseResult]:
-    written: list[Load] = []
-    for case in wanted:
-        if case.needs is not None and case.needs not in written:
-            send_once(target.host, case.needs)
-            written.append(case.needs)
-        time.sleep(0.5)  # for replicas that no quorum has waited for
-        yield measure(target, case.load, seconds)
+def ratios(ours: Rounds, theirs: Rounds) -> list[float]:
+    """Our rate by theirs in each round, in ascending order."""
+    return sorted(one.measured.per_s / max(other.measured.per_s, 0.01) for one, other in zip(ours, theirs, strict=True))
 
 
-def _md5_mib_s() -> float:
-    body, began_s = bytes(64 * MIB), time.process_time()
-    hashlib.md5(body)
-    return 64 / (time.process_time() - began_s)
+def spread(values: Sequence[float], form: str) -> str:
+    """The median, and in brackets the least and the most."""
+    return f"{statistics.median(values):{form}} ({min(values):{form}}–{max(values):{form}})"
 
 
-def _print(rows: dict[str, dict[str, CaseResult]]) -> None:
-    print("| request | store | a second | × peer | p50 ms | p99 ms | CPU µs | commits | peak MiB | errors |")
-    print("|---|---|" + "--:|" * 8)
-    for case, by_store in rows.items():
-        for name, row in by_store.items():
-            own, peer = row.measured, by_store.get(PEER_OF.get(name, ""))
-            ratio = f"{own.per_s / peer.measured.per_s:.2f}" if peer and peer.measured.per_s else ""
-            commits = "" if row.commits is None else f"{row.commits:.2f}"
-            print(
-                f"| {case} | {row.store} | {own.per_s:,.1f} | {ratio} | {own.p50_ms:.1f} | {own.p99_ms:.1f} "
-                f"| {row.cpu_us:,.0f} | {commits} | {row.peak_mib:.0f} | {own.errors} |"
-            )
+def print_table(table: Table) -> None:
+    """Medians, with the first store's ratio to each other one; but none to a store that failed or mostly waited."""
+    print("| request | store | per second | ours ÷ theirs | p99 ms | CPU µs | peak MiB |")
+    print("|---|---|" + "--:|" * 5)
+    for case, by_store in table.items():
+        for its in by_store:
+            cpu_us = statistics.median(each.cpu_us for each in its)
+            ratio = "" if its is by_store[0] else spread(ratios(by_store[0], its), ".2f")
+            if errors := sum(each.measured.errors for each in its):
+                ratio = f"{errors} errors"
+            elif ratio and _rate(its) * cpu_us / 1e6 < BUSY_CORES_MIN:
+                ratio = "it mostly waits"
+            rates = spread([each.measured.per_s for each in its], ",.0f" if _rate(its) >= 100 else ".1f")
+            p99_ms = statistics.median(each.measured.p99_ms for each in its)
+            cells = case if its is by_store[0] else "", its[0].store, rates, ratio, f"{p99_ms:,.0f}", f"{cpu_us:,.0f}"
+            print(f"| {' | '.join(cells)} | {its[-1].peak_mib:,.0f} |")
+
+
+def _reading(name: str, written: Load, **fields: object) -> Case:
+    load = replace(written, method="GET", body_bytes=0, **fields)  # type: ignore[arg-type]
+    return Case(name, lambda _: load, written)
+
+
+def _with_new_keys(load: Load, count: int, number: int) -> Load:
+    """Stores that free an overwritten object only later would have an advantage otherwise."""
+    return replace(load, targets=keys(f"new/{load.body_bytes}/{number}", count))
+
+
+def _rate(rounds: Rounds) -> float:
+    return statistics.median(each.measured.per_s for each in rounds)
+
+
+def _is_installed(name: str) -> bool:
+    program = PROGRAMS.get(name.partition("-")[0])
+    if program is not None and shutil.which(program) is None:
+        print(f"Left out: {program} is not installed; try make bench-peers.")
+        return False
+    return True
+
+
+def _until_quiet(targets: Sequence[stores.S3Store], step_s: float = 0.2, steps_max: int = 25) -> None:
+    """Wait for what the last load has left: replicas that no quorum has waited for, compactions, unwritten pages."""
+    os.sync()
+    for _ in range(steps_max):
+        before_s = sum(target.cpu_s() for target in targets)
+        time.sleep(step_s)
+        if sum(target.cpu_s() for target in targets) - before_s < step_s / 4:
+            return
+
+
+def _chart(tables: Mapping[str, Table]) -> str:
+    groups = {group: {case: ratios(*its[:2]) for case, its in table.items()} for group, table in tables.items()}
+    environment = jinja2.Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True)
+    template = environment.from_string(Path(__file__).with_name("chart.svg.jinja").read_text())
+    return template.render(groups=groups, median=statistics.median, log2=math.log2) + "\n"
 
 
 if __name__ == "__main__":

@@ -1,13 +1,15 @@
-"""Starts S3 stores for a comparison, each with the same key and an empty bucket. All but moto fsync what they write.
+"""Starts S3 stores for a comparison, each with the same key and an empty bucket. All but moto sync what they write.
 
-Garage and Ceph are taken from the PATH; `make bench-peers` installs them where it can.
+docs/internals/performance.md says what exactly each syncs. Their programs are taken from the PATH; `make bench-peers`
+installs them.
 """
 
+import os
 import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,7 +18,8 @@ from typing import Any
 import urllib3
 
 from ci.bench.load import KEY_ID, REGION, SECRET, Load, send_once
-from integration.support.cluster import START_S, Nodes, cpu_s, peak_mib, running
+from integration.support import other_stores
+from integration.support.cluster import START_S, Nodes, children_of, cpu_s, peak_mib, running
 from integration.support.presets import Preset
 from tracegen.backends.spawning import free_ports
 
@@ -64,7 +67,7 @@ class S3Store:
 
     name: str
     url: str
-    processes: Iterable[subprocess.Popen[bytes]]
+    pids: Callable[[], Iterable[int]]
     nodes: Nodes | None = None
 
     @property
@@ -73,11 +76,11 @@ class S3Store:
 
     def cpu_s(self) -> float:
         """The CPU time of all its processes so far."""
-        return sum(cpu_s(process.pid) for process in self.processes)
+        return sum(map(cpu_s, self.pids()))
 
     def peak_mib(self) -> float:
-        """The highest peak memory of any of its processes."""
-        return max(peak_mib(process.pid) for process in self.processes)
+        """The sum of the peak memory of all its processes."""
+        return sum(peak_mib(each) for pid in self.pids() for each in (pid, *children_of(pid)))
 
     def commits(self) -> float:
         """COMMITs so far on all nodes; 0 for other stores."""
@@ -90,7 +93,27 @@ def amberio(home: Path, nodes: int, **fields: Any) -> Iterator[S3Store]:
     key = {"access_key_id": KEY_ID, "secret": SECRET}
     with running(Nodes(home, nodes, preset=Preset((key,)), **fields)) as cluster:
         name = f"{nodes} node{'s' if nodes > 1 else ''}{' traced' if cluster.trace else ''}"
-        yield _with_bucket(S3Store(name, cluster.url(), cluster.processes.values(), cluster))
+        yield _with_bucket(S3Store(name, cluster.url(), _pids_of(cluster.processes.values()), cluster))
+
+
+@contextmanager
+def minio(home: Path, nodes: int) -> Iterator[S3Store]:
+    """One drive, or a cluster with one on each node. Three nodes have two data shards and one of parity."""
+    before = set(children_of(os.getpid()))
+    with other_stores.minio(home, KEY_ID, SECRET, nodes) as port:
+        pids = set(children_of(os.getpid())) - before
+        yield _with_bucket(S3Store("MinIO", f"http://127.0.0.1:{port}", lambda: pids))
+
+
+@contextmanager
+def seaweedfs(home: Path, copies: int) -> Iterator[S3Store]:
+    """One master, filer and gateway. Bodies have so many copies, and are synced, which they are not by default."""
+    before = set(children_of(os.getpid()))
+    with other_stores.seaweedfs(home, KEY_ID, SECRET, copies) as (port, shell):
+        pids = set(children_of(os.getpid())) - before
+        configure = b"fs.configure -locationPrefix=/buckets/ -fsync -apply\n"
+        subprocess.run(shell, input=configure, check=True, capture_output=True)
+        yield _with_bucket(S3Store("SeaweedFS", f"http://127.0.0.1:{port}", lambda: pids))
 
 
 @contextmanager
@@ -100,7 +123,7 @@ def moto(home: Path) -> Iterator[S3Store]:
     url = f"http://127.0.0.1:{port}"
     command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
     with daemons([command], [f"{url}/moto-api/"]) as processes:
-        yield _with_bucket(S3Store("moto", url, processes))
+        yield _with_bucket(S3Store("moto", url, _pids_of(processes)))
 
 
 @contextmanager
@@ -122,7 +145,7 @@ def garage(home: Path) -> Iterator[S3Store]:
         _run(*first, "layout", "apply", "--version", "1")
         _run(*first, "key", "import", "--yes", KEY_ID, SECRET)
         _run(*first, "key", "allow", "--create-bucket", KEY_ID)
-        yield _with_bucket(S3Store("Garage", f"http://127.0.0.1:{ports[0]}", processes))
+        yield _with_bucket(S3Store("Garage", f"http://127.0.0.1:{ports[0]}", _pids_of(processes)))
 
 
 @contextmanager
@@ -143,7 +166,7 @@ def rgw(home: Path) -> Iterator[S3Store]:
         user = ("--uid=bench", "--display-name=bench", f"--access-key={KEY_ID}", f"--secret={SECRET}")
         _run("radosgw-admin", *config, "user", "create", *user)
         processes += stack.enter_context(daemons([["radosgw", *config, "-f"]], [url]))
-        yield _with_bucket(S3Store("Ceph RGW", url, processes))
+        yield _with_bucket(S3Store("Ceph RGW", url, _pids_of(processes)))
 
 
 @contextmanager
@@ -158,6 +181,10 @@ def daemons(commands: list[list[str]], ready: list[str]) -> Iterator[list[subpro
         for process in processes:
             process.kill()
             process.wait()
+
+
+def _pids_of(processes: Iterable[subprocess.Popen[bytes]]) -> Callable[[], list[int]]:
+    return lambda: [process.pid for process in processes]
 
 
 def _with_bucket(target: S3Store) -> S3Store:

@@ -455,8 +455,12 @@ def _session() -> boto3.session.Session:
 def cpu_s(pid: int) -> float:
     """CPU seconds used so far, user and system, by a process and its children, running or ended. See proc(5)."""
     ticks = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
-    children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
-    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK") + sum(cpu_s(int(child)) for child in children)
+    return sum(map(int, ticks)) / os.sysconf("SC_CLK_TCK") + sum(map(cpu_s, children_of(pid)))
+
+
+def children_of(pid: int) -> list[int]:
+    """The processes that the main thread of a process has started."""
+    return list(map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split()))
 
 
 def peak_mib(pid: int) -> int:

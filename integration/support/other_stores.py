@@ -1,9 +1,9 @@
-"""MinIO and SeaweedFS from conda-forge, each as one process with one access key."""
+"""MinIO and SeaweedFS from conda-forge, with one access key. By default each is one process."""
 
 import os
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from botocore.credentials import Credentials
@@ -15,23 +15,26 @@ from tracegen.backends.spawning import free_ports
 
 
 @contextmanager
-def minio(home: Path, key_id: str, secret: str) -> Iterator[int]:
-    """Yields the port of S3."""
-    (port,) = free_ports(1)
-    command = [from_conda_forge("minio", "minio-server"), "server", f"{home}/data", "--address", f"127.0.0.1:{port}"]
+def minio(home: Path, key_id: str, secret: str, nodes: int = 1) -> Iterator[int]:
+    """Yields the port of S3. Each node has one drive."""
+    ports = free_ports(nodes)
+    drives = [f"http://127.0.0.1:{port}{home}/{port}" for port in ports] if nodes > 1 else [f"{home}/data"]
+    program = from_conda_forge("minio", "minio-server")
+    commands = [[program, "server", *drives, "--address", f"127.0.0.1:{port}"] for port in ports]
     environment = {
         "MINIO_ROOT_USER": key_id,
         "MINIO_ROOT_PASSWORD": secret,
         "MINIO_BROWSER": "off",
         "MINIO_UPDATE": "off",
+        **({"MINIO_CI_CD": "on"} if nodes > 1 else {}),  # or a cluster refuses drives on the root file system
     }
-    with _serving(home, command, environment, port, Credentials(key_id, secret)):
-        yield port
+    with _serving(home, commands, environment, ports[0], Credentials(key_id, secret)):
+        yield ports[0]
 
 
 @contextmanager
-def seaweedfs(home: Path, key_id: str, secret: str) -> Iterator[tuple[int, list[str]]]:
-    """Yields the port of S3, and the command of the store's shell."""
+def seaweedfs(home: Path, key_id: str, secret: str, copies: int = 1) -> Iterator[tuple[int, list[str]]]:
+    """Yields the port of S3, and the command of the store's shell. Each copy of the bodies has a volume server."""
     weed = from_conda_forge("weed", "seaweedfs")
     names = [f"{part}.port{end}" for part in ("master", "volume", "filer", "s3") for end in ("", ".grpc")]
     ports = dict(zip(names, free_ports(len(names)), strict=True))
@@ -39,35 +42,39 @@ def seaweedfs(home: Path, key_id: str, secret: str) -> Iterator[tuple[int, list[
     command += [
         "-master.volumeSizeLimitMB=1024",
         "-master.peers=none",
+        f"-master.defaultReplication={copies - 1:03}",
         *(f"-{name}={port}" for name, port in ports.items()),
     ]
     environment = {"AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": secret}
     shell = [f"-{part}=127.0.0.1:{ports[f'{part}.port']}.{ports[f'{part}.port.grpc']}" for part in ("master", "filer")]
-    with _serving(home, command, environment, ports["s3.port"], Credentials(key_id, secret)):
+    commands = [command]
+    for port, grpc_port in (free_ports(2) for _ in range(copies - 1)):
+        (home / str(port)).mkdir(parents=True)
+        options = f"-dir={home}/{port} -ip=127.0.0.1 -port={port} -port.grpc={grpc_port} -max=100 {shell[0]}"
+        commands.append([weed, "volume", *options.split()])
+    with _serving(home, commands, environment, ports["s3.port"], Credentials(key_id, secret)):
         yield ports["s3.port"], [weed, "shell", *shell]
 
 
 @contextmanager
 def _serving(
-    home: Path, command: Sequence[str], environment: Mapping[str, str], port: int, keys: Credentials
+    home: Path, commands: Sequence[Sequence[str]], environment: Mapping[str, str], port: int, keys: Credentials
 ) -> Iterator[None]:
     client = boto_client("s3", f"http://127.0.0.1:{port}", keys)
 
     def answers() -> bool:
-        assert process.poll() is None, (home / "log").read_text()
+        assert all(process.poll() is None for process in processes), (home / "log").read_text()
         try:
             return bool(client.list_buckets())
         except (BotoCoreError, ClientError):
             return False
 
     home.mkdir(exist_ok=True)
-    with (home / "log").open("wb") as log:
-        process = subprocess.Popen(
-            command, cwd=home, env={**os.environ, "HOME": str(home), **environment}, stdout=log, stderr=log
-        )
-    try:
-        wait_until(answers, f"{command[0]} does not answer", every_s=0.2)
+    environment, processes = {**os.environ, "HOME": str(home), **environment}, []
+    with (home / "log").open("wb") as log, ExitStack() as ending:
+        for command in commands:
+            processes.append(subprocess.Popen(command, cwd=home, env=environment, stdout=log, stderr=log))
+            ending.callback(processes[-1].wait)
+            ending.callback(processes[-1].kill)
+        wait_until(answers, f"{commands[0][0]} does not answer", every_s=0.2)
         yield
-    finally:
-        process.kill()
-        process.wait()
