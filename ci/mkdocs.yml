@@ -43,6 +43,7 @@ nav:
       - Add and remove nodes: operate/membership.md
       - Erasure coding: operate/erasure-coding.md
       - Connect nodes: operate/nodes.md
+      - Use more cores: operate/workers.md
       - Restart, reload and upgrade: operate/restarts.md
       - Cache a cloud bucket: operate/cache.md
       - Use an archive: operate/origins.md

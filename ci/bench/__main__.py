@@ -8,6 +8,7 @@ BENCHMARKS = {
     "histories": "histories:main",
     "conformance": "conformance:main",
     "server": "server:main",
+    "workers": "workers:main",
     "engines": "engines:main",
     "lists": "scale.lists:main",
     "memory": "features:memory",

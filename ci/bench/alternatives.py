@@ -1,15 +1,13 @@
-"""What two designs that the node does not have would gain at best: a pack file for small bodies, and several processes.
+"""What a pack file for small bodies would gain at best.
 
-Neither is built, so each is measured without its costs. The pack file has no checksums, and is never compacted. The
-processes are two separate stores, which need no messages to an owner of the registers.
+The node has none, so it is measured without its costs: it has no checksums, and is never compacted.
 """
 
 import os
 import statistics
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from functools import partial
 from itertools import count, islice
@@ -17,10 +15,8 @@ from pathlib import Path
 
 import apsw
 
-from ci.bench import stores
-from ci.bench.load import Load, send_once, wrk
 from ci.bench.scale.growth import row
-from ci.bench.server import KIB, keys
+from ci.bench.server import KIB
 from impl.storage.sqlite import database
 from impl.storage.sqlite.rows import PUT
 
@@ -29,16 +25,14 @@ GROUP = 8
 """Writes in one commit, as with 16 clients."""
 COMMITS = 2000
 PAIRS = 5
-SECONDS = 2
 
 Commit = Callable[[list[str]], None]
 
 
 def main() -> None:
-    """Print both comparisons."""
+    """Print the comparison."""
     with tempfile.TemporaryDirectory() as home:
         _bodies(Path(home))
-        _processes(Path(home))
 
 
 def _bodies(home: Path) -> None:
@@ -74,21 +68,3 @@ def _cost_us(commit: Commit, paths: Iterator[str]) -> tuple[float, float]:
         commit(list(islice(paths, GROUP)))
     to_us = 1e6 / (COMMITS * GROUP)
     return (time.process_time() - cpu_s) * to_us, (time.perf_counter() - began_s) * to_us
-
-
-def _processes(home: Path) -> None:
-    with stores.amberio(home / "a", 1) as first, stores.amberio(home / "b", 1) as second:
-        written = Load("PUT", keys("small", 200), len(BODY))
-        for target in (first, second):
-            send_once(target.host, written)
-        for method, body_bytes in (("GET", 0), ("PUT", len(BODY))):
-            per_s = partial(_per_s, method, written.targets, body_bytes)
-            ratios = [per_s([first.host, second.host]) / per_s([first.host]) for _ in range(PAIRS)]
-            print(f"{method} 4 KiB, two processes to one, on {os.cpu_count()} cores: {statistics.median(ratios):.2f}")
-
-
-def _per_s(method: str, targets: Sequence[str], body_bytes: int, hosts: list[str]) -> float:
-    """Sixteen clients, divided among the hosts."""
-    load = Load(method, targets, body_bytes, 16 // len(hosts))
-    with ThreadPoolExecutor(len(hosts)) as threads:
-        return sum(each.per_s for each in threads.map(lambda host: wrk(host, load, SECONDS), hosts))

@@ -52,6 +52,9 @@ Config = Annotated[
 ]
 LocalNode = Annotated[str | None, typer.Option(metavar="ID", help="Which node; optional in a cluster of one.")]
 NodeCount = Annotated[int | None, typer.Option(min=1, max=9, metavar="N", help="How many; 1 by default.")]
+HttpWorkers = Annotated[
+    int | None, typer.Option(min=1, max=64, metavar="N", help="Processes for a node's S3 clients; 1 by default.")
+]
 Host = Annotated[str | None, typer.Option(help="Where to listen; 127.0.0.1 by default.")]
 Port = Annotated[int | None, typer.Option(help="The first node's; by default the first free one from 8080.")]
 

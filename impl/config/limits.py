@@ -67,6 +67,8 @@ class Limits(HttpLimits, frozen=True):
     Requests to volumes have as much again."""
     documents_wait_s: Seconds = 20.0
     """How long a request may wait for that memory."""
+    http_workers: Annotated[int, Range(1, 64)] = 1
+    """Processes that serve S3's clients; with 1, the node's own (docs/operate/workers.md). `--workers` overrides it."""
     workers_max: Positive = 4
     """Worker processes for Select, the catalog and sharing. An account gets half."""
     worker_bytes_max: Annotated[int, Range(384 * MIB, 2**50)] = 512 * MIB  # its libraries need the minimum

@@ -30,12 +30,15 @@ class Certificate:
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self.context = context
+        self.loads = 1
+        """How many certificates it has had."""
         self._current = context
         context.sni_callback = self._choose
 
     def replace(self, context: ssl.SSLContext) -> None:
         """Present the certificate of another context in all handshakes from now on."""
         self._current = context
+        self.loads += 1
 
     def _choose(self, handshake: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
         """OpenSSL calls this in every handshake, whether the client has named a server or not."""

@@ -60,6 +60,11 @@ class MasterKeys:
         self.by_id = {key.key_id: key for key in map(MasterKey, keys)}
         self.current = {key.name: key for key in reversed(self.by_id.values())}
         """The version that seals, by name."""
+        self._settings = keys
+
+    def __reduce__(self) -> tuple[type["MasterKeys"], tuple[Sequence[KeySettings]]]:
+        """For the node's HTTP workers. Ciphers cannot be pickled."""
+        return MasterKeys, (self._settings,)
 
     def open(self, sealed: str, context: str) -> bytes:
         """The secret. Raises KeyUnavailable; BadSeal if the text was altered, or sealed with another context."""

@@ -132,9 +132,9 @@ class NodeRuntime(JobGroup):
         self.cache = Cache(
             context, lambda: self.node, unseal, uploads.read_budget, lambda *asked: fetcher.fetch_range(*asked)
         )
-        self._leases = ReadLeases(clock, context.settings.advanced)
+        self.leases = ReadLeases(clock, context.settings.advanced)
         resolver = Resolver(
-            context, archive, lambda path: self.node.leased(path), self.cache.origins.client, site, self._leases.holds
+            context, archive, lambda path: self.node.leased(path), self.cache.origins.client, site, self.leases.holds
         )
         fetcher: Fetcher = Fetcher(resolver)
 
@@ -154,7 +154,7 @@ class NodeRuntime(JobGroup):
         reader = Reader(context, replica, coordinator, read_repair.is_behind)
         self.lister = lister = Lister(context, reader)
         context.epochs.follow(lambda _: lister.follow())
-        requests = RequestHandlers(coordinator, reader, lister, uploads, self._leases)
+        requests = RequestHandlers(coordinator, reader, lister, uploads, self.leases)
         self.tiering = tiering = _build_tiering(
             context, resolver, fetcher, requests, on_bucket, self.cache, self._flush_all
         )
@@ -184,7 +184,7 @@ class NodeRuntime(JobGroup):
             self.cache,
             tiering,
             replica,
-            self._leases,
+            self.leases,
             read_repair,
             self.recoverer,
             self.rejoiner,
@@ -245,7 +245,7 @@ class NodeRuntime(JobGroup):
     def _build_peer_server(self, replica: Replica, read_repair: ReadRepair, calls: MoveCalls) -> PeerServer:
         context = self.context
         handlers = NodeHandlers(
-            self._fence_disk, read_repair.on_report, self._leases.release, calls.serve, self._striping, self.cache.serve
+            self._fence_disk, read_repair.on_report, self.leases.release, calls.serve, self._striping, self.cache.serve
         )
         return PeerServer(context.endpoint, context.peers, replica, context.parts, handlers)
 
@@ -269,7 +269,7 @@ class NodeRuntime(JobGroup):
 
     async def _recall_lease(self, holder: str, path: str, timeout_s: float) -> None:
         if holder == self.context.topology.node_id:
-            self._leases.release(path)
+            self.leases.release(path)
         else:
             await self.context.peers.recall(holder, path, timeout_s)
 

@@ -61,6 +61,17 @@ class Traffic(msgspec.Struct):
         self.read_bytes += size_bytes
         if_missed(count_miss)
 
+    def add(self, other: "Traffic", sign: int = 1) -> None:
+        """Add the counts of another, or with a `sign` of -1 subtract them."""
+        for name in self.__struct_fields__:
+            if isinstance(count := getattr(other, name), int):
+                setattr(self, name, getattr(self, name) + sign * count)
+
+    def since(self, earlier: "Traffic") -> "Traffic":
+        """What was counted after an earlier copy was made."""
+        (new := msgspec.structs.replace(self)).add(earlier, -1)
+        return new
+
 
 class Bandwidth:
     """Limits the rate of all transfers in one direction."""

@@ -21,7 +21,7 @@ from impl.api.admin.origins import Attachment, OriginSettings, edited
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
 from impl.cli.output import size
-from impl.cli.program import NODE_EXIT_CODES, Host, NodeCount, Port, epilog, unwrapped, warn
+from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, unwrapped, warn
 from impl.cli.session import Session
 from impl.config.storage import DEFAULT_KEY
 from impl.errors import ConfigError
@@ -66,6 +66,7 @@ def cache(
     nodes: NodeCount = None,
     host: Host = None,
     port: Port = None,
+    workers: HttpWorkers = None,
 ) -> None:
     """Serve a cloud bucket through a cache on this machine.
 
@@ -98,7 +99,7 @@ def cache(
             warn(shortage)
         return _greeting(trial, key, bucket, origin)
 
-    raise typer.Exit(quickstart.run_nodes(trial, attach_and_greet))
+    raise typer.Exit(quickstart.run_nodes(trial, attach_and_greet, workers))
 
 
 app = group()

@@ -17,6 +17,7 @@ from impl.cli.program import (
     RUN,
     Config,
     Host,
+    HttpWorkers,
     LocalNode,
     NodeCount,
     Port,
@@ -26,10 +27,11 @@ from impl.cli.program import (
 )
 from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
+from impl.host.event_loop import run
 from impl.host.private_files import PRIVATE_UMASK
 from impl.node.startup.opening import accept_copies, accept_settings, initialise
 from impl.server.configuration import from_file
-from impl.server.main import node_environment, run, serve
+from impl.server.main import node_environment, serve
 from impl.server.process import version
 
 JOIN_WAIT_S: Final = 30.0
@@ -118,6 +120,7 @@ def quickstart(
     nodes: NodeCount = None,
     host: Host = None,
     port: Port = None,
+    workers: HttpWorkers = None,
     trace: Annotated[bool, typer.Option("--trace", help="Write traces for verify; they only ever grow.")] = False,
 ) -> None:
     """Try the server, without writing a configuration.
@@ -129,7 +132,7 @@ def quickstart(
     from impl.server.quickstart import QuickstartOptions, greeting, prepare, run_nodes
 
     trial = prepare(directory, QuickstartOptions(nodes, host, port, trace or None))
-    raise typer.Exit(run_nodes(trial, lambda: greeting(trial)))
+    raise typer.Exit(run_nodes(trial, lambda: greeting(trial), workers))
 
 
 @_command("start --conf config.yaml --node n1", "start --conf config.yaml --node n1 --init")
@@ -147,6 +150,7 @@ def start(
         bool,
         typer.Option("--accept-settings", help="Declare that NO node serves with other agreed settings, and exit."),
     ] = False,
+    workers: HttpWorkers = None,
     no_migrate: NoMigrate = False,
     http_server: HttpServer = "httptools",
 ) -> None:
@@ -177,7 +181,7 @@ def start(
         accept_settings(own.settings, cluster, node_id, node_environment())
         print(f"{node_id}: starts with these settings without waiting for all members")
     else:
-        raise typer.Exit(run(serve(own, http_server, may_migrate=not no_migrate)))
+        raise typer.Exit(run(serve(own, http_server, may_migrate=not no_migrate, http_workers=workers)))
 
 
 @_command(
@@ -198,6 +202,7 @@ def join(
         typer.Option(metavar="CERTIFICATE KEY CA", help="The files of peer_tls, if the nodes use it."),
     ] = None,
     wait: Annotated[float, typer.Option(metavar="SECONDS", help="How long to retry if no node answers.")] = JOIN_WAIT_S,
+    workers: HttpWorkers = None,
     no_migrate: NoMigrate = False,
     http_server: HttpServer = "httptools",
 ) -> None:
@@ -212,4 +217,4 @@ def join(
 
     tls = PeerTlsSettings(*peer_tls) if peer_tls else None
     own = from_cluster(url, node, data or [], secret_file=secret_file, peer_tls=tls, wait_s=wait)
-    raise typer.Exit(run(serve(own, http_server, may_migrate=not no_migrate)))
+    raise typer.Exit(run(serve(own, http_server, may_migrate=not no_migrate, http_workers=workers)))

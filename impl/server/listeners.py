@@ -10,11 +10,12 @@ The libraries of gRPC and OpenTelemetry are imported only if those are configure
 import asyncio
 import ssl
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import Final
 
+from msgspec.structs import replace
 from prometheus_client import Metric
 
 from impl.access.auth.verifier import Verifier
@@ -32,6 +33,7 @@ from impl.api.internal.replica import PREFIX
 from impl.api.monitoring.health import LIVE, READY, HealthApi
 from impl.api.monitoring.metrics import METRICS, HttpMetrics, frontend_metrics
 from impl.api.native.api import HEALTH
+from impl.api.native.guard import ADMIN
 from impl.api.s3.api import PATTERN
 from impl.background import Job
 from impl.cluster.handshake import TARGET
@@ -48,20 +50,31 @@ from impl.node.startup.bootstrap import Uninitialised
 from impl.request_scope import DocumentBudget
 from impl.s3_errors import S3Error
 from impl.server.configuration import NodeConfig, tls_context
+from impl.server.http_workers.messages import Configuration
+from impl.server.http_workers.pool import HttpWorkers
 from impl.server.process import Reloads
 from impl.server.server import Server
 from impl.services.volumes.gateway import Gateway
 
 MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
 """Served on every port, even when there are too many clients."""
+_SHOWING_STATE: Final = (ADMIN, "metrics", "internal_admin", "internal_drain")
 
 
 class SocketListeners(Job):
-    """See `Listeners`. Raises ConfigError."""
+    """See `Listeners`. If `http_workers` is more than 1, so many processes serve S3's clients. Raises ConfigError."""
 
     def __init__(
-        self, config: NodeConfig, reloads: Reloads, clock: Clock, random: Random, http_server: ServerName
+        self,
+        config: NodeConfig,
+        reloads: Reloads,
+        clock: Clock,
+        random: Random,
+        http_server: ServerName,
+        http_workers: int,
     ) -> None:
+        self._worker_count = http_workers
+        self._workers: HttpWorkers | None = None
         self._config = config
         self._settings = settings = config.settings
         self._reloads = reloads
@@ -75,8 +88,9 @@ class SocketListeners(Job):
         self._draining: list[Callable[[float], Awaitable[None]]] = []
         self._closing = AsyncExitStack()
         self._tls: ssl.SSLContext | None = None
+        self._certificate: Certificate | None = None
         if settings.tls is not None and config.me.tls_bind_addr is not None:
-            certificate = Certificate(tls_context(settings))
+            self._certificate = certificate = Certificate(tls_context(settings))
             reloads.register("TLS certificate", tls_context, certificate.replace, covers=("tls",))
             self._tls = certificate.context
 
@@ -111,6 +125,8 @@ class SocketListeners(Job):
         me, runtime, routes = self._config.me, server.runtime, self._with_spans(server.routes)
         await self._open_block_ports(server.volumes.gateway)
         listeners = []
+        if self._worker_count > 1:
+            routes = tuple(route.wrapped(self._after_reports) for route in routes)
         if me.peer_bind_addr is not None:
             routes, for_nodes = split(routes)
             name = f"{runtime.node.incarnation}-peer"
@@ -120,23 +136,29 @@ class SocketListeners(Job):
         router = self._client_router(server, routes)
         self._frontends.append(router.frontend)
         grpc = await self._start_grpc(server, router.frontend, routes) if self._settings.grpc.enabled else None
+        if self._worker_count > 1:
+            self._start_workers(server, router)
         self._for_clients = await self._listen(router, self._closing, for_nodes=False, http2=grpc)
         self.tasks = [each.time_limits for each in (*listeners, self._for_clients)]
+        self.tasks += self._workers.tasks if self._workers else ()
         if self._tls is not None and me.tls_bind_addr is not None:
             await self._for_clients.add_tls(me.tls_bind_addr.host, me.tls_bind_addr.port, self._tls)
         if me.grpc_bind_addr is not None:
             await self._for_clients.add_grpc(me.grpc_bind_addr.host, me.grpc_bind_addr.port, self._tls)
 
     def in_flight(self) -> int:
-        return sum(frontend.in_flight for frontend in self._frontends) + len(self._grpc_metrics.calls)
+        at_workers = self._workers.in_flight() if self._workers else 0
+        return sum(frontend.in_flight for frontend in self._frontends) + len(self._grpc_metrics.calls) + at_workers
 
     def close_after_responses(self) -> None:
         self._for_clients.close_after_responses()
+        if self._workers is not None:
+            self._workers.close_after_responses()
 
     async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
         others = asyncio.gather(*(drain(drain_s) for drain in self._draining))
-        cut, _ = await asyncio.gather(self._for_clients.drain(drain_s, is_urgent), others)
-        return cut
+        cuts = asyncio.gather(*(each.drain(drain_s, is_urgent) for each in (self._for_clients, self._workers) if each))
+        return sum((await asyncio.gather(cuts, others))[0])
 
     async def close(self) -> None:
         """Close all ports, end all calls, and export the remaining spans."""
@@ -146,6 +168,44 @@ class SocketListeners(Job):
         yield from self._metrics.collect()
         yield from frontend_metrics(self._frontends[-1])  # that of the clients
         yield from self._grpc_metrics.collect()
+        yield from self._workers.collect() if self._workers else ()
+
+    def totals(self, families: Iterable[Metric]) -> Iterator[Metric]:
+        """See `Environment`."""
+        return self._workers.totals(families) if self._workers else iter(families)
+
+    def _start_workers(self, server: Server, router: Router) -> None:
+        ring, node = server.services.directory.ring, server.runtime.node
+
+        def configuration(version: int) -> Configuration:
+            return Configuration(
+                version=version,
+                node_id=node.node_id,
+                incarnation=node.incarnation,
+                workers=self._worker_count,
+                http_server=self._http_server,
+                settings=self._settings,
+                reloaded=self._reloads.settings,
+                certificates=self._certificate.loads if self._certificate else 0,
+                access_keys=ring.keys if ring.is_set else None,
+                master_keys=server.services.keys.keys,
+                limited=frozenset(server.rate_limits.limiter.limits),
+            )
+
+        self._workers = workers = HttpWorkers(self._worker_count, server, router, self._clock, configuration)
+        self._reloads.on_applied = workers.reconfigure
+        self._closing.push_async_callback(workers.close)
+        workers.start()
+
+    def _after_reports(self, operation: Operation) -> Operation:
+        """An operation that shows this node's requests, metrics or logs first gets those of its workers."""
+
+        async def handle(request: Request) -> Response:
+            if self._workers is not None:
+                await self._workers.refresh()
+            return await operation.handle(request)
+
+        return replace(operation, handle=handle) if operation.name.startswith(_SHOWING_STATE) else operation
 
     def _client_router(self, server: Server, routes: tuple[Route, ...]) -> Router:
         settings, me, runtime, metrics = self._settings, self._config.me, server.runtime, self._metrics
@@ -202,7 +262,8 @@ class SocketListeners(Job):
                 router, self._http_server, me.peer_bind_addr.host, me.peer_bind_addr.port, "peer_bind_addr", tls
             )
         else:
-            listener = await listen(router, self._http_server, me.bind_addr.host, me.bind_addr.port, http2=http2)
+            address, take = me.bind_addr, self._workers.take if self._workers else None
+            listener = await listen(router, self._http_server, address.host, address.port, http2=http2, take=take)
         closing.push_async_callback(listener.drain, 0)
         return listener
 

@@ -9,6 +9,7 @@ import logging
 import re
 import sys
 from collections import deque
+from collections.abc import Iterable
 from typing import Final, TextIO
 
 import msgspec
@@ -38,16 +39,26 @@ def recent_lines() -> list[str]:
     return [_COLOUR.sub("", line) for line in tuple(_recent)]
 
 
-def set_up(settings: LoggingSettings, node_id: str) -> structlog.stdlib.BoundLogger:
+def take_recent_lines() -> list[str]:
+    """The same, each only once: for an HTTP worker, whose node is to `remember` them."""
+    return [_recent.popleft() for _ in range(len(_recent))]
+
+
+def remember(lines: Iterable[str]) -> None:
+    """Add to the recent lines those that another process has logged."""
+    _recent.extend(lines)
+
+
+def set_up(settings: LoggingSettings, node_id: str, **fields: str) -> structlog.stdlib.BoundLogger:
     """Send everything that this process logs, libraries included, through one formatter.
 
-    Returns the node's own logger, whose lines carry the node id.
+    Returns the node's own logger, whose lines carry the node id and `fields`.
     """
     shared: list[Processor] = [
         structlog.contextvars.merge_contextvars,
         structlog.stdlib.add_log_level,
         structlog.processors.TimeStamper(fmt="iso", utc=True),
-        _of_node(node_id),
+        _with_fields({"node": node_id, **fields}),
     ]
     if settings.format == "json":
         shared.append(structlog.processors.format_exc_info)
@@ -97,9 +108,10 @@ def _traceback(out: TextIO, error: ExcInfo) -> None:
     out.write(printable(text.getvalue(), keep="\n"))
 
 
-def _of_node(node_id: str) -> Processor:
+def _with_fields(fields: dict[str, str]) -> Processor:
     def add(_: object, __: str, event: EventDict) -> EventDict:
-        event.setdefault("node", node_id)
+        for name, value in fields.items():
+            event.setdefault(name, value)
         return event
 
     return add

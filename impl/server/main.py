@@ -5,7 +5,6 @@ standard error.
 """
 
 import asyncio
-import gc
 import os
 import signal
 import ssl
@@ -35,6 +34,7 @@ from impl.config.settings import Settings
 from impl.config.tls import peer_context
 from impl.environment import RealClock, RealDisk, RealNetwork, RealRandom
 from impl.errors import AmberioError, ConfigError, InternalError
+from impl.host.event_loop import tune_garbage_collector
 from impl.host.freed_memory import FreedMemory
 from impl.host.progress import TICK_S, progress
 from impl.node.environment import NodeEnvironment
@@ -54,22 +54,10 @@ if TYPE_CHECKING:
     from impl.logtier.tier import LogEnvironment
 
 RELAY_CONCURRENCY = 32
-YOUNG_OBJECTS_MAX = 10_000
-"""With Python's 700, each page of a list would start several cycle collections, although it creates no cycles."""
 
 Greeting = Callable[[], str]
 """Returns what to print once all nodes serve. It runs in a thread and may call them; an AmberioError stops them."""
 T = TypeVar("T")
-
-
-def run(main: Coroutine[Any, Any, int]) -> int:
-    """Run on uvloop if it is installed (measured: a third less time in the loop), else on asyncio's own loop."""
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.run(main)
-    with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-        return runner.run(main)
 
 
 async def serve(
@@ -77,6 +65,7 @@ async def serve(
     http_server: ServerName = "httptools",
     may_migrate: bool = True,
     greeting: Greeting | None = None,
+    http_workers: int | None = None,
 ) -> int:
     """Run a server until it has stopped, in the steps of `StopSignals`. Raises AmberioError if it cannot start.
 
@@ -90,15 +79,15 @@ async def serve(
     stop.listen(reloads.request)
     reloads.register("log level", lambda new: new.logging.level, logs.set_level, covers=("logging.level",))
     _log_anonymous_access(settings, me, log)
-    starting = start_server(config, _environment(config, reloads, stop, http_server), may_migrate=may_migrate)
+    environment = _environment(config, reloads, stop, http_server, http_workers or settings.limits.http_workers)
+    starting = start_server(config, environment, may_migrate=may_migrate)
     server = await _unless(stop.leave, _with_remedy(starting, me, log))
     if server is None:
         return 0
     node, failed = server.runtime.node, server.runtime.failed
     try:
         await _until_recovered(server.takeover, stop.leave, failed)
-        gc.freeze()  # these objects live as long as the process: the garbage collector can skip them
-        gc.set_threshold(YOUNG_OBJECTS_MAX)
+        tune_garbage_collector()
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
             "serving", address=str(me.bind_addr), cluster_id=node.cluster_id, incarnation=node.incarnation
         )
@@ -161,7 +150,9 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
     )
 
 
-def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, http_server: ServerName) -> Environment:
+def _environment(
+    config: NodeConfig, reloads: Reloads, stop: StopSignals, http_server: ServerName, http_workers: int
+) -> Environment:
     settings, limits, directory = config.settings, config.settings.limits, config.me.disks[0].path
     node = node_environment(_dialling_context(settings))
     keys = KeysFile(settings.s3.credentials_file)
@@ -171,7 +162,7 @@ def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, http_s
         await keys.run_pass(reloads.settings.s3.credentials_file, lambda: reloads.reload("keys"))
 
     watching_keys = BackgroundTask("keys", watch_keys, every(node.clock, POLL_EVERY_S), waits_first=True)
-    listeners = SocketListeners(config, reloads, node.clock, node.random, http_server)
+    listeners = SocketListeners(config, reloads, node.clock, node.random, http_server, http_workers)
     workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
     relay = _RelayClient(settings)
     return Environment(
@@ -196,6 +187,7 @@ def _environment(config: NodeConfig, reloads: Reloads, stop: StopSignals, http_s
             FreedMemory(node.clock),
             ProcessMetrics(node.clock),
         ),
+        totals=listeners.totals,
     )
 
 

@@ -116,6 +116,7 @@ class Reloads(Job):
         """The settings as last accepted; those that no part covers only take effect after a restart."""
         self.refusals: dict[str, str] = {}
         """Why the last load of a part was refused, by its name."""
+        self.on_applied: Callable[[], None] = lambda: None
         self._started_with = settings
         self._reread = reread
         self._log = log
@@ -185,6 +186,7 @@ class Reloads(Job):
                 )
             self.refusals[part.name] = "; ".join(reasons)
             return False
+        self.on_applied()
         self.refusals.pop(part.name, None)
         self._results[part.name, "loaded"] += 1
         self._log.info("reloaded", part=part.name)

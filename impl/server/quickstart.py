@@ -36,9 +36,10 @@ from impl.config.settings import Settings
 from impl.config.tiers import CacheSettings
 from impl.environment import RealClock
 from impl.errors import ConfigError
+from impl.host.event_loop import run
 from impl.host.progress import progress
 from impl.server.configuration import from_file
-from impl.server.main import Greeting, greet, run, serve
+from impl.server.main import Greeting, greet, serve
 from impl.server.process import StopSignals
 
 HOST: Final = "127.0.0.1"
@@ -114,11 +115,11 @@ def prepare(directory: Path, options: QuickstartOptions) -> TrialDirectory:
     return TrialDirectory(directory, file, settings)
 
 
-def run_nodes(trial: TrialDirectory, greeting: Greeting) -> int:
+def run_nodes(trial: TrialDirectory, greeting: Greeting, workers: int | None = None) -> int:
     """Run all nodes until they are stopped, and return the exit code. Raises AmberioError if they cannot start."""
     if len(trial.settings.nodes) > 1:
-        return run(_run_cluster(trial.configuration, trial.settings, greeting))
-    return run(serve(from_file(trial.configuration, None), greeting=greeting))
+        return run(_run_cluster(trial.configuration, trial.settings, greeting, workers))
+    return run(serve(from_file(trial.configuration, None), greeting=greeting, http_workers=workers))
 
 
 def whereabouts(trial: TrialDirectory) -> list[str]:
@@ -308,7 +309,7 @@ class NodeProcess(msgspec.Struct, frozen=True):
     process: asyncio.subprocess.Process
 
 
-async def _run_cluster(configuration: Path, settings: Settings, greeting: Greeting) -> int:
+async def _run_cluster(configuration: Path, settings: Settings, greeting: Greeting, workers: int | None) -> int:
     """Run all nodes of a configuration until SIGINT, SIGTERM or SIGHUP; `greeting` is printed once all of them serve.
 
     If a node exits by itself, that is reported, with the consequences for the others; if not all nodes serve yet, the
@@ -318,7 +319,7 @@ async def _run_cluster(configuration: Path, settings: Settings, greeting: Greeti
     stop = StopSignals()
     stop.listen()
     print(f"Starting {len(settings.nodes)} nodes ...", file=sys.stderr)
-    children = [await _start(configuration, node.node_id, node.advertise_addr) for node in settings.nodes]
+    children = [await _start(configuration, node.node_id, node.advertise_addr, workers) for node in settings.nodes]
     serving = asyncio.create_task(_wait_until_all_serve(children))
     ends = [
         asyncio.create_task(_report_end(child, children, settings.replication, stop, serving)) for child in children
@@ -340,8 +341,9 @@ async def _run_cluster(configuration: Path, settings: Settings, greeting: Greeti
     return 0 if was_stopped else 1 if have_started else 2
 
 
-async def _start(configuration: Path, node_id: str, address: Address) -> NodeProcess:
+async def _start(configuration: Path, node_id: str, address: Address, workers: int | None) -> NodeProcess:
     command = [sys.executable, "-m", "impl.server", "start", "--conf", str(configuration), "--node", node_id]
+    command += ["--workers", str(workers)] if workers else []
     file = configuration.with_name(f"{node_id}.log")
     with file.open("wb") as log:
         process = await asyncio.create_subprocess_exec(

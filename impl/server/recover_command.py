@@ -31,6 +31,7 @@ from impl.config.storage import DEFAULT_KEY
 from impl.config.tiers import ArchiveSettings
 from impl.config.yaml_reader import read_yaml
 from impl.errors import ArchiveError, CheckpointDamaged, ConfigError, OriginUnavailable, Unrecoverable
+from impl.host.event_loop import run
 from impl.host.printable import printable
 from impl.host.progress import progress
 from impl.origin.client import OriginClient, OriginLink
@@ -40,7 +41,7 @@ from impl.origin.transport import Transport, TransportError
 from impl.server import quickstart, recover_config
 from impl.server.cache_command import Size, select_profile
 from impl.server.configuration import from_file
-from impl.server.main import node_environment, run, serve
+from impl.server.main import node_environment, serve
 from impl.server.quickstart import QuickstartOptions
 from impl.server.recover_config import Sections
 from impl.server.services import master_keys

@@ -7,7 +7,7 @@ add it to those of `Server.takeover`.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
@@ -21,7 +21,7 @@ from prometheus_client.registry import Collector
 
 from impl.access.credentials import KeyRing
 from impl.api.admin.api import DescriptionAdmin, IdentityAdmin, admin_routes
-from impl.api.admin.audit import AuditAdmin
+from impl.api.admin.audit import AuditAdmin, Auditor
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
@@ -120,6 +120,8 @@ class Environment:
     stop: StopSignals
     host: Job
     """The background work and the metrics of all the above. It starts last, and closes first."""
+    totals: Callable[[Iterable[Metric]], Iterator[Metric]] = iter
+    """Adds the metrics of any HTTP workers to those of this process."""
 
 
 async def start_server(config: NodeConfig, environment: Environment, *, may_migrate: bool = True) -> "Server":
@@ -185,9 +187,8 @@ class Server(Collector):
         self.health = HealthApi({**checks_of(node), **log_checks, **recovery}, clock)
 
         self._relay = Relay(node, self._post_to)
-        self._audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
-        self._audit = AuditAdmin(self._audit_log, node.node_id, self._relay, clock)
-        self._rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
+        self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
+        self.rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
         admin = self._admin_sections()
         self.routes = self._routes(admin)
 
@@ -204,7 +205,7 @@ class Server(Collector):
             JobGroup(services.table_maintenance, is_enabled=settings.catalog.enabled),
             JobGroup(services.rotation, is_enabled=settings.jobs.key_rotation),
             self.volumes,
-            self._audit_log,
+            self.audit_log,
             *(section for section in admin if isinstance(section, Job)),
         )
         self.jobs = JobGroup(runtime, self.takeover, environment.host)
@@ -212,8 +213,8 @@ class Server(Collector):
     def collect(self) -> Iterator[Metric]:
         """All metrics of the server."""
         services = self.services
-        for each in (self.jobs, self.health, services.verifier.stages, services.catalog.metrics):
-            yield from each.collect()
+        collectors = self.jobs, self.health, services.verifier.stages, services.catalog.metrics
+        yield from self._environment.totals(family for each in collectors for family in each.collect())
         yield from task_metrics(self.jobs.all_tasks())
 
     async def shut_down(self) -> None:
@@ -266,7 +267,7 @@ class Server(Collector):
             found = (*services.rotation.problems(), *durability.problems(), *self.transfers.problems())
             found += (*self.checkpoints.problems(), *runtime.import_pass.problems())
             found += (*runtime.tiering.resolver.endangered(),)
-            return [*filter(None, (self._audit_log.trouble, *found, *runtime.tiering.resolver.fenced()))]
+            return [*filter(None, (self.audit_log.trouble, *found, *runtime.tiering.resolver.fenced()))]
 
         process = ServerProcess(
             self._config.shared.configuration,
@@ -283,8 +284,8 @@ class Server(Collector):
             ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress),
             MembershipAdmin(node.node_id, runtime.moves),
             nodes,
-            self._rate_limits,
-            self._audit,
+            self.rate_limits,
+            AuditAdmin(self.audit_log, relay),
             TracesAdmin(settings.trace, runtime.flush, relay, clock),
             VolumesAdmin(self.volumes, relay),
             BucketsAdmin(services.buckets),
@@ -318,9 +319,8 @@ class Server(Collector):
             *self._relay.routes(nodes_only),
         )
         has_console = settings.console.enabled
-        middleware = Middleware(
-            self._audit, self._rate_limits, audits_objects=settings.audit.objects, has_console=has_console
-        )
+        auditor, audits_objects = Auditor(self.audit_log, node.node_id, clock), settings.audit.objects
+        middleware = Middleware(auditor, self.rate_limits, audits_objects=audits_objects, has_console=has_console)
         console = ConsoleApi(settings.s3.region, clock, random).routes() if has_console else ()
         routes = self.services.routes(for_clients, for_nodes)
         if settings.site.epoch:

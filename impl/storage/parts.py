@@ -114,6 +114,13 @@ class PartStore(Collector):
             self._hot_read_bytes += len(piece)
         return piece
 
+    def locate(self, slot: int, digest: str) -> tuple[Path, bytes] | None:
+        """For another process that is about to read a part in `verified`: its directory, and its blocks' checksums."""
+        if (checksums := self.verified.of(digest)) is None:
+            return None
+        self.uses.used((slot, digest))
+        return self._layout.parts(slot), checksums
+
     async def check(self, slot: int, digest: str) -> int | None:
         """Verify a part; returns its size in bytes, or None if it is not here. Raises ChecksumMismatch.
 
@@ -441,9 +448,19 @@ class BlockChecksums:
 
     def learn(self, digest: str, chunks: Sequence[bytes]) -> None:
         """Keep the checksums of a part that matches its digest."""
-        checksums = self._checksums(chunks)
+        self.keep(digest, self._checksums(chunks))
+
+    def of(self, digest: str) -> bytes | None:
+        """The checksums of a part, for `keep` in another process. This counts as a use of them."""
+        if (checksums := self._of_parts.get(digest)) is not None:
+            self.keep(digest, checksums)
+        return checksums
+
+    def keep(self, digest: str, checksums: bytes) -> None:
+        """Keep checksums that were computed from a part that matches its digest."""
         with self._lock:
             self._of_parts[digest] = checksums
+            self._of_parts.move_to_end(digest)
             if len(self._of_parts) > self._advanced.checksum_parts_max:
                 self._of_parts.popitem(last=False)
 

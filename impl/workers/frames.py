@@ -48,6 +48,13 @@ def encode(message: Start | HostCall | Result) -> bytes:
     return frame.getvalue()
 
 
+def pickled(value: object) -> bytes:
+    """Like `pickle.dumps`, but right for our errors, too."""
+    out = io.BytesIO()
+    _Pickler(out).dump(value)
+    return out.getvalue()
+
+
 class _Pickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         """By default an error is rebuilt by its constructor, which may need other arguments than its `args`."""

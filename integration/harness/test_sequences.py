@@ -51,11 +51,14 @@ def test_a_failure_shrinks_to_a_test_that_fails_only_with_the_bug() -> None:
 
 
 @pytest.mark.parametrize(
-    "backend", [pytest.param("process", marks=pytest.mark.gate), pytest.param("docker", marks=pytest.mark.containers)]
+    ("backend", "workers"),
+    [pytest.param("process", "2", marks=pytest.mark.gate), pytest.param("docker", "1", marks=pytest.mark.containers)],
 )
-def test_real_nodes_do_what_the_model_says_and_tlc_accepts_their_traces(backend: str, tmp_path: Path) -> None:
+def test_real_nodes_do_what_the_model_says_and_tlc_accepts_their_traces(
+    backend: str, workers: str, tmp_path: Path
+) -> None:
     need("faketime")
     features = "faults,concurrency,versioning,uploads,large_bodies,encryption,users,policies,restarts"
-    system = load("amberio_model", {"features": features, "steps": "100"})
+    system = load("amberio_model", {"features": features, "steps": "100", "workers": workers})
     verdict = asyncio.run(run(system, default_scenario(system), RunPaths(tmp_path / "run"), backend=backend))
     assert verdict.status == "accepted", (findings(verdict), verdict.reasons)

@@ -53,13 +53,11 @@ class NodeAuditQuery(AuditQuery, frozen=True, kw_only=True):
 
 
 class AuditAdmin:
-    """Records this node's requests, and reads the logs of all nodes."""
+    """Reads the logs of all nodes."""
 
-    def __init__(self, log: AuditLog, node_id: str, relay: Relay, clock: Clock) -> None:
+    def __init__(self, log: AuditLog, relay: Relay) -> None:
         self._log = log
-        self._node_id = node_id
         self._relay = relay
-        self._clock = clock
 
     @endpoint("GET", "/audit", "ListAuditEvents")
     async def of_cluster(self, params: AuditQuery) -> AuditPage:
@@ -73,6 +71,15 @@ class AuditAdmin:
     async def of_node(self, params: NodeAuditQuery) -> list[AuditEvent]:
         """The newest audit events of one node."""
         return await self._log.find(params)
+
+
+class Auditor:
+    """Records this node's requests."""
+
+    def __init__(self, log: AuditLog, node_id: str, clock: Clock) -> None:
+        self._log = log
+        self._node_id = node_id
+        self._clock = clock
 
     async def record(self, kind: AuditKind, operation: str, request: Request, response: Response) -> None:
         """Record a request before it is answered, unless it certainly had no effect and was not a denial."""

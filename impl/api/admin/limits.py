@@ -5,7 +5,7 @@ missed this does so when it serves a key and its copy is older than REFRESH_S.
 """
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from math import inf
 from typing import Annotated, Final
@@ -41,7 +41,7 @@ class NewRateLimit(RateLimit, frozen=True, kw_only=True):
 
 
 class LimitsAdmin(Job):
-    """Keeps this node's limiter up to date, and applies it."""
+    """Keeps this node's limiter up to date, and applies it. `on_change` is called when the limits have changed."""
 
     def __init__(self, node: ObjectNode, directory: Directory, relay: Relay, clock: Clock) -> None:
         self._node = node
@@ -49,6 +49,7 @@ class LimitsAdmin(Job):
         self._relay = relay
         self._clock = clock
         self.limiter = RateLimiter()
+        self.on_change: Callable[[], None] = lambda: None
         self._due_s = -inf
         self._reading = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
@@ -56,23 +57,28 @@ class LimitsAdmin(Job):
 
     def admit(self, identity: Identity) -> None:
         """Count a request of this key. Raises RateLimited."""
-        now_s = self._clock.monotonic_s()
-        if now_s >= self._due_s:
-            self._due_s = inf
-            self._task = asyncio.create_task(self._refresh())
+        self.refresh_if_due()
         if self.limiter.limits:
             try:
-                self.limiter.admit(subjects_of(identity), now_s)
+                self.limiter.admit(subjects_of(identity), self._clock.monotonic_s())
             except RateLimited:
                 self._refused += 1
                 raise
+
+    def refresh_if_due(self) -> None:
+        """Read the limits in the background if this node's copy is old."""
+        if self._clock.monotonic_s() >= self._due_s:
+            self._due_s = inf
+            self._task = asyncio.create_task(self._refresh())
 
     @endpoint("GET", "/limits", "ListRateLimits")
     async def read(self) -> dict[str, RateLimit]:
         """All rate limits, by access key id or account."""
         async with self._reading:  # or a slow read might replace the result of a later one
             limits = _limits_in(await self._node.head(REGISTER))
-            self.limiter.replace(limits, self._clock.monotonic_s())
+            if limits != self.limiter.limits:
+                self.limiter.replace(limits, self._clock.monotonic_s())
+                self.on_change()
             return limits
 
     @endpoint("PUT", "/limits/{subject}", "PutRateLimit")

@@ -1,17 +1,18 @@
 """What applies to the requests of all APIs alike: rate limits, the audit log, and the sandbox of stored pages."""
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, Protocol
 
 import msgspec
 
 from impl.access.credentials import Identity
-from impl.api.admin.audit import AuditAdmin, kind_of_write
-from impl.api.admin.limits import LimitsAdmin, subjects_of
+from impl.api.admin.audit import Auditor, kind_of_write
+from impl.api.admin.limits import subjects_of
 from impl.api.console.sandbox import sandboxed
 from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
+from impl.services.admin.rate_limits import RateLimiter
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 _REFUSED: Final = (401, 403)
@@ -19,10 +20,18 @@ _WRITE_BY_GET: Final = ("iam_", "sts_", "sharing_")
 """AWS's query protocol takes any action by any method; and a query of a shared table hands out access."""
 
 
+class RateLimits(Protocol):
+    """See `LimitsAdmin`."""
+
+    limiter: RateLimiter
+
+    def admit(self, identity: Identity) -> None: ...
+
+
 class Middleware:
     """Wraps operations. Without a console, there are no credentials that a sandbox would have to protect."""
 
-    def __init__(self, audit: AuditAdmin, limits: LimitsAdmin, *, audits_objects: bool, has_console: bool) -> None:
+    def __init__(self, audit: Auditor, limits: RateLimits, *, audits_objects: bool, has_console: bool) -> None:
         self._audit = audit
         self._limits = limits
         self._audited = ("change", "denial", "object") if audits_objects else ("change", "denial")

@@ -9,7 +9,7 @@ import asyncio
 import errno
 import socket
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -23,6 +23,9 @@ RETRY_S: Final = 1.0
 """The pause after the system could not accept a connection."""
 GONE: Final = (errno.EAGAIN, errno.EINTR, errno.ECONNABORTED)
 """Nothing is wrong: no connection waits, or the client has gone."""
+
+Take = Callable[[socket.socket, bool], Awaitable[bool]]
+"""Offers a new connection, and whether it has TLS, to another process. True if that has got its own descriptor."""
 
 log = structlog.get_logger(__name__)
 
@@ -54,8 +57,13 @@ class Port:
     """Serves connections to `sockets`, which listen already, until it is closed. `tls` is None without encryption."""
 
     def __init__(
-        self, new_connection: Callable[[], Connection], tls: ssl.SSLContext | None, sockets: Sequence[socket.socket]
+        self,
+        new_connection: Callable[[], Connection],
+        tls: ssl.SSLContext | None,
+        sockets: Sequence[socket.socket],
+        take: Take | None = None,
     ) -> None:
+        self._take = take
         self._new_connection = new_connection
         self.sockets = tuple(sockets)
         self._tls = tls
@@ -72,6 +80,14 @@ class Port:
                 self._loop.remove_reader(listening)
                 listening.close()
 
+    def serve(self, accepted: socket.socket, address: object, tls: ssl.SSLContext | None) -> None:
+        """Serve one connection."""
+        connection = self._new_connection()
+        connection.accepted(Accepted(accepted, address))
+        task = self._loop.create_task(self._begin(accepted, connection, tls))
+        self._beginning.add(task)
+        task.add_done_callback(self._beginning.discard)
+
     def _resume(self, listening: socket.socket) -> None:
         if listening.fileno() >= 0:
             self._loop.add_reader(listening, self._accept, listening)
@@ -86,21 +102,21 @@ class Port:
                     self._loop.remove_reader(listening)
                     self._loop.call_later(RETRY_S, self._resume, listening)
                 return
-            connection = self._new_connection()
-            connection.accepted(Accepted(accepted, address))
-            task = self._loop.create_task(self._begin(accepted, connection))
-            self._beginning.add(task)
-            task.add_done_callback(self._beginning.discard)
+            self.serve(accepted, address, self._tls)
 
-    async def _begin(self, accepted: socket.socket, connection: Connection) -> None:
+    async def _begin(self, accepted: socket.socket, connection: Connection, tls: ssl.SSLContext | None) -> None:
         """Let the event loop serve the connection, for TLS after a handshake of at most `header_s`."""
         accepted.setblocking(False)
         try:
+            if self._take is not None and await self._take(accepted, tls is not None):
+                accepted.close()
+                connection.connection_lost(None)
+                return
             await self._loop.connect_accepted_socket(
                 lambda: connection,
                 accepted,
-                ssl=self._tls,
-                ssl_handshake_timeout=None if self._tls is None else connection.frontend.limits.header_s,
+                ssl=tls,
+                ssl_handshake_timeout=None if tls is None else connection.frontend.limits.header_s,
             )
         except Exception as error:
             connection.connection_lost(error)

@@ -13,7 +13,7 @@ from typing import Final, Literal
 import structlog
 
 from impl.api.http.accelerator import accelerator
-from impl.api.http.accepting import Port
+from impl.api.http.accepting import Port, Take
 from impl.api.http.connection import Connection, Http2Server
 from impl.api.http.frontend import SWEEP_S, Frontend
 from impl.api.http.router import Router
@@ -44,10 +44,12 @@ class Listener:
         name: str,
         tls: ssl.SSLContext | None,
         sockets: list[socket.socket],
+        take: Take | None = None,
     ) -> None:
+        self._take = take
         self._frontend = frontend
         self._new_connection = new_connection
-        self._ports = [Port(self._new_connection, tls, sockets)]
+        self._ports = [Port(self._new_connection, tls, sockets, take)]
         self.time_limits = BackgroundTask(
             f"time limits at {name}", self._tick, every(frontend.clock, SWEEP_S), waits_first=True
         )
@@ -61,12 +63,21 @@ class Listener:
 
     async def add_tls(self, host: str, port: int, tls: ssl.SSLContext) -> None:
         """Open another port, for TLS. Raises ConfigError as `listen` does."""
-        self._ports.append(Port(self._new_connection, tls, await _open("tls_bind_addr", host, port)))
+        self._ports.append(Port(self._new_connection, tls, await _open("tls_bind_addr", host, port), self._take))
 
     async def add_grpc(self, host: str, port: int, tls: ssl.SSLContext | None) -> None:
         """Open another port, all of whose connections speak HTTP/2. Raises ConfigError as `listen` does."""
         sockets = await _open("grpc_bind_addr", host, port)
         self._ports.append(Port(partial(self._new_connection, is_http2=True), tls, sockets))
+
+    def adopt(self, accepted: socket.socket, tls: ssl.SSLContext | None) -> None:
+        """Serve a connection that another process has accepted."""
+        try:
+            address = accepted.getpeername()
+        except OSError:  # the client has gone
+            accepted.close()
+        else:
+            self._ports[0].serve(accepted, address, tls)
 
     def close_after_responses(self) -> None:
         """Keep serving, but close each connection after its next response, so that clients move to another node."""
@@ -104,6 +115,7 @@ async def listen(
     name: str = "bind_addr",
     tls: ssl.SSLContext | None = None,
     http2: Http2Server | None = None,
+    take: Take | None = None,
 ) -> Listener:
     """Serve a router at a port, with TLS if `tls` is given. `name` is its configuration field.
 
@@ -111,7 +123,12 @@ async def listen(
     """
     _allow_files(router.frontend.limits.connections_max + FILES_BESIDE)
     new_connection = partial(Connection, router, SERVERS[server](router), http2)
-    return Listener(router.frontend, new_connection, name, tls, await _open(name, host, port))
+    return Listener(router.frontend, new_connection, name, tls, await _open(name, host, port), take)
+
+
+def listener_without_port(router: Router, server: ServerName) -> Listener:
+    """A listener that serves only what it adopts."""
+    return Listener(router.frontend, partial(Connection, router, SERVERS[server](router)), "a worker", None, [])
 
 
 def _allow_files(wanted: int) -> None:

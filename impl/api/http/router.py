@@ -97,6 +97,16 @@ class Router(routing.Router):
         assert request.connection is not None
         return self.start_request(request.server_connection, request.connection)
 
+    def within_budget(self, request: Request, scope: RequestScope, response: Response) -> Response:
+        """The response to send. A large document counts until the client has read it, or is replaced by an error."""
+        body = response.body
+        if not isinstance(body, bytes) or len(body) <= FREE_BYTES or request.method == "HEAD":
+            return response
+        if scope.keep_only(len(body)):
+            return Response(response.status, response.headers, _in_pieces(body), response.length)
+        error = Overloaded if request.method == "GET" else OutcomeUnknown
+        return self.render_error(request, error("this client has too many unread responses; read those first"))
+
     def headers_of(self, request: Request, response: Response) -> HeaderList:
         """All headers to send with a response."""
         fields = [
@@ -347,7 +357,8 @@ class Exchange(HTTPMessageDelegate):
                 response = router.render_error(request, request.refusal)
             else:
                 operation = router.routes.find(request)
-                name, response = operation.name, self._within_budget(scope, await respond_to(request, operation))
+                name, response = operation.name, await respond_to(request, operation)
+                response = router.within_budget(request, scope, response)
             status = response.status
             if not isinstance(response.body, bytes):
                 await self._send_stream(response, response.body)
@@ -365,16 +376,6 @@ class Exchange(HTTPMessageDelegate):
         self._end(request.operation or name, status)
 
     # -- the response
-
-    def _within_budget(self, scope: RequestScope, response: Response) -> Response:
-        """The response to send. A large document counts until the client has read it, or is replaced by an error."""
-        body, request = response.body, self.request
-        if not isinstance(body, bytes) or len(body) <= FREE_BYTES or request.method == "HEAD":
-            return response
-        if scope.keep_only(len(body)):
-            return Response(response.status, response.headers, _in_pieces(body), response.length)
-        error = Overloaded if request.method == "GET" else OutcomeUnknown
-        return self._router.render_error(request, error("this client has too many unread responses; read those first"))
 
     def _send_head(self, response: Response, body: bytes) -> None:
         request = self.request

@@ -3,6 +3,7 @@
 S3 serves every URL that does not start with the prefix of another API. `operations.py` finds the operation.
 """
 
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -54,6 +55,8 @@ class S3Api:
     """The S3 API of one node. Without keys in `verifier` all is denied, unless `settings.anonymous` is set.
 
     `iam` answers the requests of AWS's query protocol, which share the URL `/` with ListBuckets.
+    `require_servable` may interrupt a request that this process cannot serve. It gets the name of the operation before
+    anything is read, and again with the admitted call before anything is done (impl/server/http_workers).
     """
 
     def __init__(
@@ -66,7 +69,9 @@ class S3Api:
         iam: Handler,
         logs: AccessLogs,
         workers: Workers,
+        require_servable: Callable[[str, S3Call | None], None] = lambda operation, call: None,
     ) -> None:
+        self._require_servable = require_servable
         self._buckets = buckets
         self._node = buckets.node
         self._clock = buckets.clock
@@ -158,6 +163,7 @@ class S3Api:
             headers = moved_to_query(arguments) | headers
         row = operation_of(request, about, headers, arguments)
         request.operation = row.metric
+        self._require_servable(row.name, None)
         if self._settings.domains or row.place[1] == control.LEVEL:
             request.resource = _as_path(about)
         if row.place == FORM:
@@ -180,6 +186,7 @@ class S3Api:
             locks.check_requested(call, self._node.quorum_time().earliest_ms)
         call = stamped(call, row.name) if STAMP_HEADER in given else call
         charge = charged(call)
+        self._require_servable(row.name, call)
         if sequences.AT in given:
             await sequences.go_back(call, row.name, self._node)
         if row.name.startswith("List"):

@@ -20,6 +20,7 @@ from impl.node.cache.pages import Pages
 from impl.node.cache.shared import SharedBucket
 from impl.node.cache.trace import CacheTrace
 from impl.node.context import NodeContext
+from impl.origin.client import Traffic
 from impl.origin.definition import Origin
 from impl.storage.cache_file import Usage
 from impl.trace import open_shared_trace
@@ -74,6 +75,10 @@ class Cache(Job):
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
         """A bucket in shared mode, for one request."""
         return SharedBucket(bucket, origin, self.origins, self._owners, self.pages, self._trace)
+
+    def traffic(self, bucket: str) -> Traffic:
+        """This node's counters for a bucket with an origin."""
+        return self.origins.links[bucket].traffic
 
     async def drop(self, prefix: Key, *, with_pages: bool) -> tuple[int, dict[str, str]]:
         """Do `CacheStore.drop` on all nodes. Returns the bytes, and why some nodes did not. Raises as `Owners`.

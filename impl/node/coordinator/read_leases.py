@@ -36,11 +36,12 @@ class _Lease(msgspec.Struct):
 
 
 class ReadLeases(Job):
-    """The leases that this node holds."""
+    """The leases that this node holds. `on_release` is called before it confirms that it has given one up."""
 
     def __init__(self, clock: Clock, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
         self._clock = clock
+        self.on_release: Callable[[], None] = lambda: None
         self._held: OrderedDict[str, _Lease] = OrderedDict()
         # reads in progress that may still become leases, each with its path
         self._asking: dict[object, str] = {}
@@ -62,8 +63,15 @@ class ReadLeases(Job):
         """Whether `head` would answer from memory now."""
         return path in self._held and self._age_s(self._held[path]) < LEASE_S
 
+    def held(self, path: str) -> tuple[Head | None, float] | None:
+        """The head under a lease, and for how many more seconds that lasts unless it is released; None without one."""
+        lease = self._held.get(path)
+        left_s = 0.0 if lease is None else LEASE_S - self._age_s(lease)
+        return (lease.known.head, left_s) if lease is not None and left_s > 0 else None
+
     def release(self, path: str) -> None:
         """Give up the lease of a path, and any grant that is still on its way (spec: Release)."""
+        self.on_release()
         self._held.pop(path, None)
         self._asking = {read: asked for read, asked in self._asking.items() if asked != path}
 

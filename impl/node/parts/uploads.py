@@ -175,7 +175,7 @@ class Uploads:
         there is no memory for a part: soon for the first piece, later only after MID_STREAM_WAIT_S, when the client
         would have given up.
         """
-        wanted = _overlapping(head.parts, start, end)
+        wanted = overlapping(head.parts, start, end)
         wait_s, piece_bytes = self._timing.request_s, self._advanced.piece_bytes
         current: LentPart | None = None
         ahead: LentPart | None = None
@@ -200,7 +200,7 @@ class Uploads:
         try:
             for index, (ref, within) in enumerate(wanted):
                 current, ahead = ahead, None
-                spans = _split(within, piece_bytes)
+                spans = split(within, piece_bytes)
                 for span in spans:
                     may_be_hot = current is None and is_verified_here(ref)
                     piece = self._parts.hot_piece(slot, ref.digest, span) if may_be_hot else None
@@ -208,7 +208,7 @@ class Uploads:
                         current = current or lend(ref, spans[spans.index(span) :])
                         piece = await current.piece(span.start, span.stop, wait_s)
                         if ahead is None and index + 1 < len(wanted):
-                            ahead = lend(wanted[index + 1][0], _split(wanted[index + 1][1], piece_bytes))
+                            ahead = lend(wanted[index + 1][0], split(wanted[index + 1][1], piece_bytes))
                             ahead.read_ahead()
                     wait_s = MID_STREAM_WAIT_S
                     yield piece
@@ -363,19 +363,19 @@ def _is_recoded(read: Head, now: Head) -> bool:
     return version is not None and version.parts != read.parts
 
 
-def _overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[PartRef, range]]:
+def overlapping(parts: tuple[PartRef, ...], start: int, end: int) -> list[tuple[PartRef, range]]:
     """The parts that contain [start, end), each with the range inside it."""
-    overlapping = []
+    found = []
     offset = 0
     for ref in parts:
         first, last = max(start - offset, 0), min(end - offset, ref.size_bytes)
         if first < last:
-            overlapping.append((ref, range(first, last)))
+            found.append((ref, range(first, last)))
         offset += ref.size_bytes
-    return overlapping
+    return found
 
 
-def _split(span: range, piece_bytes: int) -> list[range]:
+def split(span: range, piece_bytes: int) -> list[range]:
     """Cut at multiples of `piece_bytes`, so that pieces consist of whole blocks, and all reads have the same ones."""
     cuts = range(span.start - span.start % piece_bytes + piece_bytes, span.stop, piece_bytes)
     return [range(start, stop) for start, stop in pairwise((span.start, *cuts, span.stop))]

@@ -97,6 +97,11 @@ class Quotas:
         self._clock = clock
         self._ledgers: dict[tuple[str, str], _Ledger] = {}
 
+    @property
+    def has_ledgers(self) -> bool:
+        """Has any bucket been measured? Otherwise `reserve` does nothing for a bucket without a quota."""
+        return bool(self._ledgers)
+
     async def usage(self, bucket: Bucket, fresh: bool) -> Usage:
         """A bucket's usage; that of a large one may be an earlier one, unless `fresh`. Raises the errors of lists."""
         ledger = self._ledger(bucket)

@@ -67,11 +67,14 @@ IMAGE_FAKETIME: Final = "/opt/rig/libfaketime.so"
 
 
 class Amberio(System):
-    """`--set mutant=NAME` plants a bug. As a black box, `--set nodes=5` changes the number of nodes and replicas."""
+    """`--set mutant=NAME` plants a bug, and `--set workers=2` gives real nodes HTTP workers.
+
+    As a black box, `--set nodes=5` changes the number of nodes and replicas.
+    """
 
     workloads = ("cas-register", "register")
     faults = ("kill", "kill_all", "restart", "pause", "partition", "partition_bridge", "one_way", "delay")
-    options: Mapping[str, str] = {"nodes": "3", "mutant": ""}
+    options: Mapping[str, str] = {"nodes": "3", "mutant": "", "workers": ""}
     sizes: Sequence[str] = ("3", "5", "7")
     access_keys: Sequence[Mapping[str, object]] = (KEY, OPERATOR)
     manifest = spec_file(MANIFEST_NAME)
@@ -166,7 +169,8 @@ class Amberio(System):
 
     def command(self, node: Node) -> list[object]:
         program = with_changes(self.program, self._paths.changes) if self.mutants else self.program
-        return [*program, "--config", node.home / "config.yaml", "--node", node.name]
+        workers = ("--workers", self.options["workers"]) if self.options["workers"] else ()
+        return [*program, "--config", node.home / "config.yaml", "--node", node.name, *workers]
 
     def is_ready(self, node: Node) -> bool:
         response = _request(node, "GET", HEALTH)

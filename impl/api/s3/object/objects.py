@@ -214,7 +214,7 @@ async def _content(
     start, end = span or (0, head.size_bytes)
     status = 200 if span is None or start == end else 206
     if call.found.origin is not None:
-        traffic = call.backend.cache.origins.links[call.bucket].traffic
+        traffic = call.backend.cache.traffic(call.bucket)
         traffic.count(reads=1, size_bytes=0 if call.request.method == "HEAD" else end - start)
     if call.request.method == "HEAD" or end == start:
         return Response(status, about, b"", end - start)

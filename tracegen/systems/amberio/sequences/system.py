@@ -71,7 +71,7 @@ class SequenceSystem(Amberio):
     `config` is YAML that is added to the configuration of real nodes.
     """
 
-    options: Mapping[str, str] = {"nodes": "3", "steps": str(STEPS), "features": DRAWN, "config": "{}", "mutant": ""}
+    options: Mapping[str, str] = {**Amberio.options, "steps": str(STEPS), "features": DRAWN, "config": "{}"}
     sizes = ("1", "3", "4", "5")
     simulator = f"{__name__}:simulate_system"
     access_keys = ACCESS_KEYS

@@ -1,0 +1,93 @@
+"""What `--workers` gains, and what limits it: `python -m ci.bench workers`.
+
+A request takes CPU time in a worker, and in the node's process, of which there is one. Both are measured, so that the
+rate on more cores than this machine has can be estimated. The other way to use cores is measured, too: several nodes on
+one machine, each with its own share of the slots.
+"""
+
+import os
+import statistics
+import tempfile
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from ci.bench import stores
+from ci.bench.load import Load, send_once, wrk
+from ci.bench.server import cases, spread
+from integration.support.cluster import children_of, wait_until
+
+COUNTS = (1, 2, 4, 8)
+CASES = ("GET 4 KiB", "GET 1 MiB", "LIST 1,000", "PUT 4 KiB", "PUT 1 MiB")
+CLIENTS = 32
+ROUNDS = 5
+SECONDS = 2
+CORES = 16
+
+
+@dataclass(frozen=True)
+class _Round:
+    """`cpu_us` is the CPU time of a request; `loop_us` is its share in the busiest event loop of any process."""
+
+    per_s: float
+    cpu_us: float
+    loop_us: float
+
+
+def main() -> None:
+    """Print a table in Markdown."""
+    with tempfile.TemporaryDirectory() as home, ExitStack() as running:
+        targets = {}
+        for count in COUNTS:
+            started = stores.amberio(Path(home) / f"workers-{count}", 1, options=("--workers", str(count)))
+            targets[f"--workers {count}"] = target = running.enter_context(started)
+            if count > 1:
+                wait_until(lambda nodes=target.nodes, count=count: nodes.total("http_workers") == count)
+        for count in (2, 8):
+            started = stores.amberio(Path(home) / f"nodes-{count}", count, replication={"factor": 1})
+            targets[f"{count} nodes"] = running.enter_context(started)
+        print(f"| request | processes | × one, on {os.cpu_count()} cores | CPU µs | in the busiest event loop ", end="")
+        print(f"| estimate for {CORES} cores, per second |\n|---|---|--:|--:|--:|--:|")
+        for case in (case for case in cases(SECONDS) if case.name in CASES):
+            for target in targets.values() if case.needs else ():
+                send_once(target.host, case.needs)
+            rounds = [[_measure(each, case.load(number)) for each in targets.values()] for number in range(ROUNDS)]
+            by_target = list(zip(*rounds, strict=True))
+            for name, its in zip(targets, by_target, strict=True):
+                _print_row(case.name if its is by_target[0] else "", name, its, by_target[0])
+
+
+def _measure(target: stores.S3Store, load: Load) -> _Round:
+    """The clients are divided among the nodes, and so are the keys."""
+    assert target.nodes is not None
+    hosts = list(map(target.nodes.address, target.nodes.names))
+
+    def run(place: int) -> tuple[int, float]:
+        targets = load.targets[place :: len(hosts)] or load.targets
+        measured = wrk(hosts[place], replace(load, targets=targets, connections=CLIENTS // len(hosts)), SECONDS)
+        assert not measured.errors, measured
+        return measured.requests, measured.per_s
+
+    os.sync()
+    pids = [each for pid in target.pids() for each in (pid, *children_of(pid))]
+    cpu_s, loops_s = target.cpu_s(), list(map(_main_thread_s, pids))
+    with ThreadPoolExecutor(len(hosts)) as threads:
+        requests, per_s = map(sum, zip(*threads.map(run, range(len(hosts))), strict=True))
+    loop_s = max(_main_thread_s(pid) - before_s for pid, before_s in zip(pids, loops_s, strict=True))
+    return _Round(per_s, (target.cpu_s() - cpu_s) / requests * 1e6, loop_s / requests * 1e6)
+
+
+def _main_thread_s(pid: int) -> float:
+    return int(Path(f"/proc/{pid}/task/{pid}/schedstat").read_text().split()[0]) / 1e9
+
+
+def _print_row(case: str, name: str, its: Sequence[_Round], of_one: Sequence[_Round]) -> None:
+    """The estimate is an upper bound: all cores are busy, or one event loop is."""
+    gains = [own.per_s / one.per_s for own, one in zip(its, of_one, strict=True)]
+    cpu_us, loop_us = statistics.median(each.cpu_us for each in its), statistics.median(each.loop_us for each in its)
+    estimate = 1e6 / max(cpu_us / CORES, loop_us)
+    print(
+        f"| {case} | {name} | {spread(gains, '.2f')} | {cpu_us:,.0f} | {loop_us:,.0f} | {estimate:,.0f} |", flush=True
+    )

@@ -1,0 +1,128 @@
+"""A worker's calls to its node: each says which request it is for. One of them forwards the whole request."""
+
+import asyncio
+from collections.abc import AsyncGenerator
+from typing import Final, TypeVar
+
+from impl.api.http.body import BodyStream
+from impl.api.http.exchange import Request, Response
+from impl.client import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, note_miss
+from impl.errors import AmberioError
+from impl.request_scope import SCOPE, RequestScope
+from impl.server.http_workers import messages
+from impl.server.http_workers.channel import Call, Channel, Piece
+from impl.server.http_workers.messages import Caller, ResponseHead, ToNode, decoder, encode
+
+CANCEL_CHECK_S: Final = 1.0
+
+T = TypeVar("T")
+_NO_ARRIVAL: Final = Arrival(0)
+
+
+class NodeLink:
+    """Calls to the node, on behalf of the current request. They raise the node's errors."""
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
+
+    def begin(self, message: ToNode) -> Call:
+        """Begin a call. Its result may be ignored."""
+        client, arrival, named = CLIENT.get(), ARRIVAL.get() or _NO_ARRIVAL, CLIENT_REQUEST.get()
+        name = "" if named is None or named.is_finished else named.id
+        caller = Caller(client.address, client.account, arrival.at_ms, arrival.method, arrival.reads_all, name)
+        return self._channel.begin(encode((caller, message)))
+
+    async def ask(self, message: ToNode, kind: type[T]) -> T:
+        """The result of a call."""
+        call = self.begin(message)
+        try:
+            result: T = decoder(kind)(await call.result())
+            return result
+        finally:
+            if call.has_missed:
+                note_miss()
+
+    async def stream(self, message: ToNode) -> AsyncGenerator[Piece, None]:
+        """The pieces that a call returns."""
+        call = self.begin(message)
+        try:
+            while piece := await call.read():
+                if call.has_missed:
+                    note_miss()
+                yield piece
+        finally:
+            call.close()
+
+    async def forward(self, request: Request) -> Response:
+        """Have the node serve a request."""
+        body = request.body
+        call = self.begin(_forward(request))
+        sending = asyncio.create_task(_send_body(call, body)) if isinstance(body, BodyStream) else None
+        watch = _CancellationWatch(call, SCOPE.get())
+        try:
+            head: ResponseHead = decoder(ResponseHead)(await call.read())
+        except BaseException:
+            call.close()
+            raise
+        finally:
+            watch.end()
+            if sending is not None:
+                sending.cancel()
+        request.operation, request.error_code = head.operation, head.error_code
+        request.keep_alive &= head.keep_alive
+        return Response(head.status, head.headers, _rest_of(call) if head.body is None else head.body, head.length)
+
+
+def _forward(request: Request) -> messages.Forward:
+    body = request.body
+    return messages.Forward(
+        request.method,
+        request.path,
+        request.query,
+        request.headers,
+        request.request_id,
+        request.received_ms,
+        request.version,
+        request.source_ip,
+        request.is_tls,
+        request.tls_version,
+        *((body, len(body)) if isinstance(body, bytes) else (None, body.size_bytes)),
+    )
+
+
+async def _send_body(call: Call, body: BodyStream) -> None:
+    try:
+        while await call.is_wanted():
+            await call.write(piece := await body.read())
+            if not piece:
+                return
+    except AmberioError as error:
+        call.fail(error)
+
+
+async def _rest_of(call: Call) -> AsyncGenerator[Piece, None]:
+    watch = _CancellationWatch(call, SCOPE.get())
+    try:
+        while piece := await call.read():
+            yield piece
+    finally:
+        watch.end()
+        call.close()
+
+
+class _CancellationWatch:
+    """Tells the node if the client of a long request leaves, so that it can end the request's job."""
+
+    def __init__(self, call: Call, scope: RequestScope | None) -> None:
+        self._call = call
+        self._scope = scope
+        self._timer = asyncio.get_running_loop().call_later(CANCEL_CHECK_S, self._check)
+
+    def end(self) -> None:
+        self._timer.cancel()
+
+    def _check(self) -> None:
+        if self._scope is not None and self._scope.is_cancelled:
+            self._call.cancel()
+        else:
+            self._timer = asyncio.get_running_loop().call_later(CANCEL_CHECK_S, self._check)

@@ -1,0 +1,299 @@
+"""A node's HTTP workers: starts them, restarts those that die or hang, and hands each new S3 connection to one.
+
+The node accepts all connections itself. So it can keep those of other nodes and of operators, spread the rest evenly,
+and serve them itself while no worker runs.
+"""
+
+import asyncio
+import os
+import re
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from functools import partial
+from math import ceil, inf
+from typing import Any, Final
+
+import structlog
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.api.http.connection import HTTP2_METHOD
+from impl.api.http.listener import DRAIN_POLL_S
+from impl.api.http.router import Router
+from impl.api.s3.api import OTHERS
+from impl.background import BackgroundTask, Job, every
+from impl.environment import Clock
+from impl.errors import AmberioError
+from impl.server import logging as logs
+from impl.server.http_workers import messages
+from impl.server.http_workers.channel import Channel
+from impl.server.http_workers.messages import RELEASES, RELOADS, Configuration, Report, Samples, ToWorker
+from impl.server.http_workers.serving import WorkerCalls
+from impl.server.http_workers.totals import summed, with_samples
+from impl.server.server import Server
+
+REPORT_EVERY_S: Final = 1.0
+REPORT_S: Final = 1.0
+"""A worker whose report takes longer gets no new connection until it arrives."""
+HUNG_REPORTS: Final = 30
+"""A worker is killed after so many periods without a report. Unlike time, they do not pass while the node is paused."""
+RESTART_S: Final = (0.1, 30.0)
+"""The least and the most delay of a restart. It doubles while a worker lives less than the most."""
+START_S: Final = 10.0
+"""How long connections wait for the first start of the workers: they stay where they are first served."""
+FIRST_BYTES_S: Final = 1.0
+"""How long a client has to show what its connection is for. After that, the node serves it."""
+PEEK_BYTES: Final = 4096
+SURPLUS_FACTOR: Final = 1.25
+"""A worker closes its connections beyond this multiple of the mean, so that a restarted one gets its share again."""
+
+_TARGET: Final = re.compile(rb"[A-Z]+ (/\S*) ")
+_OTHERS: Final = tuple(prefix.encode() for prefix in OTHERS)
+_TLS_HEADER_BYTES: Final = 5
+
+log = structlog.get_logger(__name__)
+
+
+class _Process:
+    """One start of a worker. `connections` includes those that it got after its last report."""
+
+    def __init__(self, name: str, channel: Channel) -> None:
+        self.name = name
+        self.channel = channel
+        self.report = Report()
+        self.reporting: asyncio.Task[None] | None = None
+        self.connections = 0
+        self.silent_periods = 0
+        self.is_responsive = False
+
+    async def start(self, counters_descriptor: int) -> None:
+        """Raises OSError. The channel is then lost, as the other end of its socket is closed."""
+        ours, theirs = socket.socketpair()
+        with theirs:
+            await self.channel.loop.connect_accepted_socket(lambda: self.channel, ours)
+            self._socket, for_connections = socket.socketpair(type=socket.SOCK_DGRAM)
+            self._socket.setblocking(False)
+            with for_connections:
+                self.process = _spawn(self.name, (theirs.fileno(), for_connections.fileno(), counters_descriptor))
+
+    async def end(self) -> int:
+        """Kill it, and return its exit code."""
+        self.process.kill()
+        self.channel.close()
+        self._socket.close()
+        return await asyncio.to_thread(self.process.wait)
+
+    def give(self, accepted: socket.socket, has_tls: bool) -> bool:
+        """Send it a connection; False if it takes none."""
+        try:
+            socket.send_fds(self._socket, [bytes([has_tls])], [accepted.fileno()])
+        except OSError:
+            return False
+        self.connections += 1
+        return True
+
+    async def ask(self, message: ToWorker, kind: Any) -> Any:
+        """The result of a call, which is of the type `kind`. Raises AmberioError if the worker ends."""
+        return messages.decoder(kind)(await self.channel.begin(messages.encode(message)).result())
+
+
+class HttpWorkers(Job):
+    """`count` workers for a server whose own clients `router` serves.
+
+    `configuration` returns what they serve by, given its version; call `reconfigure` whenever that changes.
+    """
+
+    def __init__(
+        self, count: int, server: Server, router: Router, clock: Clock, configuration: Callable[[int], Configuration]
+    ) -> None:
+        self._count = count
+        self._server = server
+        self._clock = clock
+        self._has_grpc = configuration(0).settings.grpc.enabled
+        self._descriptor = messages.new_counters()
+        self._counters = counters = messages.counters_in(self._descriptor)
+        self._calls = WorkerCalls(server, router, counters, lambda: configuration(counters[RELOADS]))
+        self._running: dict[int, _Process] = {}
+        self._starts = 0
+        self._delays_s = dict.fromkeys(range(1, count + 1), RESTART_S[0])
+        self._starting = set(self._delays_s)
+        self._have_started = asyncio.Event()
+        self._is_leaving = False
+        self._counted_by_ended: Samples = []
+        self._refreshing = asyncio.Lock()
+        self._refreshed_s = -inf
+        server.runtime.leases.on_release = partial(self._raise_counter, RELEASES)
+        self.reconfigure = server.rate_limits.on_change = partial(self._raise_counter, RELOADS)
+        self.tasks = (
+            *map(self._task_of, self._delays_s),
+            BackgroundTask("reports of HTTP workers", self._supervise, every(clock, REPORT_EVERY_S), waits_first=True),
+        )
+
+    async def take(self, accepted: socket.socket, has_tls: bool) -> bool:
+        """Give a new connection to a worker; False if the node is to serve it (`accepting.Take`)."""
+        if self._is_leaving or self._server.takeover.step:
+            return False
+        if (self._has_grpc or not has_tls) and not is_for_workers(await _first_bytes(accepted), has_tls):
+            return False
+        if self._starting:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._have_started.wait(), START_S)
+        responsive = (worker for worker in self._running.values() if worker.is_responsive and not self._is_leaving)
+        return any(worker.give(accepted, has_tls) for worker in sorted(responsive, key=lambda each: each.connections))
+
+    async def refresh(self) -> None:
+        """Wait until `in_flight`, the metrics and the logs have all that the responsive workers have done so far."""
+        asked_s = self._clock.monotonic_s()
+        async with self._refreshing:
+            if self._refreshed_s < asked_s:
+                self._refreshed_s = self._clock.monotonic_s()
+                await self._get_reports(balances=False)
+
+    def in_flight(self) -> int:
+        """The requests in progress at workers, as of their last reports."""
+        return sum(worker.report.in_flight for worker in self._running.values())
+
+    def close_after_responses(self) -> None:
+        """See `Listener`. From now on, no worker gets a connection or is restarted."""
+        self._is_leaving = True
+        for worker in self._running.values():
+            worker.channel.begin(messages.encode(messages.LeaveService()))
+
+    async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
+        """See `Listener`. The workers have ended on return."""
+        self._is_leaving = True
+        deadline_s = self._clock.monotonic_s() + drain_s + REPORT_S
+        serving = [worker for worker in self._running.values() if worker.connections or worker.is_responsive]
+        cuts = [asyncio.create_task(self._drain(worker, drain_s)) for worker in serving]
+        while not all(cut.done() for cut in cuts) and self._clock.monotonic_s() < deadline_s and not is_urgent():
+            await self._clock.sleep(DRAIN_POLL_S)
+        await self.close()
+        return sum(await asyncio.gather(*cuts))
+
+    def collect(self) -> Iterator[Metric]:
+        yield metrics.HTTP_WORKERS.of(sum(worker.is_responsive for worker in self._running.values()))
+        yield metrics.HTTP_WORKER_RESTARTS.of(max(0, self._starts - self._count))
+        yield metrics.HTTP_WORKER_CPU_SECONDS.of(0)
+        yield metrics.HTTP_FORWARDED.of(self._calls.forwarded)
+
+    def totals(self, families: Iterable[Metric]) -> Iterator[Metric]:
+        """The node's metrics with those of its workers added. Counters keep what ended workers had last reported."""
+        reports = [worker.report for worker in self._running.values()]
+        reported = (samples for report in reports for samples in (report.counted, report.gauged))
+        return with_samples(families, summed(self._counted_by_ended, *reported))
+
+    def _raise_counter(self, counter: int) -> None:
+        self._counters[counter] += 1
+
+    def _task_of(self, number: int) -> BackgroundTask:
+        async def wait() -> None:
+            await self._clock.sleep(self._delays_s[number])
+            self._delays_s[number] = min(2 * self._delays_s[number], RESTART_S[1])
+
+        return BackgroundTask(f"HTTP worker {number}", partial(self._run, number), wait, waits_first=False)
+
+    async def _run(self, number: int) -> None:
+        """Run a worker until it ends."""
+        if self._is_leaving:
+            return
+        self._starts += 1
+        began_s, lost = self._clock.monotonic_s(), asyncio.Event()
+        channel = Channel(self._calls.serve, first_number=0, on_lost=lost.set, before_bytes=self._server.runtime.flush)
+        worker = _Process(f"w{self._starts}", channel)
+        try:
+            await worker.start(self._descriptor)
+        except OSError as error:
+            self._has_started(number)
+            log.error("an HTTP worker cannot start", reason=error.strerror)
+            return
+        self._running[number] = worker
+        try:
+            worker.reporting = asyncio.create_task(self._get_report(worker, 0))
+            worker.reporting.add_done_callback(lambda _: self._has_started(number))
+            await lost.wait()
+        finally:
+            del self._running[number]
+            self._counted_by_ended = summed(self._counted_by_ended, worker.report.counted)
+            exit_code = await worker.end()
+        log.error("an HTTP worker has ended", worker=worker.name, exit_code=exit_code, connections=worker.connections)
+        if self._clock.monotonic_s() - began_s > RESTART_S[1]:
+            self._delays_s[number] = RESTART_S[0]
+
+    def _has_started(self, number: int) -> None:
+        self._starting.discard(number)
+        if not self._starting:
+            self._have_started.set()
+
+    async def _supervise(self) -> None:
+        self._server.rate_limits.refresh_if_due()  # as requests that the node serves itself would have it
+        async with self._refreshing:
+            await self._get_reports(balances=True)
+        for worker in self._running.values():
+            worker.silent_periods += 1
+            if worker.silent_periods == HUNG_REPORTS:
+                log.error("an HTTP worker does not respond; killing it", worker=worker.name)
+                worker.process.kill()
+
+    async def _get_reports(self, *, balances: bool) -> None:
+        asked = [worker for worker in self._running.values() if worker.is_responsive]
+        if not asked:
+            return
+        allowed = ceil(SURPLUS_FACTOR * sum(worker.connections for worker in asked) / len(asked)) if balances else inf
+        for worker in asked:
+            worker.reporting = asyncio.create_task(self._get_report(worker, int(max(0, worker.connections - allowed))))
+        await asyncio.wait([worker.reporting for worker in asked if worker.reporting], timeout=REPORT_S)
+        for worker in asked:
+            worker.is_responsive = worker.reporting is not None and worker.reporting.done()
+
+    async def _get_report(self, worker: _Process, surplus: int) -> None:
+        given = worker.connections
+        with suppress(AmberioError):  # it has ended
+            worker.report = report = await worker.ask(messages.GetReport(surplus), Report)
+            worker.connections += report.connections - given
+            worker.is_responsive, worker.silent_periods = True, 0
+            logs.remember(report.log)
+            for bucket, traffic in report.traffic.items():
+                self._server.runtime.cache.traffic(bucket).add(traffic)
+
+    async def _drain(self, worker: _Process, drain_s: float) -> int:
+        try:
+            cut: int = await worker.ask(messages.Drain(drain_s), int)
+        except AmberioError:
+            return worker.connections
+        return cut
+
+
+def is_for_workers(first_bytes: bytes, has_tls: bool) -> bool:
+    """Is a connection that begins so for S3? If in doubt it is not, as the node can serve anything."""
+    if has_tls:  # the protocols that a ClientHello offers are in plain text (RFC 7301), and gRPC offers only h2
+        record_bytes = _TLS_HEADER_BYTES + int.from_bytes(first_bytes[3:_TLS_HEADER_BYTES])
+        return b"\x08http/1.1" in first_bytes or (len(first_bytes) >= record_bytes and b"\x02h2" not in first_bytes)
+    found = None if first_bytes.startswith(HTTP2_METHOD) else _TARGET.match(first_bytes)
+    return found is not None and not found[1].startswith(_OTHERS)
+
+
+def _spawn(name: str, descriptors: tuple[int, ...]) -> subprocess.Popen[bytes]:
+    return subprocess.Popen(
+        (sys.executable, "-P", "-m", "impl.server.http_workers.worker", name, *map(str, descriptors)),
+        stdin=subprocess.DEVNULL,
+        pass_fds=descriptors,
+        env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
+        start_new_session=True,  # Ctrl-C is for the node, which lets all requests finish
+    )
+
+
+async def _first_bytes(accepted: socket.socket) -> bytes:
+    """What a client has sent so far, which stays in the socket; nothing if it is silent or gone."""
+    loop, readable = asyncio.get_running_loop(), asyncio.Event()
+    loop.add_reader(accepted.fileno(), readable.set)
+    try:
+        async with asyncio.timeout(FIRST_BYTES_S):
+            await readable.wait()
+        return accepted.recv(PEEK_BYTES, socket.MSG_PEEK)
+    except OSError:  # includes TimeoutError
+        return b""
+    finally:
+        loop.remove_reader(accepted.fileno())

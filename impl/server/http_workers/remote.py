@@ -1,0 +1,203 @@
+"""What a worker has in place of the node and its cache: objects that call the node's process.
+
+They have only what the operations in SERVED need. Any other attribute raises NodeNeeded, and the request is forwarded.
+That is harmless until a request has read its body or changed something, so `require_servable` decides on writes before.
+"""
+
+from collections import defaultdict
+from collections.abc import AsyncGenerator
+from contextvars import ContextVar
+from typing import Final, NoReturn, cast
+
+from impl.api.s3.call import S3Call
+from impl.api.s3.wire import sse
+from impl.environment import Clock
+from impl.model import NULL_VERSION, Attributes, Head, Stored
+from impl.node.cache.calls import Found, Wanted
+from impl.node.interface import ObjectListing, Written
+from impl.origin.client import Traffic
+from impl.origin.definition import Origin
+from impl.protocol.change import Condition
+from impl.protocol.messages import LEASED
+from impl.server.http_workers import messages
+from impl.server.http_workers.bodies import Bodies
+from impl.server.http_workers.channel import NodeNeeded, Piece
+from impl.server.http_workers.link import NodeLink
+from impl.server.http_workers.messages import RELEASES, Configuration, ToNode
+from impl.services.admin.audit_log import AuditEvent
+from impl.services.rules.bucket import Bucket
+from impl.workers.frames import pickled
+
+READS: Final = ("GetObject", "HeadObject")
+WRITES: Final = ("PutObject", "DeleteObject")
+SERVED: Final = frozenset((*READS, *WRITES, "ListObjects", "ListObjectsV2"))
+HAS_CHANGED: Final = ContextVar("has_changed", default=False)
+"""Whether the current request has asked the node for a change, and so must not be executed again."""
+
+_HEAD: Final = cast("type[Head | None]", Head | None)
+
+
+def require_servable(operation: str, call: S3Call | None) -> None:
+    """Raises NodeNeeded unless a worker may serve this. `call` is None until the request is admitted.
+
+    Quotas, outboxes and sealing keys have state in the node, and retentions and expiry dates need the cluster's time.
+    """
+    if operation not in SERVED:
+        raise NodeNeeded
+    if call is None:
+        return
+    bucket = call.found
+    if bucket.is_shared:
+        may_bypass = not (call.arguments.keys().isdisjoint(("versionId", "partNumber")) and _lacks(call, sse.CUSTOMER))
+        if operation not in READS or may_bypass:
+            raise NodeNeeded
+    elif operation in WRITES:
+        rules = bucket.documents
+        has_rules = rules.object_lock or rules.notification or rules.replication or call.stamp
+        adds_more = rules.quota or rules.lifecycle or rules.encryption or not _lacks(call, sse.OF_WRITES)
+        if has_rules or (adds_more and operation == "PutObject"):
+            raise NodeNeeded
+
+
+def _lacks(call: S3Call, headers: tuple[str, ...]) -> bool:
+    return call.headers.keys().isdisjoint(headers)
+
+
+class OnlyInNode:
+    """Stands in for an object of which a worker has nothing, or only what a subclass defines."""
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise NodeNeeded
+
+
+class RemoteNode(OnlyInNode):
+    """See `ObjectNode`.
+
+    A head that the node has under a read lease is kept here for a part of that lease, and only until the node gives up
+    any lease. To Leases.tla, a read here is thus a read by the node, at the instant at which the counter is compared.
+    """
+
+    def __init__(
+        self, link: NodeLink, bodies: Bodies, counters: memoryview, clock: Clock, configuration: Configuration
+    ) -> None:
+        self.node_id = configuration.node_id
+        self.incarnation = configuration.incarnation
+        self.advanced = configuration.settings.advanced
+        self._link = link
+        self._bodies = bodies
+        self._counters = counters
+        self._clock = clock
+        self._leased: dict[str, tuple[messages.Leased, float, int]] = {}
+
+    def is_importing(self) -> bool:
+        """So a request for a bucket that does not exist goes to the node, which knows."""
+        return True
+
+    async def head(self, path: str) -> Head | None:
+        if not path.startswith(LEASED):
+            return await self._link.ask(messages.ReadHead(path), _HEAD)
+        now_s, now_ms = self._clock.monotonic_s(), self._clock.now_ms()
+        if known := self._leased.get(path):
+            leased, asked_s, asked_ms = known
+            age_s = max(now_s - asked_s, (now_ms - asked_ms) / 1000)  # as in `ReadLeases`
+            if leased.releases == self._counters[RELEASES] and age_s < leased.valid_s:
+                return leased.head
+        leased = await self._link.ask(messages.ReadLeased(path), messages.Leased)
+        if len(self._leased) >= self.advanced.read_leases_max:
+            self._leased.clear()
+        self._leased[path] = leased, now_s, now_ms
+        return leased.head
+
+    def body(self, path: str, head: Head, start: int, end: int) -> AsyncGenerator[Piece, None]:
+        return self._bodies.read(path, head, start, end)
+
+    async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
+        return await self._link.ask(messages.ListObjects(prefix, limit, after), ObjectListing)
+
+    async def write(
+        self,
+        path: str,
+        stored: Stored,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        content_type: str,
+        attributes: Attributes = (),
+        versioned: bool = False,
+    ) -> Written:
+        return await self._change(
+            messages.Write(path, condition, write_id, stored, content_type, attributes, versioned)
+        )
+
+    async def delete(
+        self,
+        path: str,
+        *,
+        condition: Condition,
+        write_id: str | None,
+        version: int = NULL_VERSION,
+        bypass: bool = False,
+    ) -> Written:
+        return await self._change(messages.Delete(path, condition, write_id, version, bypass))
+
+    async def mark(
+        self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
+    ) -> Written:
+        return await self._change(messages.Mark(path, condition, write_id, versioned, attributes))
+
+    async def _change(self, change: ToNode) -> Written:
+        HAS_CHANGED.set(True)
+        return await self._link.ask(change, Written)
+
+
+class RemoteCache(OnlyInNode):
+    """See `Cache`. `counted` has the traffic that is not reported to the node yet, by bucket."""
+
+    def __init__(self, link: NodeLink) -> None:
+        self._link = link
+        self.counted = defaultdict[str, Traffic](Traffic)
+
+    def traffic(self, bucket: str) -> Traffic:
+        return self.counted[bucket]
+
+    def shared(self, bucket: str, origin: Origin) -> "_RemoteSharedBucket":
+        return _RemoteSharedBucket(self._link, bucket, origin, self.counted[bucket])
+
+
+class _RemoteSharedBucket(OnlyInNode):
+    """See `SharedBucket`."""
+
+    def __init__(self, link: NodeLink, name: str, origin: Origin, traffic: Traffic) -> None:
+        self._link = link
+        self.name = name
+        self.origin = origin
+        self.traffic = traffic
+
+    async def lookup(
+        self, key: str, wanted: Wanted | None, max_age_s: float | None = None, *, needs_checksum: bool = False
+    ) -> Found:
+        message = messages.LookUpShared(self.name, self.origin, key, wanted, max_age_s, needs_checksum)
+        return await self._link.ask(message, Found)
+
+    def read(self, key: str, found: Found, start: int, stop: int) -> AsyncGenerator[Piece, None]:
+        return self._link.stream(messages.ReadShared(self.name, self.origin, key, found, start, stop))
+
+
+class RemoteAuditLog(OnlyInNode):
+    """See `AuditLog`. No operation in SERVED is recorded durably."""
+
+    def __init__(self, link: NodeLink) -> None:
+        self._link = link
+
+    def add(self, event: AuditEvent) -> None:
+        self._link.begin(messages.Audit(event))
+
+
+class RemoteAccessLogs(OnlyInNode):
+    """See `AccessLogs`."""
+
+    def __init__(self, link: NodeLink) -> None:
+        self._link = link
+
+    def add(self, bucket: Bucket, line: bytes) -> None:
+        self._link.begin(messages.LogAccess(pickled(bucket), line))

@@ -1,0 +1,222 @@
+"""The node's side of its HTTP workers' calls. Each runs as part of the request that the worker has made it for."""
+
+import asyncio
+import pickle
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import aclosing
+from typing import Final, cast
+
+from impl.api.http.body import BodyStream
+from impl.api.http.exchange import Request, Response, respond_to
+from impl.api.http.router import Router
+from impl.client import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, Client, ClientRequest
+from impl.errors import AmberioError, Overloaded
+from impl.model import SYSTEM_START
+from impl.node.interface import Written
+from impl.request_scope import request_scope
+from impl.server.http_workers import messages
+from impl.server.http_workers.channel import Call, NodeNeeded, Piece
+from impl.server.http_workers.messages import RELEASES, Caller, Configuration, ResponseHead, ToNode, decoder, encode
+from impl.server.server import Server
+from impl.storage.engines import ENGINES
+from impl.workers.frames import pickled
+
+SUBLEASE_S: Final = 0.25
+"""The longest that a worker keeps a leased head, so that its use has the node renew the lease in time."""
+
+
+class WorkerCalls:
+    """`router` is that of the node's own clients. `forwarded` counts the requests that it has served for workers."""
+
+    def __init__(
+        self, server: Server, router: Router, counters: memoryview, configuration: Callable[[], Configuration]
+    ) -> None:
+        self._server = server
+        self._node = server.runtime.node
+        self._router = router
+        self._counters = counters
+        self._configuration = configuration
+        self._decode = decoder(tuple[Caller, ToNode])
+        self.forwarded = 0
+
+    async def serve(self, call: Call, encoded: Piece) -> Piece:
+        """Execute a call (`channel.Serve`)."""
+        caller, message = self._decode(encoded)
+        CLIENT.set(Client(caller.address, caller.account))
+        ARRIVAL.set(arrival := Arrival(caller.arrived_ms, caller.method, caller.reads_all, on_miss=(call.note_miss,)))
+        if named := ClientRequest(caller.client_request_id) if caller.client_request_id else None:
+            CLIENT_REQUEST.set(named)
+        try:
+            result = await self._execute(call, message)
+        finally:
+            arrival.at_ms = 0
+            if named is not None:
+                named.is_finished = True
+        return result if isinstance(result, bytes) else encode(result)
+
+    async def _execute(self, call: Call, message: ToNode) -> object:
+        node, cache = self._node, self._server.runtime.cache
+        match message:
+            case messages.ReadHead():
+                return await node.head(message.path)
+            case messages.LookUpShared():
+                return await cache.shared(message.bucket, message.origin).lookup(
+                    message.key, message.wanted, message.max_age_s, needs_checksum=message.needs_checksum
+                )
+            case messages.Write() | messages.Delete() | messages.Mark():
+                return await self._change(message)
+            case messages.Forward():
+                self.forwarded += 1
+                return await _Forwarded(self._router, call, message).serve()
+            case messages.LocatePart():
+                return self._locate(message)
+            case messages.ReadLeased():
+                return await self._leased(message.path)
+            case messages.ListObjects():
+                return await node.list_objects(message.prefix, message.limit, message.after)
+            case messages.ReadBody():
+                await _stream(call, node.body(message.path, message.head, message.start, message.end))
+            case messages.ReadShared():
+                shared = cache.shared(message.bucket, message.origin)
+                await _stream(call, shared.read(message.key, message.found, message.start, message.stop))
+            case messages.Audit():
+                self._server.audit_log.add(message.event)
+            case messages.LogAccess():
+                self._server.services.access_logs.add(pickle.loads(message.bucket), message.line)
+            case messages.GetConfiguration():
+                return pickled(self._configuration())
+        return b""
+
+    async def _leased(self, path: str) -> messages.Leased:
+        """A request reads its bucket first, so one for a logged bucket ends here: it needs the log's viewpoint."""
+        if self._node.is_logged(path):
+            raise NodeNeeded
+        head = await self._node.head(path)
+        head, valid_s = self._server.runtime.leases.held(path) or (head, 0.0)
+        return messages.Leased(head, min(valid_s, SUBLEASE_S), self._counters[RELEASES])
+
+    def _locate(self, part: messages.LocatePart) -> messages.LocalPart | None:
+        context = self._server.runtime.context
+        slot, group = self._node.locate(part.path)
+        has_files = ENGINES[context.settings.storage.engine].is_durable and self._node.node_id in group.nodes
+        found = context.parts.locate(slot, part.digest) if has_files else None
+        return None if found is None else messages.LocalPart(slot, str(found[0]), found[1])
+
+    async def _change(self, change: messages.Write | messages.Delete | messages.Mark) -> Written:
+        node, path, condition, write_id = self._node, change.path, change.condition, change.write_id
+        if isinstance(change, messages.Delete):
+            return await node.delete(
+                path, condition=condition, write_id=write_id, version=change.version, bypass=change.bypass
+            )
+        if isinstance(change, messages.Mark):
+            return await node.mark(
+                path, condition=condition, write_id=write_id, versioned=change.versioned, attributes=change.attributes
+            )
+        await self._count_against_quota(change)
+        return await node.write(
+            path,
+            change.stored,
+            condition=condition,
+            write_id=write_id,
+            content_type=change.content_type,
+            attributes=change.attributes,
+            versioned=change.versioned,
+        )
+
+    async def _count_against_quota(self, write: messages.Write) -> None:
+        """The bucket had no quota for the worker. If it had one before, its ledger must learn that it is incomplete."""
+        buckets = self._server.services.buckets
+        is_counted = buckets.quotas.has_ledgers and not write.path.startswith(SYSTEM_START)
+        if is_counted and (bucket := await buckets.find(write.path.partition("/")[0])):
+            await buckets.quotas.reserve(bucket, write.path, write.stored.size_bytes)
+
+
+class _Forwarded:
+    """One forwarded request, and its `Peer`. The worker applies the limits on its client, and counts it."""
+
+    def __init__(self, router: Router, call: Call, forward: messages.Forward) -> None:
+        self._router = router
+        self._call = call
+        self._request = request = Request(
+            forward.method, forward.path, forward.query, forward.headers, forward.request_id
+        )
+        request.received_ms, request.version = forward.received_ms, forward.version
+        request.source_ip, request.is_tls, request.tls_version = forward.source_ip, forward.is_tls, forward.tls_version
+        self._stream: BodyStream | None = None
+        self._receiving: asyncio.Task[None] | None = None
+        if forward.body is None:
+            self._may_read = asyncio.Event()
+            self._received_s = router.frontend.now_s
+            limit_bytes, unread = router.frontend.limits.object_bytes_max, router.frontend.unread
+            self._stream = BodyStream(forward.size_bytes, limit_bytes, self._pause, self._begin_receiving, unread)
+        request.body = self._stream or forward.body or b""
+
+    @property
+    def waiting_since_s(self) -> float | None:
+        return self._received_s if self._stream and self._stream.waited_for else self._call.waiting_since_s
+
+    @property
+    def is_cancelled(self) -> bool:
+        return self._call.is_cancelled
+
+    def give_way(self) -> None:
+        if self._stream and self._stream.waited_for:
+            self._stream.fail(Overloaded("too many concurrent requests on this node, and this one is slow"))
+        else:
+            self._call.end()
+
+    async def serve(self) -> ResponseHead | bytes:
+        """Returns the last piece: all of a small response, or nothing after one that was streamed."""
+        request, router = self._request, self._router
+        operation = router.routes.find(request)
+        try:
+            with request_scope(router.frontend.documents, self) as scope:
+                response = router.within_budget(request, scope, await respond_to(request, operation))
+                return await self._send(response, request.operation or operation.name)
+        finally:
+            if self._receiving is not None:
+                self._receiving.cancel()
+            if self._stream is not None:
+                self._stream.close()
+            self._stream, request.body = None, b""  # both are part of reference cycles
+
+    async def _send(self, response: Response, operation: str) -> ResponseHead | bytes:
+        request, body = self._request, response.body
+        if request.span is not None:
+            request.span.end(request, operation, response.status)
+        whole = None if not isinstance(body, bytes) else b"" if request.method == "HEAD" else body
+        head = ResponseHead(
+            response.status, response.headers, whole, response.length, operation, request.error_code, request.keep_alive
+        )
+        if isinstance(body, bytes):
+            return head
+        await _stream(self._call, body, encode(head))
+        return b""
+
+    def _pause(self, is_paused: bool) -> None:
+        (self._may_read.clear if is_paused else self._may_read.set)()
+
+    def _begin_receiving(self) -> None:
+        """Not before the operation reads, as the worker then sends `100 Continue`."""
+        assert self._stream is not None
+        self._may_read.set()
+        self._receiving = asyncio.create_task(self._receive(self._stream))
+
+    async def _receive(self, stream: BodyStream) -> None:
+        try:
+            while await self._may_read.wait() and (piece := await self._call.read()):
+                self._received_s = self._router.frontend.now_s
+                stream.feed(bytes(piece))
+        except AmberioError as error:
+            stream.fail(error)
+        else:
+            (stream.feed_end if stream.size_bytes in (None, stream.received_bytes) else stream.fail)()
+
+
+async def _stream(call: Call, pieces: AsyncIterator[Piece], first: bytes = b"") -> None:
+    async with aclosing(cast(AsyncGenerator[Piece, None], pieces)):  # all our iterators are generators
+        if first:
+            await call.write(first)
+        async for piece in pieces:
+            if piece:
+                await call.write(piece)

@@ -1,0 +1,39 @@
+"""Adds the metrics of a node's HTTP workers to its own, so that it has one set however many they are."""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+
+from prometheus_client import Metric
+
+from impl.server.http_workers.messages import Samples
+
+
+def samples_of(families: Iterable[Metric]) -> Samples:
+    """The samples of these metrics, as a worker reports them."""
+    return [
+        (family.name, sample.name, tuple(sorted(sample.labels.items())), sample.value)
+        for family in families
+        for sample in family.samples
+    ]
+
+
+def summed(*sources: Samples) -> Samples:
+    """One sample for each name and labels, in the order of their first appearance."""
+    totals: dict[tuple[str, str, tuple[tuple[str, str], ...]], float] = defaultdict(float)
+    for samples in sources:
+        for family, name, labels, value in samples:
+            totals[family, name, labels] += value
+    return [(*series, value) for series, value in totals.items()]
+
+
+def with_samples(families: Iterable[Metric], more: Samples) -> Iterator[Metric]:
+    """The families, with these samples added to theirs."""
+    by_family = defaultdict[str, Samples](list)
+    for sample in more:
+        by_family[sample[0]].append(sample)
+    for family in families:
+        if family.name in by_family:
+            totals, family.samples = summed(samples_of((family,)), by_family[family.name]), []
+            for _, name, labels, value in totals:
+                family.add_sample(name, dict(labels), value)
+        yield family

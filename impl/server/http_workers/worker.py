@@ -1,0 +1,281 @@
+"""The program of an HTTP worker. Its arguments are its name, and the descriptors of its channel, its socket for
+connections and the shared counters. It ends when the node does, and ignores signals: the node decides how to stop.
+"""
+
+import asyncio
+import os
+import pickle
+import signal
+import socket
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from math import ceil
+from typing import Any, Final, NoReturn, cast
+
+import structlog
+from msgspec.structs import replace
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.access.auth.verifier import Verifier
+from impl.access.credentials import Identity, KeyRing
+from impl.access.iam.directory import Directory
+from impl.api.admin.audit import Auditor
+from impl.api.admin.limits import subjects_of
+from impl.api.admin.middleware import Middleware
+from impl.api.http.accepting import ACCEPT_BATCH
+from impl.api.http.exchange import METHODS, Operation, Request, Response
+from impl.api.http.frontend import Frontend, TrustedProxies
+from impl.api.http.listener import listener_without_port
+from impl.api.http.router import Router, error_in_json
+from impl.api.http.routes import Route
+from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, frontend_metrics
+from impl.api.s3.api import S3Api
+from impl.config.limits import HttpLimits
+from impl.config.tls import Certificate, server_context
+from impl.environment import RealClock, RealRandom
+from impl.errors import AmberioError, ConfigError, OutcomeUnknown
+from impl.host.event_loop import run, tune_garbage_collector
+from impl.host.freed_memory import FreedMemory
+from impl.keys.cluster_keys import ClusterKeys
+from impl.keys.vault import Vault
+from impl.origin.client import Traffic
+from impl.request_scope import DocumentBudget
+from impl.server import logging as logs
+from impl.server.http_workers import messages, remote
+from impl.server.http_workers.bodies import Bodies
+from impl.server.http_workers.channel import Call, Channel, NodeNeeded, Piece
+from impl.server.http_workers.link import NodeLink
+from impl.server.http_workers.messages import RELOADS, Configuration, Report, ToWorker, counters_in, decoder, encode
+from impl.server.http_workers.totals import samples_of
+from impl.services.admin.rate_limits import RateLimiter
+from impl.services.buckets.service import Buckets
+from impl.services.encryption.service import Encryption
+from impl.services.objects.quotas import Quotas
+from impl.services.objects.writers import Writers
+
+DOCUMENTS_BYTES_MIN: Final = 32 * 1024 * 1024
+_DIVIDED: Final = ("connections_max", "connections_per_address_max", "requests_max", "unread_bytes_max")
+_SUMMED: Final = {
+    family.name for family in (metrics.RESIDENT_BYTES, metrics.RESIDENT_PEAK_BYTES, metrics.LOOP_DELAY_SECONDS)
+}
+
+log = structlog.get_logger(__name__)
+
+
+class HttpWorker:
+    """Serves the connections that the node sends. Raises ConfigError if the TLS certificate cannot be loaded."""
+
+    def __init__(self, name: str, link: NodeLink, counters: memoryview, configuration: Configuration) -> None:
+        settings = configuration.settings
+        self._link = link
+        self._counters = counters
+        self._configuration = configuration
+        self._clock = clock = RealClock()
+        self._reloading = asyncio.Lock()
+        self._surplus = 0
+        self._bodies = Bodies(link, settings, configuration.workers)
+        self._cache = remote.RemoteCache(link)
+        self._reported: dict[str, Traffic] = {}
+        self._metrics = HttpMetrics()
+        self._process = ProcessMetrics(clock)
+        self._freed_memory = FreedMemory(clock)
+        self.limiter = RateLimiter()
+        """It stays empty, as requests with a rate limit are forwarded."""
+        tls = configuration.reloaded.tls if configuration.certificates else None
+        self._certificate = None if tls is None else Certificate(server_context(tls))
+        self._ring = KeyRing()
+        s3 = self._s3_api()
+        documents_bytes = max(settings.limits.documents_bytes_max // configuration.workers, DOCUMENTS_BYTES_MIN)
+        self._frontend = Frontend(
+            observer=self._metrics,
+            clock=clock,
+            limits=settings.limits.http,
+            documents=DocumentBudget(documents_bytes, settings.limits.documents_wait_s),
+            before_bytes=lambda: None,  # the node writes its trace before it answers a call
+            request_id_prefix=f"{configuration.node_id}-{configuration.incarnation}-{name}-",
+            proxies=TrustedProxies(settings.access.trusted_proxies) if settings.access.trusted_proxies else None,
+        )
+        render_error = s3.render_http_error if settings.s3.enabled else error_in_json
+        router = Router(self._routes(s3), self._frontend, render_error=render_error)
+        self._listener = listener_without_port(router, configuration.http_server)
+        self._apply(configuration)
+        self._process.start()
+        self._freed_memory.start()
+
+    async def accept(self, connections: socket.socket) -> NoReturn:
+        """Serve each connection whose descriptor arrives on this socket, with a byte that says if it has TLS."""
+        readable = asyncio.Event()
+        asyncio.get_running_loop().add_reader(connections, readable.set)
+        while True:
+            await readable.wait()
+            readable.clear()
+            await self._reload()  # the certificate may be new
+            with suppress(BlockingIOError):
+                for _ in range(ACCEPT_BATCH):
+                    has_tls, descriptors, _, _ = socket.recv_fds(connections, 1, 1)
+                    tls = self._certificate.context if self._certificate and any(has_tls) else None
+                    for descriptor in descriptors:  # there is none if this process has too many open files
+                        self._listener.adopt(socket.socket(fileno=descriptor), tls)
+
+    async def serve(self, message: ToWorker) -> object:
+        """Execute a call of the node."""
+        match message:
+            case messages.GetReport():
+                self._surplus = message.surplus
+                return self._report()
+            case messages.LeaveService():
+                self._listener.close_after_responses()
+            case messages.Drain():
+                return await self._listener.drain(message.drain_s)
+        return None
+
+    def admit(self, identity: Identity) -> None:
+        """Raises NodeNeeded for a key with a rate limit, which must be counted in one place (`RateLimits`)."""
+        if self._configuration.limited and not self._configuration.limited.isdisjoint(subjects_of(identity)):
+            raise NodeNeeded
+
+    def _s3_api(self) -> S3Api:
+        """As in `Services`."""
+        settings, clock, random = self._configuration.settings, self._clock, RealRandom()
+        node: Any = remote.RemoteNode(self._link, self._bodies, self._counters, clock, self._configuration)
+        s3, vault = settings.s3, settings.encryption.vault
+        self._keys = keys = ClusterKeys(node, self._configuration.master_keys)
+        directory = Directory(node, self._ring, keys, clock, random)
+        self._verifier = Verifier(self._ring, s3.region, clock, s3.simple_keys, s3.signature_v2, directory)
+        buckets = Buckets(
+            node,
+            clock,
+            random,
+            s3.region,
+            directory=directory,
+            encryption=Encryption(node, keys, random, None if vault is None else Vault(vault)),
+            writers=Writers(node, s3.rules),
+            quotas=Quotas(node, clock),
+        )
+        return S3Api(
+            buckets,
+            cast(Any, self._cache),
+            s3,
+            self._verifier,
+            iam=_in_node,
+            logs=cast(Any, remote.RemoteAccessLogs(self._link)),
+            workers=cast(Any, remote.OnlyInNode()),
+            require_servable=remote.require_servable,
+        )
+
+    def _routes(self, s3: S3Api) -> tuple[Route, ...]:
+        settings = self._configuration.settings
+        auditor = Auditor(cast(Any, remote.RemoteAuditLog(self._link)), self._configuration.node_id, self._clock)
+        middleware = Middleware(
+            auditor, self, audits_objects=settings.audit.objects, has_console=settings.console.enabled
+        )
+        # a span has the trace events of its request, which only the node knows
+        own = middleware.around(s3.routes()) if settings.s3.enabled and not settings.opentelemetry.endpoint else ()
+        others = Route(".*", dict.fromkeys(METHODS, Operation("forwarded", _in_node)))
+        return tuple(route.wrapped(self._or_forwarded) for route in (*own, others))
+
+    def _or_forwarded(self, operation: Operation) -> Operation:
+        async def handle(request: Request) -> Response:
+            if self._counters[RELOADS] != self._configuration.version:
+                await self._reload()
+            if self._surplus:
+                self._surplus -= 1
+                request.keep_alive = False
+            try:
+                return await operation.handle(request)
+            except NodeNeeded:
+                if remote.HAS_CHANGED.get():
+                    raise OutcomeUnknown("a worker has made the change, but cannot complete the request") from None
+            return await self._link.forward(request)
+
+        return replace(operation, handle=handle)
+
+    async def _reload(self) -> None:
+        async with self._reloading:
+            if self._counters[RELOADS] != self._configuration.version:
+                self._apply(await configuration_from(self._link))
+
+    def _apply(self, new: Configuration) -> None:
+        old, self._configuration = self._configuration, new
+        self._ring.replace(new.access_keys)
+        self._keys.keys = new.master_keys
+        logs.set_level(new.reloaded.logging.level)
+        self._metrics.log_every(new.reloaded.logging.access_every)
+        self._frontend.set_limits(_share_of(new.reloaded.limits.http, new.workers))
+        if new.certificates != old.certificates and self._certificate and new.reloaded.tls:
+            try:
+                self._certificate.replace(server_context(new.reloaded.tls))
+            except ConfigError as error:  # the files have changed again since the node loaded them
+                log.error("reload refused", part="TLS certificate", reason=str(error))
+
+    def _report(self) -> Report:
+        families = list(self._collect())
+        traffic = {
+            name: total.since(self._reported.get(name, Traffic())) for name, total in self._cache.counted.items()
+        }
+        self._reported = {name: replace(total) for name, total in self._cache.counted.items()}
+        return Report(
+            connections=len(self._frontend.connections),
+            in_flight=self._frontend.in_flight,
+            counted=samples_of(family for family in families if family.type != "gauge"),
+            gauged=samples_of(family for family in families if family.type == "gauge"),
+            traffic={name: new for name, new in traffic.items() if new != Traffic()},
+            log=logs.take_recent_lines(),
+        )
+
+    def _collect(self) -> Iterator[Metric]:
+        yield from self._metrics.collect()
+        yield from frontend_metrics(self._frontend)
+        yield from self._verifier.stages.collect()
+        yield from self._bodies.parts.collect()
+        yield metrics.IN_USE.by({("download_bytes",): self._bodies.budget.held_bytes})
+        yield from (family for family in self._process.collect() if family.name in _SUMMED)
+        cpu_s = sum(os.times()[:2])
+        yield from (metrics.CPU_SECONDS.of(cpu_s), metrics.HTTP_WORKER_CPU_SECONDS.of(cpu_s))
+
+
+async def configuration_from(link: NodeLink) -> Configuration:
+    """The node's current configuration."""
+    configuration: Configuration = pickle.loads(await link.begin(messages.GetConfiguration()).result())
+    return configuration
+
+
+def _share_of(limits: HttpLimits, workers: int) -> HttpLimits:
+    return replace(limits, **{name: ceil(getattr(limits, name) / workers) for name in _DIVIDED})
+
+
+async def _in_node(request: Request) -> Response:
+    raise NodeNeeded
+
+
+async def _main(name: str, channel_descriptor: int, connections_descriptor: int, counters_descriptor: int) -> NoReturn:
+    loop = asyncio.get_running_loop()
+    started: asyncio.Future[HttpWorker] = loop.create_future()
+
+    async def serve(call: Call, message: Piece) -> Piece:
+        return encode(await (await started).serve(decoder(ToWorker)(message)))
+
+    # without the node, no request can end well, and one that has changed something must not be answered with an error
+    channel = Channel(serve, first_number=1, on_lost=lambda: os._exit(0))
+    await loop.connect_accepted_socket(lambda: channel, socket.socket(fileno=channel_descriptor))
+    link = NodeLink(channel)
+    configuration = await configuration_from(link)
+    logs.set_up(configuration.settings.logging, configuration.node_id, worker=name)
+    try:
+        worker = HttpWorker(name, link, counters_in(counters_descriptor), configuration)
+    except AmberioError as error:
+        log.error("an HTTP worker cannot start", reason=str(error))
+        os._exit(2)
+    started.set_result(worker)
+    tune_garbage_collector()
+    connections = socket.socket(fileno=connections_descriptor)
+    connections.setblocking(False)
+    await worker.accept(connections)
+
+
+if __name__ == "__main__":
+    for ignored in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(ignored, signal.SIG_IGN)
+    run(_main(sys.argv[1], *map(int, sys.argv[2:])))
