@@ -27,6 +27,7 @@ BENCHMARKS = {
     "healing_cost": "healing:cost",
     "replacing": "replacing:main",
     "growth": "scale.growth:main",
+    "nodes": "scale.nodes:main",
     "tracing": "features:tracing",
     "alternatives": "alternatives:main",
     "tombstones": "scale.tombstones:main",

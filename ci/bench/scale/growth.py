@@ -1,6 +1,6 @@
-"""What a request costs as objects, nodes, connections and buckets grow in number; and the time to recover.
+"""What a request costs as objects, connections and buckets grow in number; and the time to recover.
 
-`python -m ci.bench growth`. Costs are the CPU time of all nodes, which does not depend on how many cores they share.
+`python -m ci.bench growth`. Costs are the CPU time of the node. For the number of nodes, see `nodes.py`.
 """
 
 import hashlib
@@ -34,8 +34,6 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         for count in (1000, 1_000_000):
             _objects(Path(directory) / f"objects-{count}", count)
-        for count in (1, 3, 16):
-            _nodes(Path(directory) / f"nodes-{count}", count)
         _clients(Path(directory) / "clients")
 
 
@@ -52,20 +50,6 @@ def _objects(home: Path, count: int) -> None:
         nodes.start()
         wait_until(lambda: nodes.get("n1", targets[0][1:]).status == 200)
         print(f"  peak {peak_mib:.0f} MiB; first GET {time.perf_counter() - began_s:.2f} s after kill -9")
-
-
-def _nodes(home: Path, count: int) -> None:
-    with stores.amberio(home, count) as target:
-        written = Load("PUT", keys("objects", 6000), BODY_BYTES)  # more than a page on each node
-        send_once(target.host, written)
-        _print_costs(target.name, target, written.targets)
-        cpu_s = target.cpu_s()
-        time.sleep(SECONDS)
-        print(f"  idle, each node takes {(target.cpu_s() - cpu_s) / SECONDS / count:.1%} of a core")
-        if count == 3:
-            target.nodes.kill("n3")
-            after = send_once(target.host, Load("PUT", written.targets[:100], BODY_BYTES, connections=1))
-            print(f"  the slowest of 100 PUTs right after kill -9 of another node: {after.p99_ms:.0f} ms")
 
 
 def _clients(home: Path) -> None:
