@@ -243,7 +243,9 @@ class Channel:
         return link
 
     def _received(self, link: Link, received: Frame) -> None:
-        if received[0] is FrameKind.PONG:
+        if received[0] is FrameKind.WATERMARKS:
+            self._endpoint.liveness.receive_watermarks(received[2])
+        elif received[0] is FrameKind.PONG:
             self._endpoint.liveness.receive(received[2])
         waiting = self._pending.pop(received[1], None)
         if waiting is not None:  # else it is late: the request has already failed

@@ -1,6 +1,6 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
-    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/7, its Hello and a proof
+    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/8, its Hello and a proof
     responder -> 101, its own Hello and a proof over both
     dialler  -> an empty record, sealed with the session's key; only now does the responder trust it
 
@@ -25,7 +25,7 @@ from impl.cluster.wire import Seal
 from impl.errors import Unauthorised
 
 TARGET: Final = "/internal/v1/rpc"
-PROTOCOL: Final = "amberio-rpc/7"
+PROTOCOL: Final = "amberio-rpc/8"
 HELLO: Final = b"x-amberio-hello"
 PROOF: Final = b"x-amberio-proof"
 REFUSAL: Final = b"x-amberio-refusal"

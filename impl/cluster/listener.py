@@ -108,10 +108,10 @@ class PeerListener:
 
     def report_watermarks(self) -> None:
         """Report the watermarks to all nodes that count this one's votes, ahead of those votes."""
-        pulse = self._endpoint.liveness.pulse()
+        report = self._endpoint.liveness.own_watermarks()
         for link, dialler in self._links.items():
             if dialler.channel == "control":
-                link.send(FrameKind.PONG, 0, pulse)
+                link.send(FrameKind.WATERMARKS, 0, report)
 
     def close(self, reason: str = "this node stops") -> None:
         """Close all links."""

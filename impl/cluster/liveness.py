@@ -112,13 +112,22 @@ class Liveness:
         watermarks = self._watermarks.all() if self._watermarks is not None else {}
         return wire.encode(wire.Pulse(self._hello, self._view.rumours(), watermarks, self._clock.now_ms()))
 
+    def own_watermarks(self) -> bytes:
+        """The payload of a report that a watermark of this node has risen."""
+        return wire.encode(self._watermarks.own() if self._watermarks is not None else {})
+
+    def receive_watermarks(self, payload: bytes) -> None:
+        """Process such a report from another node. Raises msgspec.DecodeError."""
+        if self._watermarks is not None:
+            self._watermarks.learn(wire.decode_watermarks(payload))
+
     def watermarks_of(self, node_id: str) -> Mapping[str, int]:
         """The known watermarks of another node's disks."""
         return self._watermarks.of(node_id) if self._watermarks is not None else {}
 
     def receive(self, payload: bytes) -> None:
         """Process a ping from another node, or the response to one. Raises msgspec.DecodeError."""
-        pulse = wire.decode(payload, type=wire.Pulse)
+        pulse = wire.decode_pulse(payload)
         if self._watermarks is not None:
             self._watermarks.merge(pulse.hello.node, pulse.watermarks)
         self.clocks.received(pulse.hello.node, pulse.time_ms)

@@ -2,8 +2,9 @@
 
 impl/storage/watermarks.py explains watermarks. Nodes exchange all watermarks that they know with each ping and its
 answer, which are the first messages on a link. So even a node that was down knows more than a rolled-back disk. A
-watermark that has risen is also reported immediately, ahead of all votes that depend on the same commit. Watermarks of
-other nodes are written to disk about once a second.
+watermark that has risen is also reported immediately, ahead of all votes that depend on the same commit. That report
+goes to every node, up to 200 times a second, so it has only the sender's own. Watermarks of other nodes are written to
+disk about once a second.
 
 A node asks the others whether its own disks were rolled back before it does anything else
 (impl/node/startup/bootstrap.py). If none could answer then, it finds out here, and takes those disks out of service. So
@@ -63,19 +64,27 @@ class Watermarks:
         """Keep the watermarks of these nodes, too."""
         self._others = self._others.union(others)
 
+    def own(self) -> dict[str, int]:
+        """The watermarks of this node's disks, by disk name."""
+        return {f"{self._node_id}/{disk}": watermark for disk, watermark in self._kept.own.items()}
+
     def all(self) -> dict[str, int]:
         """All watermarks by disk name, including this node's own."""
-        return self._known | {f"{self._node_id}/{disk}": watermark for disk, watermark in self._kept.own.items()}
+        return self._known | self.own()
 
     def of(self, node: str) -> dict[str, int]:
         """The watermarks of another node's disks."""
         return {disk: watermark for disk, watermark in self._known.items() if _node_of(disk) == node}
 
-    def merge(self, node: str, reported: Mapping[str, int]) -> None:
-        """Process the watermarks that another node has reported."""
+    def learn(self, reported: Mapping[str, int]) -> None:
+        """Note the watermarks of some disks. Such a report says nothing of this node's own, so it confirms none."""
         for disk, watermark in reported.items():
             if watermark > self._known.get(disk, 0) and _node_of(disk) in self._others:
                 self._known[disk] = watermark
+
+    def merge(self, node: str, reported: Mapping[str, int]) -> None:
+        """Process a report of all the watermarks that another node knows."""
+        self.learn(reported)
         old = rolled_back_disks(self._node_id, self._kept, reported)
         if old:
             self._on_rolled_back(old)

@@ -68,7 +68,7 @@ class FrameKind(IntEnum):
     FAILED = 3  # Failure, in place of the RESPONSE to anything but ASK
     # liveness and membership
     PING = 4  # Pulse; PONG is the response
-    PONG = 5  # Pulse; also sent unsolicited, when a watermark has risen
+    PONG = 5  # Pulse
     PROBE = 6  # the node to ping for the sender -> whether it responds
     EPOCH = 7  # Membership
     CALL = 8  # see impl/node/membership/calls.py -> bytes
@@ -94,6 +94,7 @@ class FrameKind(IntEnum):
     ASK_DISK_GENERATION = 23  # a node -> DiskGeneration
     FENCE_DISK = 24  # FenceDisk -> the receiver's trace event, once the fence is durable
     KNOWN = 25  # AskKnown -> KnownPage
+    WATERMARKS = 27  # those of the sender's disks, by name; sent to the dialler of a link when one has risen
     # the cache
     CACHE = 26  # see impl/node/cache/calls.py; a response with pages is PART_FOLLOWS
 
@@ -218,6 +219,8 @@ class KnownPage(msgspec.Struct, frozen=True, array_like=True):
 encode: Final = msgspec.msgpack.Encoder().encode
 decode_ask: Final = msgspec.msgpack.Decoder(Prepare | Accept | Read).decode
 decode_response: Final = msgspec.msgpack.Decoder(State | Refusal | Failure).decode
+decode_pulse: Final = msgspec.msgpack.Decoder(Pulse).decode
+decode_watermarks: Final = msgspec.msgpack.Decoder(dict[str, int]).decode
 decode_membership: Final = msgspec.msgpack.Decoder(Membership).decode
 decode: Final = msgspec.msgpack.decode
 

@@ -6,7 +6,9 @@ from collections.abc import Mapping
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.cluster.liveness import Liveness
 from impl.cluster.watermarks import RISE_EVERY_S, WatermarkPacer, Watermarks, rolled_back_disks
+from impl.cluster.wire import Sender
 from impl.environment import RealClock
 from impl.model import ReplicaSet
 from impl.protocol.rejoining import may_count
@@ -72,6 +74,18 @@ def test_no_watermark_rises_before_enough_other_nodes_could_have_reported_a_roll
     assert (found, pacer.is_due(1), watermarks.is_confirmed) == ([{1}], False, False)
     watermarks.merge("n3", {"n1/1": 5})
     assert (len(found), pacer.is_due(1), watermarks.is_confirmed) == (1, True, True)
+
+
+def test_the_report_of_a_rise_does_not_grow_with_the_cluster_and_confirms_no_disk() -> None:
+    def report(count: int) -> bytes:
+        others = tuple(f"n{number}" for number in range(2, count + 1))
+        watermarks = watermarks_of("n1", others, Kept(**{f"{node}_1": 9 for node in others}))
+        return Liveness(Sender("n1", 1), others, Clock(), watermarks).own_watermarks()
+
+    assert report(16) == report(3)
+    watermarks = Watermarks("n2", ("n1",), Kept(), bool, lambda disks: None)
+    Liveness(Sender("n2", 1), ("n1",), Clock(), watermarks).receive_watermarks(report(3))
+    assert (watermarks.of("n1"), watermarks.is_confirmed) == ({"n1/1": 5, "n1/2": 7}, False)
 
 
 def test_a_watermark_that_has_risen_is_reported_at_once_and_rests_for_a_moment() -> None:
