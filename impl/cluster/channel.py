@@ -18,6 +18,8 @@ from impl.protocol.messages import Failure
 PING_S: Final = 1.0
 SILENCE_S: Final = {"control": 3.0, "bulk": 20.0}
 """A connection that is silent for this long despite pings is closed; parts may have to wait for a disk."""
+BULK_PINGS: Final = 5
+"""Pings on a bulk link only keep it open, so they begin when it has been silent for this part of its limit."""
 HANDSHAKE_S: Final = 2.0
 RECONNECT_FIRST_S: Final = 0.02
 RECONNECT_MOST_S: Final = 1.0
@@ -142,6 +144,8 @@ class Channel:
         is_taking = link.waiting_bytes > 0 and taken_bytes != before_bytes
         if now_s - link.received_s > SILENCE_S[self._name] and not is_taking:
             link.close("it is silent")
+            return
+        if self._name == "bulk" and link.has_received and now_s - link.received_s < SILENCE_S["bulk"] / BULK_PINGS:
             return
         link.send(FrameKind.PING, 0, self._endpoint.liveness.pulse())
 

@@ -277,6 +277,21 @@ def test_a_silent_connection_is_given_up_and_dialled_again(monkeypatch: pytest.M
     play(scenario)
 
 
+def test_a_bulk_link_is_pinged_only_after_some_seconds_of_silence() -> None:
+    async def scenario(peers: Peers, responder: Responder) -> None:
+        bulk = peers._bulk["n2"]
+        await until(lambda: bulk.is_connected)
+        assert bulk.link is not None
+        sent, pings = bulk._endpoint.counters.sent, []
+        for silent_s in (1, 3, 5):
+            before = sent[FrameKind.PING]
+            bulk.ping(bulk.link.received_s + silent_s)
+            pings.append(sent[FrameKind.PING] - before)
+        assert pings == [0, 0, 1]
+
+    play(scenario)
+
+
 async def greet(responder: Responder, channel: str) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, bytes, Seals]:
     """Dial as n3 and be greeted, but confirm nothing; also what was sent, and the seals."""
     reader, writer = await asyncio.open_connection("127.0.0.1", responder.port)
