@@ -105,15 +105,14 @@ def may_claim(node: str, group: ReplicaSet, own: Register) -> bool:
     return node == group.preferred and is_unpromised(own)
 
 
-def still_holds(lease: Lease, own: Register) -> bool:
-    """May this lease still be valid? Not if our own acceptor has promised a higher ballot since.
+def still_holds(lease: Lease, promised: Ballot) -> bool:
+    """May this lease still be valid? Not if an acceptor has `promised` a higher ballot since.
 
     It may not have promised this one yet, if its disk was slower than a quorum. Safety does not need this check, as the
     acceptors refuse a lease that has ended. But a refused proposal may have been accepted by a replica that did not
-    answer, which would leave the outcome unknown although nothing is broken. A node without a replica has no
-    acceptor to ask, so none of its leases hold.
+    answer, which would leave the outcome unknown although nothing is broken.
     """
-    return NO_BALLOT < own.promised <= lease.ballot
+    return NO_BALLOT < promised <= lease.ballot
 
 
 def highest_accepted(states: Mapping[str, State]) -> State:

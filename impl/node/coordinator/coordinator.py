@@ -24,7 +24,7 @@ from impl.errors import (
     RegisterLost,
     VersionNotLoaded,
 )
-from impl.model import NO_BALLOT, SYSTEM_START, Ballot, Head, ReplicaSet
+from impl.model import NO_BALLOT, SYSTEM_START, Ballot, Head, Register, ReplicaSet
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases, QuorumWait
 from impl.node.replica import records
@@ -44,9 +44,10 @@ from impl.protocol.change import (
     lacks_version,
 )
 from impl.protocol.events import Outcome
-from impl.protocol.messages import Accept, Failure, Prepare, Refusal, Reply, Request, State
+from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, Reply, Request, State
 from impl.protocol.proposer import (
     JointTally,
+    Lease,
     Proposal,
     Tally,
     highest_accepted,
@@ -124,6 +125,7 @@ class Coordinator:
         self._node_id = context.topology.node_id
         self._topology = context.topology
         self._locate = context.topology.locate
+        self._reads = context.topology.read_ids("l")
         self._registers = context.store.registers
         self._replica = replica
         self._pinning = pinning
@@ -287,7 +289,7 @@ class Coordinator:
             await self._rejoin(operation)
             own = await self._registers.read(operation.path)
         lease = self._leases.take(operation.path)
-        if lease is not None and still_holds(lease, own):
+        if lease is not None and await self._may_use(operation, lease, own):
             return await self._propose(operation, lease.ballot, dict(lease.states))
         if self._context.knows_its_claims() and may_claim(self._node_id, operation.group, own):
             claimed = await self._claim(operation)
@@ -295,6 +297,24 @@ class Coordinator:
                 return claimed
         ballot = await self._rounds.fresh(max(operation.highest, own.promised))
         return await self._propose(operation, ballot, await self._prepare(operation, ballot))
+
+    async def _may_use(self, operation: _Operation, lease: Lease, own: Register) -> bool:
+        """May the lease still be valid? Without a replica of its own, this node asks those that promised it.
+
+        That takes a round trip, as a prepare does, but no commit.
+        """
+        if self._node_id in operation.group.nodes:
+            return still_holds(lease, own.promised)
+        unconfirmed = set(lease.states)
+        deciding = QuorumWait(self._peers, unconfirmed, 1, self._timing.last_s)
+
+        def count(node: str, reply: Reply | AmberioError) -> None:
+            holds = isinstance(reply, State) and still_holds(lease, reply.promised)
+            unconfirmed.discard(node)
+            deciding.count(node, has_responded=holds, agreed=None if holds and unconfirmed else holds)
+
+        self._peers.start(tuple(lease.states), Read(operation.path, next(self._reads)), self._timing.step_s, count)
+        return await deciding.decided(max(0.0, operation.deadline_s - self._clock.monotonic_s()))
 
     async def _prepare(self, operation: _Operation, ballot: Ballot, is_lost: bool = False) -> dict[str, State]:
         """The states of a read quorum that has promised this ballot; of enough others if our own register is lost."""
@@ -397,8 +417,7 @@ class Coordinator:
             raise _lost(operation, tally)
         self._check_reply_epoch(operation)
         event = self._trace_acknowledgement(operation, proposal, tally) if self._tracer.enabled else ""
-        if self._node_id in operation.group.nodes:  # elsewhere no lease would ever hold
-            self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
+        self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
         if head is None or head.deleted:
             self._on_deleted(operation.path, proposal.ballot)
         outcome = proposal.result.outcome

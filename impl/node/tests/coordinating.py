@@ -45,6 +45,9 @@ class Others:
         self.requests.append(request)
         self._waiting = dict.fromkeys(nodes, on_reply)
 
+    def silent_s(self, node: str) -> float:
+        return 0.0
+
     def promise(self, node: str) -> None:
         self.respond(node, State(self.requests[-1].ballot, NO_BALLOT, None))  # type: ignore[union-attr]
 

@@ -131,7 +131,7 @@ class Cluster:
         assert operation is not None
         own = self.registers.get(node, UNPROMISED)
         lease, mine.lease = mine.lease, None
-        if lease is not None and still_holds(lease, own):
+        if lease is not None and still_holds(lease, own.promised):
             self._propose(node, lease.ballot, dict(lease.states))
         elif may_claim(node, self.group, own):
             self._claim(node, operation)
