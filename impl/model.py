@@ -505,7 +505,8 @@ class Packed(msgspec.Struct, frozen=True, array_like=True):
     """A page of what registers have accepted, not yet decoded (impl/storage/listing.py).
 
     `ballots` is a JSON array of paths and their ballots, so equal bytes mean equal ballots; `end` is the last path. If
-    heads were asked for, `summaries` stands for them: a line of JSON for each path (impl/summary.py).
+    heads were asked for, `summaries` stands for them: a line of JSON for each path (impl/summary.py). The lines
+    end with the ballots, so `ballots` may then be empty.
     """
 
     ballots: bytes

@@ -109,7 +109,7 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
     `with_older` includes older versions. Without `with_tombstones`, deletions that are known to be on a write quorum
     are left out, and of the others only the ballots are returned. Without `with_heads`, ballots are enough for objects,
     too. With `may_pack`, which is for a scan without older versions and tombstones, the rows may be packed,
-    and the heads abridged.
+    and the heads abridged. Packed heads include their ballots, so `Packed.ballots` is then only there `with_ballots`.
     """
 
     prefix: str
@@ -119,6 +119,7 @@ class Scan(msgspec.Struct, frozen=True, array_like=True):
     with_tombstones: bool = True
     with_heads: bool = True
     may_pack: bool = False
+    with_ballots: bool = True
 
 
 class AskAccepted(msgspec.Struct, frozen=True, array_like=True):

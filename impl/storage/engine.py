@@ -116,7 +116,8 @@ class DiskScan(msgspec.Struct, frozen=True):
     """The arguments of `Queries.scan`, and what bounds its response.
 
     The response ends early when its encoded heads reach `bytes_max`. With `may_skip`, corrupt rows are left out. With
-    `may_pack`, a page that has only objects may be `Rows.packed`, with summaries in place of heads.
+    `may_pack`, a page that has only objects may be `Rows.packed`, with summaries in place of heads; those need
+    `Packed.ballots` beside them only `with_ballots`.
     """
 
     prefix: str
@@ -128,6 +129,7 @@ class DiskScan(msgspec.Struct, frozen=True):
     bytes_max: int
     may_skip: bool
     may_pack: bool = False
+    with_ballots: bool = True
     advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
 

@@ -5,7 +5,7 @@ Python objects for each key is most of what a list costs.
 """
 
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from itertools import chain
 from operator import attrgetter, itemgetter
 from typing import Final
@@ -92,15 +92,41 @@ def without_body(head: Head) -> Head:
 
 decode_ballots: Final = msgspec.json.Decoder(list[tuple[str, Ballot]]).decode
 _decode_summaries = msgspec.json.Decoder(Summary).decode_lines
+_decode_with_ballots = msgspec.json.Decoder(tuple[str, int, int, str, int, int, str, int, str]).decode_lines
 
 
 def unpacked(rows: Rows) -> Rows:
     """The same page, with `registers`. Of a packed one, they have only ballots, and abridged heads if it has any."""
     if rows.packed is None:
         return rows
-    heads = {each.path: abridged_head(each) for each in _decode_summaries(rows.packed.summaries)}
-    registers = [(path, Register(at, at, heads.get(path))) for path, at in sorted(decode_ballots(rows.packed.ballots))]
+    if rows.packed.summaries:
+        registers = registers_of(summary_lines(rows))
+    else:
+        registers = [(path, Register(at, at)) for path, at in sorted(decode_ballots(rows.packed.ballots))]
     return msgspec.structs.replace(rows, registers=registers, packed=None)
+
+
+def ballots_of(packed: Packed) -> list[tuple[str, Ballot]]:
+    """The paths of a packed page, each with its accepted ballot."""
+    if packed.ballots:
+        return decode_ballots(packed.ballots)
+    return [(row[0], Ballot(*row[-2:])) for row in _decode_with_ballots(packed.summaries)]
+
+
+def summary_lines(rows: Rows) -> list[bytes]:
+    """A line for each object, if the page is packed and has heads. Equal lines have the same path and ballot."""
+    return rows.packed.summaries.split(b"\n") if rows.packed is not None and rows.packed.summaries else []
+
+
+def decode_lines(lines: Collection[bytes]) -> dict[bytes, Summary]:
+    """The object of each of these `summary_lines`."""
+    return dict(zip(lines, _decode_summaries(b"\n".join(lines)), strict=True))
+
+
+def registers_of(lines: Iterable[bytes]) -> list[tuple[str, Register]]:
+    """The registers of these `summary_lines`, with abridged heads, in the order of their paths."""
+    found = ((Summary(*row[:-2]), Ballot(*row[-2:])) for row in sorted(_decode_with_ballots(b"\n".join(lines))))
+    return [(each.path, Register(at, at, abridged_head(each))) for each, at in found]
 
 
 def summaries(packed: Packed) -> list[Summary]:

@@ -87,11 +87,22 @@ class Queries:
             )
         )
 
-    async def scan_objects(self, prefix: str, after: str | None, limit: int, *, with_heads: bool) -> Rows:
+    async def scan_objects(
+        self, prefix: str, after: str | None, limit: int, *, with_heads: bool, with_ballots: bool = True
+    ) -> Rows:
         """A `scan` without older versions and tombstones, whose rows may be packed, and whose heads abridged."""
         return await self._scan(
             DiskScan(
-                prefix, after, limit, False, False, with_heads, *self._bounds(), may_pack=True, advanced=self._advanced
+                prefix,
+                after,
+                limit,
+                False,
+                False,
+                with_heads,
+                *self._bounds(),
+                may_pack=True,
+                with_ballots=with_ballots,
+                advanced=self._advanced,
             )
         )
 

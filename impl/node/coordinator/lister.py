@@ -8,6 +8,9 @@ head. A digest of the page would be shorter, but one concurrent write would inva
 Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ (`objects`).
 For S3's lists, summaries stand in for the heads, at every node (impl/summary.py).
 
+In a larger cluster, no two nodes have the same rows. Each sends a line of summary and ballot for each object, and equal
+lines are counted without being decoded. Only the paths that lack a quorum of equal lines are merged one by one.
+
 A bucket may have many more deleted paths than objects. An index skips deletions that are known to be on a write quorum
 (`deletions.py`). Of other deletions, replicas report only the ballots, and one that a quorum reports alike is chosen.
 If a replica does not report a path that others do, it has a deletion or nothing there, and is asked which. If nobody
@@ -18,9 +21,10 @@ reports a path, nothing but a deletion can have been chosen: some node that answ
 import asyncio
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Container, Iterable
 from itertools import chain
 from math import ceil, sqrt
+from operator import attrgetter
 from typing import Final
 
 import msgspec
@@ -35,7 +39,7 @@ from impl.node.replica.replica import refuse_if_behind, respond_to_scan
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
 from impl.storage.cache import content_bytes
-from impl.storage.listing import summaries, unpacked
+from impl.storage.listing import decode_lines, registers_of, summaries, summary_lines, unpacked
 from impl.summary import Summary, summary_of
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"
@@ -124,13 +128,16 @@ class Lister:
         return await self._merge(wire.Scan(prefix, after, limit + 1, with_older, include_deleted))
 
     async def objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing:
-        """As `page` without deleted paths and older versions, and faster where all responses have the same ballots."""
-        may_be_alike = self._holds_all and bool(prefix)  # else the responses have other slots, or system paths
-        scan = wire.Scan(prefix, after, limit + 1, False, with_tombstones=False, may_pack=True)
+        """As `page` without deleted paths and older versions, and faster where replicas have the same ballots."""
+        scan = wire.Scan(
+            prefix, after, limit + 1, False, with_tombstones=False, may_pack=True, with_ballots=self._holds_all
+        )
         epoch = self._fence.epoch
         pages = await self._scan(scan, by_share=True)
-        items = self._packed_alike(pages) if may_be_alike and epoch == self._fence.epoch else None
-        if items is None:
+        items = None
+        if prefix and epoch == self._fence.epoch:  # without a prefix, the responses have system paths
+            items = self._packed_alike(pages) if self._holds_all else await self._counted(pages, limit + 1)
+        if items is None or epoch != self._fence.epoch:
             return summarised(await self._merge(scan, (epoch, pages)))
         scans = tuple(page.rows.event for page in pages.values() if page.rows.event)
         return ObjectListing(items[:limit], items[limit - 1].path if len(items) > limit else None, scans)
@@ -142,6 +149,28 @@ class Lister:
             return None
         others = (page.rows.packed for page in pages.values())
         return summaries(own) if all(each and each.ballots == own.ballots for each in others) else None
+
+    async def _counted(self, pages: dict[str, _Page], count: int) -> list[Summary] | None:
+        """The first `count` objects at least, or all that there are; None if the responses do not reach that far."""
+        shown = {node: summary_lines(page.rows) for node, page in pages.items()}
+        votes = Counter(chain.from_iterable(shown.values()))
+        objects = decode_lines(votes)
+        if not pages.keys() <= self._has_only_own:
+            holders = {line: self._locate(each.path)[1].nodes for line, each in objects.items()}
+            votes = Counter(line for node, lines in shown.items() for line in lines if node in holders[line])
+        agreed = {each.path: each for line, each in objects.items() if votes[line] >= self._quorum}  # spec: MayList
+        ends = [page.rows.end for page in pages.values() if page.rows.has_more]
+        until = min(ends + sorted(agreed)[count - 1 : count], default=None)
+        within = objects if until is None else {line: each for line, each in objects.items() if each.path <= until}
+        disputed = {line for line, each in within.items() if each.path not in agreed}
+        responses = {
+            node: self._response_of(node, _rest_of(page, disputed.intersection(shown[node]), agreed))
+            for node, page in pages.items()
+        }
+        resolved = await self._heads(responses, None if until is None else until.encode())
+        items = [each for path, each in agreed.items() if until is None or path <= until]
+        items += (summary_of(path, head) for path, head in resolved if head is not None and not head.deleted)
+        return sorted(items, key=attrgetter("path")) if until is None or len(items) >= count else None
 
     async def _merge(self, scan: wire.Scan, first: tuple[int, dict[str, _Page]] | None = None) -> Listing:
         """A page of one path less than the scan asks for. `first` has answers to it, and their reply epoch."""
@@ -160,17 +189,7 @@ class Lister:
             horizon = min(
                 (response.until for response in responses.values() if response.until is not None), default=None
             )
-            deleted = await self._take_deletions(responses, horizon)
-            # dictionaries keep the order, which makes sorting cheap; that of code points is that of UTF-8 bytes
-            reported = dict.fromkeys(
-                chain.from_iterable((*each.ballots, *each.registers) for each in responses.values())
-            )
-            paths = sorted(reported.keys() - deleted if deleted else reported)
-            if horizon is not None:
-                paths = paths[: bisect_right(paths, horizon.decode())]
-            if not prefix:
-                paths = [path for path in paths if not path.startswith(SYSTEM_START)]
-            resolved = await self._resolve(paths, responses)
+            resolved = await self._heads(responses, horizon, without_system=not prefix)
             if epoch != self._fence.epoch:
                 continue
             scans += merged
@@ -186,6 +205,20 @@ class Lister:
             after = horizon.decode()
             if not with_system and after.startswith(SYSTEM_START):
                 after = max(after, _SYSTEM_END, key=str.encode)  # never back
+
+    async def _heads(
+        self, responses: dict[str, _Response], horizon: bytes | None, *, without_system: bool = False
+    ) -> list[tuple[str, Head | None]]:
+        """The heads of the reported paths up to `horizon`, in order; without those whose deletion is chosen."""
+        deleted = await self._take_deletions(responses, horizon)
+        # dictionaries keep the order, which makes sorting cheap; that of code points is that of UTF-8 bytes
+        reported = dict.fromkeys(chain.from_iterable((*each.ballots, *each.registers) for each in responses.values()))
+        paths = sorted(reported.keys() - deleted if deleted else reported)
+        if horizon is not None:
+            paths = paths[: bisect_right(paths, horizon.decode())]
+        if without_system:
+            paths = [path for path in paths if not path.startswith(SYSTEM_START)]
+        return await self._resolve(paths, responses)
 
     async def has_here(self, prefix: str) -> bool:
         """Does this node itself have a path that starts with `prefix`? No other node is asked."""
@@ -357,6 +390,13 @@ def _likely_most(paths: int, share: float) -> int:
     """
     mean = paths * share
     return min(paths, ceil(mean + DEVIATIONS * (sqrt(mean) + 1)))
+
+
+def _rest_of(page: _Page, lines: Iterable[bytes], agreed: Container[str]) -> _Page:
+    """A page without the paths that are `agreed`. If it is packed, `lines` are those of its lines to keep."""
+    registers = [row for row in page.rows.registers if row[0] not in agreed] + registers_of(lines)
+    deletions = [row for row in page.rows.deletions if row[0] not in agreed]
+    return _Page(page.scan, Rows(registers, has_more=False, deletions=deletions))
 
 
 def _alike(responses: Collection[_Response], quorum: int) -> dict[str, Head | None]:

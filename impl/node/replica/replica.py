@@ -37,7 +37,7 @@ from impl.protocol.messages import (
 )
 from impl.protocol.tiering import on_confirm, on_quarantine
 from impl.storage.digests import digest_of
-from impl.storage.listing import decode_ballots, without_body
+from impl.storage.listing import ballots_of, without_body
 from impl.storage.queries import Queries
 from impl.storage.steps import Committed
 from impl.trace import Tracer
@@ -224,7 +224,9 @@ async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> 
     """This node's part of a list, for itself or another node; raises NotReady (spec/register/Lists.tla, Show)."""
     refuse_if_behind(queries)
     if scan.may_pack:
-        rows = await queries.scan_objects(scan.prefix, scan.after, scan.limit, with_heads=scan.with_heads)
+        rows = await queries.scan_objects(
+            scan.prefix, scan.after, scan.limit, with_heads=scan.with_heads, with_ballots=scan.with_ballots
+        )
     else:
         rows = await queries.scan(
             scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones, scan.with_heads
@@ -236,7 +238,7 @@ async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> 
             if found.accepted.node and not (scan.with_tombstones and found.is_tombstone)
         ]
         if rows.packed is not None:
-            shown = [row for row in decode_ballots(rows.packed.ballots) if row[1].node]
+            shown = [row for row in ballots_of(rows.packed) if row[1].node]
         event = tracer.emit(
             events.Scan(
                 prefix=scan.prefix,

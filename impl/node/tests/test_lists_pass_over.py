@@ -104,7 +104,7 @@ class Replicas:
         self.messages.append("scan")
         for _ in range(20 if node == self._slow else 0):
             await asyncio.sleep(0)
-        rows: Rows = await self._store(node).scan(*msgspec.structs.astuple(request)[:-1])
+        rows: Rows = await self._store(node).scan(*msgspec.structs.astuple(request)[:6])
         return rows
 
     async def at(self, node: str, paths: list[str], timeout_s: float) -> Rows:

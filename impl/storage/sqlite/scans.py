@@ -33,6 +33,7 @@ _SUMMARIES: Final = (
     f"'[', {_PATH}, ',', summary, ',', accepted_round, ',\"', accepted_node, '\"]'), char(10)) AS BLOB)"
 )
 """Each line is what `rows.summary_columns` has made a checksum of."""
+_EMPTY: Final = "x''"
 _NOTHING_ACCEPTED: Final = b'""]'
 _ARRAY: Final = struct.Struct("!BI")
 _ARRAY_32: Final = 0xDD
@@ -69,7 +70,8 @@ def scan(connection: apsw.Connection, request: DiskScan) -> Rows:
 
 
 def _packed(connection: apsw.Connection, request: DiskScan) -> Rows | None:
-    found = _in_bulk(connection, request, _bulk_summaries if request.with_heads else _bulk_ballots)
+    read = partial(_bulk_summaries, with_ballots=request.with_ballots) if request.with_heads else _bulk_ballots
+    found = _in_bulk(connection, request, read)
     if found is None:
         return None
     page, count = found
@@ -155,10 +157,10 @@ def _beyond(prefix: str) -> bytes | None:
     return encoded[:-1] + bytes([encoded[-1] + 1]) if encoded else None
 
 
-def _bulk_summaries(connection: apsw.Connection, rows: str, arguments: Arguments) -> Entries | None:
+def _bulk_summaries(connection: apsw.Connection, rows: str, arguments: Arguments, with_ballots: bool) -> Entries | None:
     """Ballots and summaries, verified, from an index alone; None also if a path has no object."""
     ((count, end, ballots, lines, checksums),) = connection.execute(
-        f"SELECT count(*), CAST(max(path) AS BLOB), {_BALLOTS}, {_SUMMARIES}, "
+        f"SELECT count(*), CAST(max(path) AS BLOB), {_BALLOTS if with_ballots else _EMPTY}, {_SUMMARIES}, "
         "CAST(group_concat(summary_checksum, '') AS BLOB) "
         f"FROM (SELECT path, accepted_round, accepted_node, summary, summary_checksum {rows})",
         arguments,

@@ -27,6 +27,14 @@ async def stale_node_is_asked(site: IncidentSite) -> None:
     await _ask_stale_node(site)
 
 
+async def stale_node_among_five(site: IncidentSite) -> None:
+    """Lists show missed writes where no node holds every slot, and another replica of some paths is down."""
+    await _miss_writes(site)
+    await site.stop("n5")
+    await _ask_stale_node(site)
+    await site.start("n5")
+
+
 async def stale_beside_a_new_disk(site: IncidentSite) -> None:
     """A node that is catching up after a lost disk does not confirm what a stale one lacks."""
     await _miss_writes(site)
@@ -115,6 +123,7 @@ HEALING: Final = ClusterShape(slots=8)
 UNHEALED: Final = replace(HEALING, heal_every_s=0)
 INCIDENTS: Final = {
     "stale-node-is-asked": Incident(stale_node_is_asked, UNHEALED),
+    "stale-node-among-five": Incident(stale_node_among_five, replace(UNHEALED, nodes=5, slots=64)),
     "stale-beside-a-new-disk": Incident(stale_beside_a_new_disk, UNHEALED),
     "stale-node-is-left-alone": Incident(stale_node_is_left_alone, HEALING),
     "last-copy-is-slow": Incident(last_copy_is_slow, UNHEALED),
