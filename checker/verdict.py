@@ -151,6 +151,7 @@ class ReplayDetails(msgspec.Struct, kw_only=True):
     `distinct_states` is what TLC found, `expected_states` what it must find if every event was replayed exactly once;
     with `has_branched` there are more, and the manifest allows that. `canary` says whether the canaries were refused;
     it is None if a violation stopped TLC first. `collision` is TLC's estimate that two states had one fingerprint.
+    `skipped_events` are those of a piece of a run that were not checked, as their keys' past is not known.
     """
 
     spec: str = ""
@@ -162,6 +163,7 @@ class ReplayDetails(msgspec.Struct, kw_only=True):
     collision: str = ""
     coverage: dict[str, dict[str, int]] = {}
     never_taken: list[str] = []
+    skipped_events: int = 0
 
 
 class Setup(msgspec.Struct, frozen=True):

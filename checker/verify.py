@@ -26,8 +26,10 @@ from checker.scope import Scope
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, only_since, read_traces
+from checker.trace.checkpoint import Checkpoint
 from checker.trace.load import Traces
 from checker.trace.manifest import Manifest
+from checker.trace.piece import Piece
 from checker.untrusted import require_regular_files
 from checker.verdict import HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict, run_check
 
@@ -42,7 +44,8 @@ class Options:
 
     `cluster` is the address of a Dask scheduler whose workers run TLC, instead of this machine. `libraries` are
     searched for modules before those of the manifest. With `since_ms`, only keys with an event from then on are
-    replayed.
+    replayed. With `resume` or `checkpoint`, the run is a piece of a longer one: it continues the checkpoint in the
+    first file, and leaves its own in the second, unless it could not be checked.
     """
 
     manifest: Path | None = None
@@ -53,6 +56,8 @@ class Options:
     cluster: str | None = None
     libraries: tuple[Path, ...] = ()
     since_ms: int | None = None
+    resume: Path | None = None
+    checkpoint: Path | None = None
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
@@ -108,6 +113,9 @@ class _Verification:
         manifest = manifests.read(manifest_of(self._run_dir, options.manifest), options.libraries, options.tlc_jar)
         self._details.spec = manifest.name
         self._read_run_file(manifest)
+        if options.resume or options.checkpoint:
+            self._check_piece(manifest, tool, jvms)
+            return
         with self._stage("load"):
             traces = read_traces(self._run_dir, manifest)
             self._notes += traces.notes
@@ -154,6 +162,24 @@ class _Verification:
         self.checks.append(run_check(run.problems, (f"the run is inadequate: {reason}" for reason in inadequate)))
         self._notes += run.unchecked
 
+    def _check_piece(self, manifest: Manifest, tool: tlc.Replayer, jvms: int) -> None:
+        options = self._options
+        if options.since_ms is not None or options.order_seed is not None:
+            raise CannotCheck("--since-ms and --seed-order are for whole runs; leave them out with a checkpoint")
+        with self._stage("load"):
+            before = Checkpoint.read(options.resume) if options.resume else None
+            piece = Piece(self._run_dir, manifest, self._run_file.nodes, before)
+        self._notes.append(f"this is a piece of a run: only its traces were checked, and only against {manifest.name}")
+        self._details.skipped_events = piece.skipped
+        if piece.skipped:
+            self._notes.append(f"{piece.skipped:,} events were skipped: their keys are too busy or not followed")
+        with Replay(manifest, piece, tool, jvms=jvms, timeout_s=options.timeout_s) as replay:
+            self._start(replay, piece.behaviours)
+            replayed = self._finish(replay)
+        if options.checkpoint and not replayed.reasons:
+            with self._stage("checkpoint"):
+                piece.advance(replayed.ends).write(options.checkpoint)
+
     def _behaviours(self, traces: Traces, manifest: Manifest) -> list["array[int]"]:
         if manifest.order.by == "clock":
             self._notes.append("events are ordered by clock where no cause orders them: skew can refuse a correct run")
@@ -197,7 +223,7 @@ class _Verification:
         with self._stage("pack"):
             replay.start(behaviours)
 
-    def _finish(self, replay: Replay) -> None:
+    def _finish(self, replay: Replay) -> Replayed:
         with self._stage("replay"):
             replayed = replay.finish()
         _add_details(self._details, replay, replayed)
@@ -207,6 +233,7 @@ class _Verification:
             _add_scope(self._scope, replay, replayed)
         with self._stage("explain"):
             self.checks.append(Check(TRACE, _refusals(replay, replayed, self._notes)))
+        return replayed
 
 
 @contextmanager

@@ -35,6 +35,12 @@ def verify_command(
     ] = None,
     timeout_s: Timeout = 900.0,
     since_ms: Annotated[int | None, typer.Option(help="Replay only keys with an event from this time_ms on.")] = None,
+    checkpoint: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="The run is a piece of a longer one: write its checkpoint.")
+    ] = None,
+    resume: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Continue from the checkpoint of the piece before.")
+    ] = None,
 ) -> None:
     """Check a run's traces and history against a spec.
 
@@ -49,7 +55,10 @@ def verify_command(
     Example: checker verify runs/latest
              checker verify runs/big --cluster tcp://10.0.0.5:8786
     """
-    options = Options(manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, tuple(libraries or ()), since_ms)
+    search_path = tuple(libraries or ())
+    options = Options(
+        manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, search_path, since_ms, resume, checkpoint
+    )
     with Progress("verify") as progress:
         verdict = verify(run, options, progress.notify)
     exit_code = verdict.exit_code

@@ -21,7 +21,7 @@ from typing import Final
 
 from checker.errors import CannotCheck
 from checker.replay.driver import source_of
-from checker.replay.replay import Replay
+from checker.replay.replay import ENDING, Replay, printed_ends, printing_ends
 from checker.scope import Release
 from checker.tla import tlc
 from checker.trace.behaviours import behaviours_of, read_traces
@@ -31,7 +31,6 @@ HEAP_MB: Final = 4096
 BATCH_EVENTS: Final = 100_000
 """How many events one TLC replays at once."""
 
-_END = re.compile(r'^<<\s*"END",\s*(\d+),\s*"(.*)"\s*>>$', re.DOTALL)
 _BEGAN = re.compile(r"^/\\ end = (\d+)$", re.MULTILINE)
 
 
@@ -71,20 +70,16 @@ def ends_of(tool: tlc.Tool, manifest: Manifest, run: Path, *, timeout_s: float |
     behaviours = {key: own for key, own in enumerate(behaviours_of(traces, manifest)) if len(own)}
     if not behaviours:
         raise CannotCheck(f"{run}: there is no trace of {manifest.name} here")
-    variables = source_of(manifest).variables
-    record = ", ".join(f"{name} |-> {name}" for name in variables)
-    definitions = f'AtEnd == cursor <= Len(Traces[trace]) \\/ PrintT(<<"END", trace, ToString([{record}])>>)'
+    printing = printing_ends(source_of(manifest).variables)
     states: dict[int, str] = {}
     with Replay(manifest, traces, tool, jvms=1, timeout_s=timeout_s) as replay:
         packer = replay.packer
         for keys in _batches(behaviours):
             packed = [packer.pack(key, behaviours[key], packer.records(behaviours[key])) for key in keys]
-            outcome, _ = replay.run_beside(packed, "Ending", definitions, "CONSTRAINT AtEnd")
+            outcome, _ = replay.run_beside(packed, ENDING, *printing)
             if outcome.error is not None:
                 raise CannotCheck(f"{run}: the traces cannot be replayed: {outcome.error}")
-            for line in outcome.printed:
-                if match := _END.match(line):
-                    states[keys[int(match[1]) - 1]] = match[2].replace('\\"', '"').replace("\\\\", "\\")
+            states.update((keys[place], record) for place, record in printed_ends(outcome))
         return Ends(
             [End(traces.keys[key], state) for key, state in sorted(states.items())],
             [traces.keys[key] for key in behaviours if key not in states],

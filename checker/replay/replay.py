@@ -12,7 +12,7 @@ import re
 import tempfile
 from array import array
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -31,6 +31,7 @@ from checker.trace.causes import BrokenRule, CauseRules
 from checker.trace.load import Traces
 from checker.trace.manifest import Manifest
 from checker.trace.pack import PackedTrace, Packer, Record
+from checker.trace.states import State, Symbols
 
 BATCH_EVENTS_MAX: Final = 100_000
 """Events in one TLC. More at once cost memory and save no time."""
@@ -46,9 +47,11 @@ HEAP_BYTES_AN_EVENT: Final = 8_000
 """The most that TLC needs for an event while parsing: one very long trace needs more than HEAP_MB."""
 
 LOCATOR: Final = "Locate"
+ENDING: Final = "Ending"
 
 _OK = re.compile(r'^<<"OK", (\d+)>>$')
 _AT = re.compile(r'^<<"AT", (\d+), (\d+)>>$')
+_END = re.compile(r'^<<\s*"END",\s*(\d+),\s*"(.*)"\s*>>$', re.DOTALL)
 _VARIABLE = re.compile(r"^/\\ (\w+) = (\d+)$", re.MULTILINE)
 
 
@@ -63,6 +66,7 @@ class Batch:
     canary: PackedTrace | None = None
     """The beginning of one of the traces, with its last event corrupted; None if there was no event to corrupt."""
     is_stopped: bool = False
+    symbols: Sequence[Symbols] = ()
 
 
 @dataclass(slots=True)
@@ -71,6 +75,7 @@ class Replayed:
 
     The position is None if it was not looked for (LOCATED_EVENTS_MAX). `reasons` says why there is no verdict.
     If TLC `is_stopped` by a violation, which is in `Replay.broken_rules`, its canary and its states do not count.
+    For a piece of a run, `ends` has the last state of each accepted key.
     """
 
     refused: dict[int, int | None] = field(default_factory=dict)
@@ -82,6 +87,7 @@ class Replayed:
     reasons: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     releases: set[Release] = field(default_factory=set)
+    ends: dict[int, State] = field(default_factory=dict)
 
 
 class Replay:
@@ -128,7 +134,10 @@ class Replay:
                 self._segments.extend(segments_of(self.traces, self.manifest, key, behaviour))
         for numbers in _partition([len(segment.indices) for segment in self._segments], self._jvms):
             batch = self._write(numbers)
-            self._running.append((batch, self.pool.submit(self._run, batch)))
+            module = ENDING if self.traces.is_piece else None
+            if module:
+                self._write_beside(batch, module, *printing_ends(self.driver.variables))
+            self._running.append((batch, self.pool.submit(self._run, batch, module)))
 
     def finish(self) -> Replayed:
         """Wait for all TLCs, and check their output."""
@@ -161,15 +170,17 @@ class Replay:
             )
 
     def _write(self, numbers: Sequence[int]) -> Batch:
-        packed = []
+        packed, symbols = [], []
         for segment in map(self._segments.__getitem__, numbers):
             if segment.offset == 0:
                 records = self._check_and_count(segment.key)[: len(segment.indices)]
                 packed.append(self.packer.pack(segment.key, segment.indices, records))
             else:
                 packed.append(self._pack(segment))
+            if self.traces.is_piece:
+                symbols.append(self.packer.ordinals.symbols())
         batch = self._folder(packed)
-        batch.segments = numbers
+        batch.segments, batch.symbols = numbers, symbols
         if found := canary.corrupted(self.packer, packed):
             batch.canary_segment, batch.canary = numbers[found[0]], found[1]
         self._write_data(batch.folder, packed if batch.canary is None else [*packed, batch.canary])
@@ -179,7 +190,9 @@ class Replay:
         """Apply the rules on causes to a whole behaviour, add it to the coverage, and return its decoded events."""
         indices = self._behaviours[key]
         records = self.packer.records(indices)
-        broken = self._rules.first_broken(indices, records)
+        earlier = self.traces.earlier.get(key, indices[:0])
+        known = dict(zip(earlier, self.packer.records(earlier), strict=True))
+        broken = self._rules.first_broken(indices, records, known)
         if broken is not None:
             self.broken_rules[key] = broken
         self.coverage.add(indices, records)
@@ -227,6 +240,10 @@ class Replay:
         for number, segment in enumerate(batch.segments, start=1):
             if number not in reached:
                 self._refused[segment] = None
+        for place, record in printed_ends(outcome):
+            key = self._segments[batch.segments[place]].key if place < len(batch.segments) else None
+            if key is not None and key not in self.broken_rules:
+                replayed.ends[key] = State(record, batch.symbols[place])
         if batch.canary is None:
             replayed.canary = False
             replayed.reasons.append(
@@ -358,11 +375,28 @@ class Replay:
         """Run TLC on these traces with a module that extends the trace module by some definitions."""
         batch = self._folder(packed)
         self._write_data(batch.folder, packed)
+        self._write_beside(batch, name, definitions, config)
+        return self._run(batch, name, timeout_s), batch
+
+    def _write_beside(self, batch: Batch, name: str, definitions: str, config: str) -> None:
         text = f"---- MODULE {name} ----\nEXTENDS {self.manifest.trace_module}\n{definitions}\n====\n"
         (batch.folder / f"{name}.tla").write_text(text, encoding="utf-8")
         whole = f"{self.driver.config}\n{config}\n"
         (batch.folder / f"{name}.cfg").write_text(whole, encoding="utf-8")
-        return self._run(batch, name, timeout_s), batch
+
+
+def printing_ends(variables: Iterable[str]) -> tuple[str, str]:
+    """The definitions and the configuration with which TLC prints these variables at the end of each trace."""
+    record = ", ".join(f"{name} |-> {name}" for name in variables)
+    definition = f'AtEnd == cursor <= Len(Traces[trace]) \\/ PrintT(<<"END", trace, ToString([{record}])>>)'
+    return definition, "CONSTRAINT AtEnd"
+
+
+def printed_ends(outcome: tlc.TlcResult) -> Iterator[tuple[int, str]]:
+    """The place (from 0) of each trace whose end was printed, and the TLA+ record of its variables."""
+    for line in outcome.printed:
+        if match := _END.match(line):
+            yield int(match[1]) - 1, match[2].replace('\\"', '"').replace("\\\\", "\\")
 
 
 def _partition(lengths: Sequence[int], jvms: int) -> Iterator[list[int]]:

@@ -9,7 +9,7 @@ A third rule, `begins`, is for restarted processes: they report what they read f
 """
 
 from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any
@@ -73,19 +73,23 @@ class CauseRules:
             if kind.opens_as is not None:
                 self._opens_as[number] = numbers[kind.opens_as]
 
-    def first_broken(self, indices: "array[int]", records: Sequence[Record]) -> BrokenRule | None:
-        """The first event of a trace that breaks a rule, or None."""
-        broken = self._first_miscaused(indices, records)
-        begun = self._first_unopened(indices) if self._opened else None
+    def first_broken(
+        self, indices: "array[int]", records: Sequence[Record], earlier: Mapping[int, Record] | None = None
+    ) -> BrokenRule | None:
+        """The first event of a trace that breaks a rule, or None. Its events may also name `earlier` ones, by index."""
+        broken = self._first_miscaused(indices, records, earlier or {})
+        begun = self._first_unopened(indices) if self._opened and not self._traces.is_piece else None
         if broken is None or (begun is not None and begun.position < broken.position):
             return begun
         return broken
 
-    def _first_miscaused(self, indices: "array[int]", records: Sequence[Record]) -> BrokenRule | None:
+    def _first_miscaused(
+        self, indices: "array[int]", records: Sequence[Record], earlier: Mapping[int, Record]
+    ) -> BrokenRule | None:
         traces, members, pairs, parts, same_node = self._traces, self._members, self._pairs, self._parts, self._own
         kinds, causes, cause_first = traces.kind, traces.causes, traces.cause_first
-        places = {index: place for place, index in enumerate(indices)}
-        named_by: dict[tuple[int, int], int] = {}
+        known = {**earlier, **dict(zip(indices, records, strict=True))}
+        named_by = {(kinds[index], cause): index for index in earlier for cause in traces.causes_of(index)}
         for place, index in enumerate(indices):
             own = causes[cause_first[index] : cause_first[index + 1]]
             number = kinds[index]
@@ -109,7 +113,7 @@ class CauseRules:
             for cause in own:
                 try:
                     compared = pairs[number, kinds[cause]]
-                    record = records[places[cause]]
+                    record = known[cause]
                 except KeyError:
                     if (number, kinds[cause]) in pairs or not self._kinds[number].causes.any_kind:
                         return self._misplaced(place, index, cause)

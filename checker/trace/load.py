@@ -22,6 +22,7 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.trace.manifest import Manifest
 from checker.trace.mapping import Field, extract
+from checker.trace.states import State
 
 NO_KEY: Final = -1
 EVERY_KEY: Final = -2
@@ -86,8 +87,11 @@ class Traces:
 
     `everywhere` has the kinds of events that have no key because they belong to every key, `with_params` those
     that name a constant of their trace, and `mapped` those whose lines do not simply have their fields. `node_names`
-    are the `nodes` as logged, which may be integers.
+    are the `nodes` as logged, which may be integers. In a piece of a run (`piece.py`), a key may begin in one of the
+    `states`, and its events may name `earlier` ones, which are not replayed again.
     """
+
+    is_piece = False
 
     def __init__(self, manifest: Manifest, nodes: Sequence[str]) -> None:
         self.files: list[TraceFile] = []
@@ -104,6 +108,8 @@ class Traces:
         self.with_params |= {name for name, everywhere in self.everywhere.items() if everywhere.replaces_params}
         self.keys: list[str] = []
         self.notes: list[str] = []
+        self.states: dict[int, State] = {}
+        self.earlier: dict[int, array[int]] = {}
         self.source = array("H")  # the number of its file
         self.kind = array("B")
         self.key = array("l")

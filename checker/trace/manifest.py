@@ -167,6 +167,24 @@ class Durable(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     by: str
 
 
+class SetBy(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A field is null, 0 or false until its key has had an event of these `kinds`; with `own`, on the same node."""
+
+    kinds: tuple[str, ...]
+    own: bool = False
+
+
+class Checkpointing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """How a run is checked in pieces (checker/trace/piece.py).
+
+    `prune` are variables that grow with a key's history: functions whose entry is read only by events that have its
+    index in a field, as do their causes or another variable. `set_by` shows whether a key has an unknown past.
+    """
+
+    prune: tuple[str, ...] = ()
+    set_by: dict[str, SetBy] = {}
+
+
 @dataclass(frozen=True, slots=True)
 class Manifest:
     """A manifest that has been read and validated.
@@ -174,9 +192,9 @@ class Manifest:
     `history` names the model of the clients' histories, if any, which alone reads `history_options`. `explore` is the
     module that searches on from the ends of traces, if any (checker/replay/explore.py). `state` has the shapes of the
     spec's variables, and `shapes` the named shapes that they refer to (checker/tla/tla_value.py); like `enabled`, they
-    serve explanations only. With `branching`, a trace may fit several behaviours of the spec. With `named_nodes`, TLC
-    sees the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that check the same traces. With
-    `vary_fields`, an accepted run is replayed with other values, to find fields without effect
+    serve explanations, and a `checkpoint`. With `branching`, a trace may fit several behaviours of the spec. With
+    `named_nodes`, TLC sees the nodes' names instead of 1, 2, 3… `also` has the manifests of other specs that check the
+    same traces. With `vary_fields`, an accepted run is replayed with other values, to find fields without effect
     (checker/replay/variation.py). `tlc_jar` has the parser that reads its modules, if that is not the default one.
     """
 
@@ -208,6 +226,7 @@ class Manifest:
     vary_fields: bool
     tlc_jar: Path | None = None
     also: "tuple[Manifest, ...]" = ()
+    checkpoint: Checkpointing | None = None
 
     @property
     def search_path(self) -> tuple[Path, ...]:
@@ -281,6 +300,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     history: str | None = None
     history_options: dict[str, Any] = {}
     explore: str | None = None
+    checkpoint: Checkpointing | bool = False
     state: dict[str, str] = {}
     shape: dict[str, str] = {}
     enabled: dict[str, Enabled] = {}
@@ -355,6 +375,7 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         history=file.history,
         history_options=file.history_options,
         explore=file.explore,
+        checkpoint=Checkpointing() if file.checkpoint is True else file.checkpoint or None,
         state=file.state,
         shapes=file.shape,
         enabled=file.enabled,
@@ -507,6 +528,7 @@ def _errors_of(manifest: Manifest) -> Iterator[str]:
     yield from _name_errors(manifest)
     yield from _log_errors(manifest)
     yield from _spec_errors(manifest)
+    yield from _checkpoint_errors(manifest)
     for kind in manifest.kinds.values():
         yield from _field_errors(manifest, kind)
 
@@ -609,6 +631,17 @@ def _log_errors(manifest: Manifest) -> Iterator[str]:
         yield f'log.files is {log.files!r}; give a pattern relative to the run, such as "*.ndjson"'
     if manifest.start or manifest.stop or manifest.durable:
         yield "log: start, stop and durable are for the checker's own trace format; remove them"
+
+
+def _checkpoint_errors(manifest: Manifest) -> Iterator[str]:
+    if (rules := manifest.checkpoint) is None:
+        return
+    if manifest.spec or manifest.log or manifest.branching or manifest.has_values or not manifest.split_by:
+        yield "checkpoint: needs trace_module and split_by, and neither [log], branching nor a domain of type value"
+    yield from (f"checkpoint.prune: {name!r} is not in [state]" for name in rules.prune if name not in manifest.state)
+    for field, setters in rules.set_by.items():
+        for kind in set(setters.kinds) - manifest.kinds.keys():
+            yield f"checkpoint.set_by.{field}: there is no event {kind!r}"
 
 
 def _spec_errors(manifest: Manifest) -> Iterator[str]:

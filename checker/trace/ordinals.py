@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from checker.tla.literals import corrupted, literal
 from checker.trace.manifest import Domain, Manifest
+from checker.trace.states import Symbols
 
 FIELD_MAX: Final = 2**30
 """TLC's integers have 32 bits; this leaves room for the sign and the canary."""
@@ -133,6 +134,11 @@ class Ordinals:
             known = values.get(name)
             if known:
                 self._rank(self._domains[name], table, known - {None})
+
+    def symbols(self) -> Symbols:
+        """What the ordinals of the current trace stand for."""
+        tables: dict[str, dict[Any, int]] = {name: self.tables[name] for name in self._own}
+        return {name: {at: value for value, at in table.items() if at} for name, table in tables.items()}
 
     def another(self, name: str, ordinal: int) -> int:
         """A different ordinal of the domain; if it has no other value, one that no event has."""

@@ -16,6 +16,7 @@ from checker.trace.behaviours import initial_events
 from checker.trace.load import Traces, spelled
 from checker.trace.manifest import EventKind, Manifest, ParamDefault
 from checker.trace.ordinals import Ordinals
+from checker.trace.states import renumbered, shape_of_state
 
 FIELD_TYPES: Final[Mapping[str, Any]] = {
     "symbol": str | None,
@@ -46,7 +47,7 @@ def kind_of(record: Record) -> str:
 class PackedTrace:
     """One key's behaviour as ordinals. `params` are this trace's constants, by name.
 
-    The first `initial` events are not steps: they describe the initial state.
+    The first `initial` events are not steps: they describe the initial state. Or `resumed` does, as a TLA+ record.
     """
 
     key: int
@@ -54,6 +55,7 @@ class PackedTrace:
     rows: list[PackedEvent]
     params: dict[str, int]
     initial: int
+    resumed: str = ""
 
 
 class Packer:
@@ -66,6 +68,7 @@ class Packer:
         first = len(traces.kinds) - len(manifest.kinds)
         self.numbers = {kind: number - first + 1 for number, kind in enumerate(traces.kinds) if number >= first}
         """The number of each kind of event in TLC, from 1."""
+        self._shape = shape_of_state(manifest) if traces.states else None
         self._decode: dict[int, Callable[[bytes], Record]] = {}
         self._structs: dict[int, type] = {}
         self._fields: dict[int, Callable[[Record], Iterable[Any]]] = {}
@@ -116,8 +119,11 @@ class Packer:
         kinds, fields, tables = self.traces.kind, self._fields, self._tables
         ignored = len(self.traces.kinds) - len(self.manifest.kinds) - 1
         rows: list[PackedEvent] = []
+        state, values = self.traces.states.get(key), self._values(indices, records)
+        if state is not None:
+            values = {domain: known.union(state.symbols[domain].values()) for domain, known in values.items()}
         try:
-            self.ordinals.begin(self._values(indices, records))
+            self.ordinals.begin(values)
             for index, record in zip(indices, records, strict=True):
                 kind = kinds[index]
                 rows.append(
@@ -130,7 +136,8 @@ class Packer:
             place = min(len(rows), len(indices) - 1)
             raise self._error(indices, records, place, error) from error
         initial = initial_events(self.traces, self.manifest, indices)
-        return PackedTrace(key, indices, rows, self._params_of(indices, records), initial)
+        resumed = renumbered(state, self._shape, self.ordinals.tables) if state and self._shape else ""
+        return PackedTrace(key, indices, rows, self._params_of(indices, records), initial, resumed)
 
     def _values(self, indices: "array[int]", records: Sequence[Record]) -> dict[str, set[Any]]:
         values: dict[str, set[Any]] = {name: set() for name in self.ordinals.known_first}

@@ -87,19 +87,32 @@ ReplayRecall(e) ==
 -----------------------------------------------------------------------------
 (* Only events that look at archive records need them.  TLC traverses the whole state *)
 (* for each event, so whatever a trace never mentions is left out of its states.      *)
+(* A piece of a run does not show what later pieces will mention.                     *)
 RegisterKinds ==
     { K_Accept, K_Report, K_Read, K_Acknowledge, K_Propose, K_Promise, K_Prepare, K_Claim,
       K_Refuse, K_Adopt, K_Floor, K_Grant, K_Recall }
 OnRecord(t) ==
-    IF \A i \in 1..Len(Traces[t]) : Kind(Traces[t][i]) \in RegisterKinds THEN {} ELSE TraceNode
+    IF ~IsPiece /\ \A i \in 1..Len(Traces[t]) : Kind(Traces[t][i]) \in RegisterKinds
+    THEN {} ELSE TraceNode
 
-TraceInit ==
-    /\ trace \in 1..Len(Traces)
-    /\ cursor = 1
+Begin ==
     /\ pending = <<>>
     /\ granted = {}
     /\ InitWith(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace))
     /\ TieringInit(OnRecord(trace))
+
+(* The state in which the path's behaviour ended in the last piece. *)
+Resume(s) ==
+    /\ group = s.group /\ promised = s.promised /\ accepted = s.accepted /\ head = s.head
+    /\ used = s.used /\ proposed = s.proposed /\ reply = s.reply /\ reads = s.reads
+    /\ disk = s.disk /\ pending = s.pending /\ granted = s.granted
+    /\ probed = s.probed /\ shipping = s.shipping /\ knows = s.knows /\ archived = s.archived
+    /\ finalized = s.finalized /\ sent = s.sent /\ admitted = s.admitted /\ recorded = s.recorded
+
+TraceInit ==
+    /\ trace \in 1..Len(Traces)
+    /\ cursor = 1
+    /\ IF IsResumed(trace) THEN Resume(Resumed(trace)) ELSE Begin
 
 TraceNext ==
     /\ cursor <= Len(Traces[trace])

@@ -1,0 +1,160 @@
+"""A run that is checked in pieces, each from the checkpoint of the one before, gets the verdict of the whole run.
+
+One run has valid and forged behaviours of all kinds, interleaved at random and cut at random places.
+"""
+
+import random
+from array import array
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from checker.errors import CannotCheck
+from checker.replay.replay import Replay
+from checker.tla import tlc
+from checker.trace import checkpoint, piece
+from checker.trace.behaviours import by_key
+from checker.trace.checkpoint import Checkpoint
+from checker.trace.load import Traces, load
+from checker.trace.order import linear_extension
+from checker.trace.piece import Piece
+from integration.traces.forgeries import CLUSTER, forgeries
+from integration.traces.healing_traces import healing_traces
+from integration.traces.recombination import MANIFEST, behaviours, run_of_simulator, write
+from integration.traces.tiering_forgeries import tiering_forgeries
+from integration.traces.tiering_traces import TraceBuilder, tiering_traces
+
+pytestmark = pytest.mark.gate
+
+SCENARIO: Final = str(Path(__file__).parent / "corpus-with-kills.toml")
+SHORT: Final = str(Path(__file__).parent / "short.toml")
+
+
+@dataclass
+class Checked:
+    """The id of the first refused event of each key, how many events were skipped, and the last checkpoint."""
+
+    refused: dict[str, str]
+    skipped: int = 0
+    checkpoint: Checkpoint | None = None
+
+
+def replayed(traces: Traces, own: Sequence["array[int]"], checked: Checked) -> None:
+    with Replay(MANIFEST, traces, tlc.locate(), jvms=1) as replay:
+        replay.start(own)
+        result = replay.finish()
+    assert result.reasons == []
+    broken = {key: rule.position for key, rule in replay.broken_rules.items()}
+    for key in result.refused.keys() | broken.keys():
+        place = min(each for each in (result.refused.get(key), broken.get(key)) if each is not None)
+        checked.refused.setdefault(traces.keys[key], traces.id(own[key][place]))
+    if isinstance(traces, Piece):
+        checked.skipped += traces.skipped
+        checked.checkpoint = traces.advance(result.ends)
+
+
+def pieces_of(run: Path, count: int, seed: int) -> Iterator[Path]:
+    """Run directories with consecutive parts of a random linear extension."""
+    traces = load(run, MANIFEST)
+    order, draw = linear_extension(traces, seed), random.Random(seed)
+    cuts = [int(len(order) * (number + draw.uniform(-0.4, 0.4)) / count) for number in range(1, count)]
+    for begin, end in pairwise((0, *cuts, len(order))):
+        folder = run.parent / f"{run.name}-{begin}" / "traces"
+        folder.mkdir(parents=True)
+        for index in order[begin:end]:
+            with (folder / traces.file_of(index).path.name).open("ab") as file:
+                file.write(traces.line(index) + b"\n")
+        yield folder.parent
+
+
+def in_pieces(pieces: Sequence[Path], nodes: Sequence[str]) -> Checked:
+    checked = Checked({})
+    for folder in pieces:
+        traces = Piece(folder, MANIFEST, nodes, checked.checkpoint)
+        replayed(traces, traces.behaviours, checked)
+        assert checked.checkpoint is not None
+        checked.checkpoint.write(folder / "checkpoint.json")
+        checked.checkpoint = Checkpoint.read(folder / "checkpoint.json")
+    return checked
+
+
+def mixed_run(folder: Path) -> Path:
+    valid = [trace.behaviour() for trace in (*tiering_traces(), *healing_traces())]
+    forged = [forgery.behaviour for forgery in tiering_forgeries()]
+    return write(folder, [(f"path {at}", each) for at, each in enumerate((*valid, *forged))], CLUSTER)
+
+
+def assert_same_verdict(run: Path, count: int, seed: int) -> None:
+    traces, whole = load(run, MANIFEST), Checked({})
+    own = by_key(traces, linear_extension(traces))
+    replayed(traces, own, whole)
+    assert 10 < len(whole.refused) < len(traces.keys)
+    pieces = in_pieces(list(pieces_of(run, count, seed)), traces.nodes)
+    assert pieces.checkpoint is not None
+    undecided = {key for key, followed in pieces.checkpoint.keys.items() if followed.pending}
+    assert len(undecided) <= 1, "a forgery may lack the events that name its replicas"
+    assert pieces.refused.keys() == whole.refused.keys() - undecided
+    # the rule `begins`, which pieces lack, refuses one forged restart before TLC does
+    assert len(pieces.refused.items() - whole.refused.items()) <= 1
+
+
+def test_pieces_refuse_the_same_events_as_the_whole_run(tmp_path: Path) -> None:
+    assert_same_verdict(mixed_run(tmp_path / "run"), 3, seed=1)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", range(3))
+def test_so_they_do_with_real_and_forged_behaviours_in_many_pieces(tmp_path: Path, seed: int) -> None:
+    real = behaviours(run_of_simulator(tmp_path / "real", SCENARIO))
+    forged = [forgery.behaviour for forgery in forgeries(real)]
+    run = write(tmp_path / "run", [(f"path {at}", each) for at, each in enumerate((*real[::4], *forged))], CLUSTER)
+    assert_same_verdict(run, 6, seed)
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("first", [0, 1, 3])
+def test_a_valid_run_is_not_refused_wherever_checking_begins_and_however_little_is_kept(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, first: int
+) -> None:
+    monkeypatch.setattr(piece, "KEPT_MAX", piece.KEPT_MIN)
+    monkeypatch.setattr(checkpoint, "BYTES_MAX", 60_000)
+    handwritten = [(f"path {at}", each.behaviour()) for at, each in enumerate((*tiering_traces(), *healing_traces()))]
+    for run in (run_of_simulator(tmp_path / "real", SHORT), write(tmp_path / "written", handwritten, CLUSTER)):
+        checked = in_pieces(list(pieces_of(run, 6, first))[first:], load(run, MANIFEST).nodes)
+        assert checked.refused == {}
+        assert checked.skipped > 0 or first == 0
+
+
+def busy_path(folder: Path, writes: int) -> Path:
+    trace = TraceBuilder("busy")
+    for number in range(writes):
+        trace.write(f"etag {number}")
+        trace.read("n1")
+    return write(folder, [(trace.path, trace.behaviour())])
+
+
+@pytest.mark.deep
+def test_the_checkpoint_of_a_busy_path_does_not_grow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(piece, "KEPT_MAX", piece.KEPT_MIN)
+    pieces = list(pieces_of(busy_path(tmp_path / "run", 100), 3, seed=1))
+    checked = in_pieces(pieces, CLUSTER[:3])
+    assert (checked.refused, checked.skipped) == ({}, 0)
+    first, _, last = ((folder / "checkpoint.json").stat().st_size for folder in pieces)
+    assert last < 1.2 * first
+
+
+def test_a_path_whose_past_is_unknown_is_skipped(tmp_path: Path) -> None:
+    _, second = pieces_of(busy_path(tmp_path / "run", 10), 2, seed=1)
+    traces = Piece(second, MANIFEST, CLUSTER[:3], None)
+    assert traces.skipped > 30
+    assert sum(map(len, traces.behaviours)) < 3
+
+
+def test_a_piece_that_does_not_continue_the_checkpoint_cannot_be_checked(tmp_path: Path) -> None:
+    first, _, third = pieces_of(busy_path(tmp_path / "run", 10), 3, seed=1)
+    with pytest.raises(CannotCheck, match="is next"):
+        Piece(third, MANIFEST, (), Piece(first, MANIFEST, CLUSTER[:3], None).checkpoint)
