@@ -8,6 +8,9 @@ writes them out before any message or answer that depends on them.
 A kill can lose only lines that were not flushed. The durable events among them are still in the database, and the next
 incarnation completes the file with them (`complete`). So a trace matches the disk exactly.
 
+With a `share` below 1, only the paths that a hash selects are traced, on all nodes the same, and the events of
+all paths. Lists and stripes, which span paths, are not. A trace with `bytes_max` rotates (`impl/trace_segments.py`).
+
 With tracing off there is no file, ids are "", and everything here returns immediately.
 """
 
@@ -21,6 +24,7 @@ from typing import Final, Protocol
 
 import msgspec
 import structlog
+import xxhash
 
 from impl.client import CLIENT_REQUEST
 from impl.environment import Disk, RealDisk
@@ -28,9 +32,16 @@ from impl.errors import ConfigError
 from impl.model import Register
 from impl.protocol import events
 from impl.protocol.acceptor import known
+from impl.trace_segments import Rotated, segment_file, segments_of, trace_file, trim
 
 ON_EVENT: Final[ContextVar[Callable[[events.TraceEvent, str], None] | None]] = ContextVar("on_event", default=None)
 """Called with each volatile event of the current request, and its id: this links the request's span to the trace."""
+
+SEGMENTS: Final = 16
+"""Into how many segments a trace's `bytes_max` is divided."""
+TOUCHED_MAX: Final = 2**16
+"""For so many paths, an incarnation whose trace rotates records how it found them. Every step says what it found, so
+the checker of such a trace does not insist on it."""
 
 log = structlog.get_logger(__name__)
 _encode = msgspec.json.Encoder().encode
@@ -40,6 +51,12 @@ class Tracer(Protocol):
     """The interface of tracing for the rest of the node."""
 
     enabled: bool
+    is_complete: bool
+    """Is everything traced: all paths, lists and stripes?"""
+
+    def traces(self, path: str) -> bool:
+        """Are this path's events written? If not, they need not be built."""
+        ...
 
     def emit(self, event: events.TraceEvent) -> str:
         """Write a volatile event; returns its id."""
@@ -51,6 +68,10 @@ class Tracer(Protocol):
 
     def touch(self, path: str, found: Register | None) -> None:
         """Record how this incarnation found the register, before its first event on it; None if its row was corrupt."""
+        ...
+
+    def rotate(self) -> None:
+        """Begin a new segment, unless the current one is empty."""
         ...
 
     def flush(self) -> None: ...
@@ -65,6 +86,13 @@ class NoTrace:
     """Tracing is off."""
 
     enabled = False
+    is_complete = False
+
+    def traces(self, path: str) -> bool:
+        return False
+
+    def rotate(self) -> None:
+        return None
 
     def emit(self, event: events.TraceEvent) -> str:
         return ""
@@ -89,6 +117,7 @@ class FileTrace:
     """Writes `<directory>/<node>.<incarnation>.ndjson`.
 
     `flushed` is called with the last durable event written for each disk: its number there, and the disk's number.
+    With `bytes_max`, the node's oldest segments are deleted when all would exceed it.
     """
 
     enabled = True
@@ -102,22 +131,40 @@ class FileTrace:
         flushed: Callable[[int, int], None],
         disk: Disk | None = None,
         buffer_bytes: int = 2**18,
+        *,
+        share: float = 1.0,
+        bytes_max: int | None = None,
     ) -> None:
-        file = trace_file(directory, node_id, incarnation)
-        self._writer = _Lines(file, node_id, incarnation, 0, disk or RealDisk(), buffer_bytes)
+        self.is_complete = share == 1
+        self._share = None if self.is_complete else share
+        self._hash_end = int(share * 2**64)
+        self._bytes_max = bytes_max
+        self._node_id = node_id
+        self._file = trace_file(directory, node_id, incarnation)
+        self._segment_begin = 0
+        self._commits: dict[int, int] = {}
+        self._writer = _Lines(self._file, node_id, incarnation, 0, disk or RealDisk(), buffer_bytes)
         self._incarnation = incarnation
         self._now_ms = now_ms
         self._flushed = flushed
         self._last_commits: dict[int, int] = {}
-        # bounded by the paths that one incarnation touches; the first incarnation finds no earlier state to record
+        # bounded by TOUCHED_MAX, or else by the trace, which has a line for each
         self._touched: set[str] = set()
 
     def start(self, cluster_id: str, nodes: tuple[str, ...]) -> None:
         """Write the first line of the file."""
-        self._writer.add(_encode(events.Start(events.SCHEMA, cluster_id, nodes)), self._now_ms())
+        self._writer.add(_encode(events.Start(events.SCHEMA, cluster_id, nodes, self._share)), self._now_ms())
         self.flush()
+        self.rotate()  # or a node that keeps restarting might never delete anything
+
+    def traces(self, path: str) -> bool:
+        return self.is_complete or xxhash.xxh3_64_intdigest(path.encode()) < self._hash_end
 
     def emit(self, event: events.TraceEvent) -> str:
+        if not self.is_complete and not (
+            self.traces(event.path) if isinstance(event, events.Event) else isinstance(event, events.OfAllPaths)
+        ):
+            return ""
         encoded = _encode(event)
         if (request := CLIENT_REQUEST.get()) and not request.is_finished and isinstance(event, events.OF_REQUESTS):
             encoded = b'{"request":%b,%b' % (_encode(request.id), encoded[1:])
@@ -131,7 +178,10 @@ class FileTrace:
         return self._writer.add(encoded, self._now_ms(), commit, disk)
 
     def touch(self, path: str, found: Register | None) -> None:
-        if self._incarnation == 1 or path in self._touched:
+        # the first incarnation finds no earlier state to record
+        if self._incarnation == 1 or path in self._touched or not self.traces(path):
+            return
+        if self._bytes_max is not None and len(self._touched) >= TOUCHED_MAX:
             return
         self._touched.add(path)
         if found is None:
@@ -153,14 +203,36 @@ class FileTrace:
 
     def flush(self) -> None:
         if self._writer.flush():
-            for disk, commit in self._last_commits.items():
-                self._flushed(commit, disk)
-            self._last_commits.clear()
+            self._report_flushed()
+        if self._bytes_max is not None and (self._writer.end - self._segment_begin) * SEGMENTS >= self._bytes_max:
+            self.rotate()
+
+    def rotate(self) -> None:
+        writer, directory = self._writer, self._file.parent
+        writer.flush()
+        if self._bytes_max is None or writer.is_closed or writer.end == self._segment_begin:
+            return
+        self._report_flushed()
+        self._segment_begin = writer.end  # also after an error, which is then retried a segment later
+        try:
+            Rotated(writer.seq, self._now_ms(), self._commits).write(self._file)
+            writer.continue_in(segment_file(self._file, writer.end))
+            if trim(directory, self._node_id, self._bytes_max - self._bytes_max // SEGMENTS):
+                log.warning("traces have reached trace.bytes_max; the oldest were deleted", bytes_max=self._bytes_max)
+        except OSError as error:
+            log.error("the trace cannot be rotated", directory=str(directory), error=error.strerror)
+
+    def _report_flushed(self) -> None:
+        for disk, commit in self._last_commits.items():
+            self._flushed(commit, disk)
+        self._commits |= self._last_commits
+        self._last_commits.clear()
 
     def close(self) -> None:
         """Write the last line, which marks a clean end."""
         self._writer.add(_encode(events.Stop()), self._now_ms())
-        self.flush()
+        if self._writer.flush():  # without rotating: `complete` looks for this line in the last segment
+            self._report_flushed()
         self._writer.close()
 
     def abandon(self) -> None:
@@ -179,13 +251,25 @@ class _Lines:
         self._file = file
         self._prefix = f"{node_id}.{incarnation}."
         self._begin = f'{{"node":"{node_id}","incarnation":{incarnation},"seq":'.encode()
-        self._seq = seq
+        self._disk = disk
         self._lines: list[bytes] = []
         self._size_bytes = 0
+        self.seq = seq
+        self.end = 0
+        """The bytes written so far."""
+
+    @property
+    def is_closed(self) -> bool:
+        return self._out.closed
+
+    def continue_in(self, file: Path) -> None:
+        """Append to another file from now on. Raises OSError."""
+        out, self._out, self._file = self._out, self._disk.open_to_append(file), file
+        out.close()
 
     def add(self, encoded: bytes, time_ms: int, commit: int = 0, disk: int = 1) -> str:
         """Add one line; `encoded` is the event's own JSON object, which is never empty. Returns the event's id."""
-        self._seq = seq = self._seq + 1
+        self.seq = seq = self.seq + 1
         committed = b'"commit":%d,' % commit if commit else b""
         if disk != 1:
             committed += b'"disk":%d,' % disk
@@ -203,6 +287,7 @@ class _Lines:
         view = memoryview(b"".join(self._lines))
         self._lines.clear()
         self._size_bytes = 0
+        self.end += len(view)
         try:
             while view:
                 view = view[self._out.write(view) :]
@@ -218,11 +303,6 @@ class _Lines:
         """Lines that were not flushed are dropped."""
         self._lines.clear()
         self._out.close()
-
-
-def trace_file(directory: Path, node_id: str, incarnation: int) -> Path:
-    """The trace file of a node's incarnation."""
-    return directory / f"{node_id}.{incarnation}.ndjson"
 
 
 _SEQ: Final = re.compile(
@@ -243,17 +323,20 @@ def complete(
     disk cannot have been caused by a missing event of another: no step is visible before its line is added, and all
     lines added by then are flushed before the commit of anything that is decided later (`impl/storage/registers.py`).
     """
-    file = trace_file(directory, node_id, incarnation)
-    if not file.exists():
+    segments = [segment for segment in segments_of(directory, node_id) if segment.incarnation == incarnation]
+    if not segments:
         return 0
+    file = segments[-1].file(directory)
     _cut_torn_line(file)
-    if file.stat().st_size == 0:
+    if file.stat().st_size == 0 and segments[-1].begin == 0:
         file.unlink()
         return 0
     left = list(durable)
     if not left:
         return 0
-    seq, time_ms, commit = _last_line(file, disk)
+    rotated = Rotated.read(trace_file(directory, node_id, incarnation))
+    earlier = (rotated.seq, rotated.time_ms, rotated.commits.get(disk, 0))
+    seq, time_ms, commit = map(max, _last_line(file, disk), earlier)
     missing = [(number, encoded) for number, encoded in left if number > commit]
     has_stop = bool(missing) and _cut_stop(file)
     lines = _Lines(file, node_id, incarnation, seq - has_stop, RealDisk(), TAIL_BYTES)
@@ -271,7 +354,7 @@ def _cut_stop(file: Path) -> bool:
     with file.open("r+b") as opened:
         size_bytes = opened.seek(0, os.SEEK_END)
         opened.seek(max(0, size_bytes - TAIL_BYTES))
-        last = opened.read().splitlines(keepends=True)[-1]
+        last = b"".join(opened.read().splitlines(keepends=True)[-1:])
         is_stop = last.endswith(b"," + _encode(events.Stop())[1:] + b"\n")
         if is_stop:
             opened.truncate(size_bytes - len(last))

@@ -29,7 +29,9 @@ def schema() -> str:
     plain, durable, of_request = map(parts.pop, ("Line", "DurableLine", "RequestLine"))
     for kind in KINDS:
         _put_in_line(
-            parts[kind.__name__], durable if is_durable(kind) else of_request if kind in events.OF_REQUESTS else plain
+            parts[kind.__name__],
+            durable if is_durable(kind) else of_request if kind in events.OF_REQUESTS else plain,
+            kind.__struct_config__.omit_defaults,
         )
     for part in parts.values():
         del part["title"]
@@ -63,13 +65,14 @@ def with_events(readme: str) -> str:
     return changed
 
 
-def _put_in_line(event: dict[str, Any], line: dict[str, Any]) -> None:
-    """Add to the schema of an event what its line begins with. Nodes write every field of an event."""
+def _put_in_line(event: dict[str, Any], line: dict[str, Any], omits_defaults: bool) -> None:
+    """Add to the schema of an event what its line begins with. Nodes write every field, unless it `omits_defaults`."""
     own = event["properties"]
+    omitted = {name for name, field in own.items() if omits_defaults and "default" in field}
     event["properties"] = {"event": own.pop("event"), **line["properties"], **own}
     for field in event["properties"].values():
         field.pop("default", None)
-    event["required"] = ["event", *line["required"], *own]
+    event["required"] = ["event", *line["required"], *(name for name in own if name not in omitted)]
     event["additionalProperties"] = False
 
 

@@ -8,6 +8,7 @@ from impl.config.source import Source
 
 HEALTH: Final = "healthz"
 METRICS: Final = "metrics"
+CONTINUOUS_SHARE: Final = 0.01
 
 
 class MonitoringSettings(Section, frozen=True):
@@ -55,6 +56,22 @@ class TraceSettings(Section, frozen=True):
     """Write a trace that `checker` can verify."""
     directory: Path | None = None
     """Where traces are written. Required with `enabled`."""
+    verify_every_s: Annotated[float, Range(0, 1800)] = 0.0
+    """How often the cluster verifies its traces and deletes them (docs/operate/verification.md). 0: never."""
+    share: Annotated[float | None, Range(0, 1), Derived("0.01 with `verify_every_s`, else 1")] = None
+    """The share of paths that are traced. Use the same on all nodes."""
+    bytes_max: Annotated[int, Range(2**16, 2**40)] = 128 * 2**20
+    """With `verify_every_s`, the most that a node keeps. Beyond it, the oldest traces are deleted unverified."""
+
+    @property
+    def is_continuous(self) -> bool:
+        """Does the cluster verify itself?"""
+        return self.enabled and self.verify_every_s > 0
+
+    @property
+    def traced_share(self) -> float:
+        """`share`, or its default."""
+        return self.share if self.share is not None else CONTINUOUS_SHARE if self.is_continuous else 1.0
 
     def validated(self, source: Source) -> Self:
         if self.enabled and not self.directory:

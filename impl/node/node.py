@@ -527,7 +527,7 @@ class Node:
     def _trace_list(
         self, prefix: str, after: str | None, page: Listing | ObjectListing, items: Iterable[events.Item]
     ) -> None:
-        if self._tracer.enabled and not object_of(prefix).startswith(SYSTEM_START):
+        if self._tracer.is_complete and not object_of(prefix).startswith(SYSTEM_START):
             listed = tuple(item for item in items if item.generation)  # the others have no register
             self._tracer.emit(
                 events.List(cause=page.scans, prefix=prefix, after=after, next_after=page.next_after, items=listed)

@@ -58,12 +58,13 @@ class RequestLine(Line, frozen=True, kw_only=True):
     request: Annotated[str, Meta(description="the id that the client gave its request, if any")] = ""
 
 
-class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start"):
+class Start(msgspec.Struct, frozen=True, tag_field="event", tag="Start", omit_defaults=True):
     """The first line of a file: the process, its cluster, and the version of the format."""
 
     schema: Literal[1]
     cluster_id: str
     nodes: NodeIds
+    share: Annotated[float | None, Meta(description="of the paths that are traced, if not all")] = None
 
 
 class Stop(msgspec.Struct, frozen=True, tag_field="event", tag="Stop"):

@@ -228,7 +228,7 @@ class SocketListeners(Job):
             upgrades={TARGET: runtime.rpc} if me.peer_bind_addr is None else {},
             render_error=server.services.s3.render_http_error if settings.s3.enabled else error_in_json,
             vital=MONITORING,
-            batches=settings.trace.enabled,
+            batches=settings.trace.enabled and settings.trace.traced_share == 1,
         )
 
     def _plain_router(

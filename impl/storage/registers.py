@@ -337,7 +337,7 @@ class Registers(Collector):
     def _begin(self, job: PendingStep) -> None:
         """Queue a step for the disk."""
         step, flight = job.step, self._in_flight.get(job.path)
-        if step.taken and step.event is not None and self._tracer.enabled:
+        if step.taken and step.event is not None and self._tracer.traces(job.path):
             job.encoded = encode_event(step.event)
         if flight is None:
             flight = self._in_flight[job.path] = _Flight(step.register)

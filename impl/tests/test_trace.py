@@ -18,7 +18,8 @@ from impl.model import UNPROMISED, Ballot, Register
 from impl.protocol import events
 from impl.storage.tests.rig import head
 from impl.tests.schema import faults
-from impl.trace import FileTrace, complete, trace_file
+from impl.trace import FileTrace, complete
+from impl.trace_segments import delete_before, segments_of, trace_file
 
 NODE, NOW_MS = "n1", 1_700_000_000_000
 
@@ -267,3 +268,44 @@ def test_a_trace_that_cannot_be_written_ends_the_process_as_a_kill_would(tmp_pat
     lines = lines_of(tmp_path)
     assert [line.get("commit") for line in lines] == [None, *range(1, out + 3)]
     assert [line["seq"] for line in lines] == list(range(1, len(lines) + 1))
+
+
+def report(path: str) -> events.Report:
+    return events.Report(path=path, read="r", was_promised=None, was_accepted=None, was_generation=0)
+
+
+def test_a_share_selects_whole_paths_and_the_events_of_all_paths_but_no_lists(tmp_path: Path) -> None:
+    tracer = FileTrace(tmp_path, NODE, 2, lambda: NOW_MS, lambda number, disk: None, share=0.1)
+    paths = [f"path {number}" for number in range(1000)]
+    for path in paths:
+        tracer.touch(path, UNPROMISED)
+        tracer.emit(report(path))
+    assert tracer.emit(events.Lose(slots=None, total_slots=1))
+    assert not tracer.emit(events.List(prefix="", after=None, next_after=None, items=()))
+    tracer.flush()
+    traced = list(filter(tracer.traces, paths))
+    assert 70 < len(traced) < 130
+    assert [line["path"] for line in lines_of(tmp_path, 2)[:-1]] == [path for path in traced for _ in range(2)]
+
+
+@given(flushed=st.integers(0, 5), volatile=st.integers(0, 30), is_deleted=st.booleans())
+def test_a_trace_that_rotates_is_completed_even_if_its_earlier_segments_are_gone(
+    flushed: int, volatile: int, is_deleted: bool
+) -> None:
+    with tempfile.TemporaryDirectory() as name:
+        directory, durable = Path(name), durable_events(5)
+        tracer = FileTrace(directory, NODE, 1, lambda: NOW_MS, lambda number, disk: None, bytes_max=2**14)
+        tracer.start("c1", ("n1", "n2"))
+        for number, encoded in durable[:flushed]:
+            tracer.emit_durable(encoded, number)
+        for _ in range(volatile):
+            tracer.emit(report("a"))
+            tracer.flush()
+        tracer.rotate()
+        tracer.abandon()
+        if is_deleted:
+            delete_before(directory, NODE, 1, segments_of(directory, NODE)[-1].end)
+        assert complete(directory, NODE, 1, durable) == 5 - flushed
+        added = segments_of(directory, NODE)[-1].file(directory).read_bytes().splitlines()
+        expected = [(1 + volatile + number, number) for number in range(flushed + 1, 6)]
+        assert [(line["seq"], line["commit"]) for line in map(json.loads, added)] == expected

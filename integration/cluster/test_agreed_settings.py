@@ -68,7 +68,7 @@ MAY_DIFFER = {
         storage.wal: sync segment_bytes compression
     """,
     "what the node records about itself": """
-        trace: enabled directory
+        trace: enabled directory verify_every_s share bytes_max
         logging: format level access_every
         opentelemetry: endpoint sample_ratio
         audit: events_max objects directory

@@ -361,7 +361,7 @@ class Coordinator:
         if is_absent and self._clock.monotonic_s() >= operation.absent_until_s:
             raise LookupExpired(f"{operation.path!r} must be looked up at its origin again")
         check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_lifetime_s)
-        event = self._trace_proposal(operation, proposal) if self._tracer.enabled else ""
+        event = self._trace_proposal(operation, proposal) if self._tracer.traces(operation.path) else ""
         tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
         if operation.group.sides:
             tally = JointTally(operation.group, ballot, lambda side: side.write_quorum, "accept")
@@ -416,7 +416,7 @@ class Coordinator:
                 operation.sent_at_generation = sent_before
             raise _lost(operation, tally)
         self._check_reply_epoch(operation)
-        event = self._trace_acknowledgement(operation, proposal, tally) if self._tracer.enabled else ""
+        event = self._trace_acknowledgement(operation, proposal, tally) if self._tracer.traces(operation.path) else ""
         self._leases.keep(operation.path, lease_after(proposal, tally, operation.group))
         if head is None or head.deleted:
             self._on_deleted(operation.path, proposal.ballot)

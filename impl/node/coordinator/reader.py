@@ -79,7 +79,7 @@ class Reader:
         if tally.decided is None:
             return await self._full_round(path, began_s)
         accepted, agreeing = tally.decided
-        event = self._trace(path, group.source, read, accepted, agreeing) if self._tracer.enabled else ""
+        event = self._trace(path, group.source, read, accepted, agreeing) if self._tracer.traces(path) else ""
         whole = agreeing.get(self._node_id) or await self._whole(path, accepted, agreeing)
         if whole is None:
             return await self._full_round(path, began_s)

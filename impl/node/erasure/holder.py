@@ -214,7 +214,7 @@ class ShardHolder:
         return True
 
     def _trace_found(self, ask: StripeQuery, indexes: tuple[int, ...], is_verified: bool) -> str:
-        if ask.task is None or not indexes or not self._tracer.enabled:
+        if ask.task is None or not indexes or not self._tracer.is_complete:
             return ""
         kind = events.VerifyShards if is_verified else events.FindShards
         stripe = traced(ask.slot, ask.stripe)

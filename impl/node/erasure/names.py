@@ -166,7 +166,7 @@ class StripePinning:
         finally:
             for task in pending:
                 task.cancel()
-        for at, (ask, copies) in enumerate(zip(asks, seen, strict=True)) if self._tracer.enabled else ():
+        for at, (ask, copies) in enumerate(zip(asks, seen, strict=True)) if self._tracer.is_complete else ():
             if ask.task is not None and not is_short(at):
                 stripe, cause = traced(ask.slot, ask.stripe), causes(*copies.values())
                 code, counted = shape(ask.stripe), tuple(copies)
@@ -183,6 +183,6 @@ class StripePinning:
         task: events.Task | None,
         cause: str = "",
     ) -> str:
-        if task is None or not self._tracer.enabled:
+        if task is None or not self._tracer.is_complete:
             return ""
         return self._tracer.emit(kind(stripe=traced(slot, stripe), task=task, cause=causes(cause)))

@@ -205,7 +205,7 @@ class Replica(Job):
             respond(failure(register))
             return
         event = ""
-        if self._tracer.enabled:
+        if self._tracer.traces(request.path):
             self._tracer.touch(request.path, register)
             event = self._tracer.emit(on_read(register, request))
         head = register.head
@@ -231,7 +231,7 @@ async def respond_to_scan(queries: Queries, tracer: Tracer, scan: wire.Scan) -> 
         rows = await queries.scan(
             scan.prefix, scan.after, scan.limit, scan.with_older, scan.with_tombstones, scan.with_heads
         )
-    if tracer.enabled and rows.as_of:
+    if tracer.is_complete and rows.as_of:
         shown = [
             (path, found.accepted)
             for path, found in rows.registers

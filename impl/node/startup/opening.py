@@ -330,6 +330,8 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
         store.disks.prune_events,
         environment.disk,
         settings.advanced.write_buffer_bytes,
+        share=settings.trace.traced_share,
+        bytes_max=settings.trace.bytes_max if settings.trace.is_continuous else None,
     )
     tracer.start(start.cluster.cluster_id, start.cluster.node_ids)
     return tracer

@@ -33,12 +33,18 @@ WAIT_S = 60.0
 class Remembering:
     """Numbers events as a trace file would, and keeps the durable ones with the number of their step."""
 
-    enabled = True
+    enabled = is_complete = True
 
     def __init__(self) -> None:
         self.durable: list[tuple[int, dict[str, object]]] = []
         self.touched: list[tuple[str, Register | None]] = []
         self._count = 0
+
+    def traces(self, path: str) -> bool:
+        return True
+
+    def rotate(self) -> None:
+        return None
 
     def emit(self, event: events.TraceEvent) -> str:
         self._count += 1

@@ -186,7 +186,7 @@ class StoreModel:
 class CheckedTrace:
     """A `Tracer` that checks the order of one incarnation's events. `durable` has those of each disk, by number."""
 
-    enabled = True
+    enabled = is_complete = True
 
     def __init__(self, store: Store, model: StoreModel) -> None:
         self.durable: defaultdict[int, list[bytes]] = defaultdict(list)
@@ -195,6 +195,12 @@ class CheckedTrace:
         self._flushed: Counter[int] = Counter()
         self._store = store
         self._model = model
+
+    def traces(self, path: str) -> bool:
+        return True
+
+    def rotate(self) -> None:
+        return None
 
     def emit(self, event: events.TraceEvent) -> str:
         return "volatile"
