@@ -382,6 +382,19 @@ ICEBERG_TABLE_SIZE: Final = Gauge(
 )
 SHARED_BYTES: Final = Counter("amberio_shared_bytes", "Bytes of files that recipients of Delta Sharing have requested.")
 
+TRACE_BYTES: Final = Gauge("amberio_trace_bytes", "Traces that this node keeps for continuous verification.")
+UNVERIFIED_SECONDS: Final = Gauge(
+    "amberio_unverified_seconds", "Since this node's trace was last verified, or it started; 0 if that is off."
+)
+VERIFICATION_EVENTS: Final = Counter(
+    "amberio_verification_events", "Events `checked`, and `skipped` as their path's past is unknown.", ("outcome",)
+)
+VERIFICATION_REFUSALS: Final = Gauge(
+    "amberio_verification_refusals", "Refusals by the specification that this node keeps until they are removed."
+)
+VERIFICATION_RESTARTS: Final = Counter(
+    "amberio_verification_restarts", "Times that verification has given up its checkpoint and unverified traces."
+)
 CHECKPOINTS: Final = Counter("amberio_checkpoints", "Checkpoints of the cluster's state that this node has published.")
 CHECKPOINT_FAILING: Final = Gauge(
     "amberio_checkpoint_failing", "Sections of that state that keep failing to be saved, on the node that retries them."

@@ -3,7 +3,8 @@
 import asyncio
 import base64
 import tempfile
-from collections.abc import Sequence
+import time
+from collections.abc import Callable, Sequence
 from math import inf
 from pathlib import Path
 from typing import Annotated, Final
@@ -18,8 +19,10 @@ from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.services.admin import verification
 from impl.services.admin.snapshot import PIECE_BYTES, Sizes, read_piece
+from impl.services.admin.verification import VerificationResult
 
 _EXIT_CODES: Final = {"accepted": 0, "refused": 1, "unchecked": 2}
+POLL_S: Final = 0.5
 
 app = group()
 
@@ -50,6 +53,22 @@ def _whole_lines_bytes(file: Path) -> int:
     return start + read_piece(file, start).rfind(b"\n") + 1
 
 
+def _run_pass(session: Session, url: str, out: Path | None, on_stage: Callable[[str], None]) -> VerificationResult:
+    """Have a cluster that verifies itself do so now: only it has the checkpoint of the traces that it has deleted."""
+    status = session.admin("POST", url)
+    while status["verdict"] is None:
+        if status["stage"] is None:  # the node has restarted
+            return VerificationResult(status="unchecked", reasons=["the verification was interrupted; try again"])
+        on_stage(status["stage"])
+        time.sleep(POLL_S)
+        status = session.admin("GET", url)
+    verdict = msgspec.convert(status["verdict"], VerificationResult)
+    if out and verdict.events:
+        out.mkdir(parents=True, exist_ok=True)
+        (out / verification.REPORT).write_text(session.admin("GET", f"{url}/report"), encoding="utf-8")
+    return verdict
+
+
 @command(app, "verify", "verify --minutes 60 --out runs/today")
 def verify(
     session: Session,
@@ -63,16 +82,22 @@ def verify(
     """Check the cluster's traces against the specification.
 
     The whole history of each recent path is replayed. So all nodes must be up, and must have had trace.enabled since
-    the cluster's first start. The traces of nodes that were removed are needed, too.
+    the cluster's first start. The traces of nodes that were removed are needed, too. A cluster with
+    trace.verify_every_s checks what it has traced since its last pass.
     """
-    since_ms = session.admin("GET", "/identity")["time_ms"] - int(minutes * 60_000)
+    identity = session.admin("GET", "/identity")
+    since_ms, url = identity["time_ms"] - int(minutes * 60_000), f"/nodes/{identity['node']}/verification"
     traces = _Traces(session, removed or ())
     with tempfile.TemporaryDirectory(prefix="amberio-verify-") as scratch, progress("starting") as shown:
-        verdict = asyncio.run(verification.verify(traces, out or Path(scratch), since_ms, shown.update, inf))
+        if session.admin("GET", url)["is_continuous"]:
+            verdict = _run_pass(session, url, out, shown.update)
+        else:
+            verdict = asyncio.run(verification.verify(traces, out or Path(scratch), since_ms, shown.update, inf))
     session.show(
         verdict,
         *(f"{refusal.text}\n" for refusal in verdict.refused),
         *(f"could not check: {reason}" for reason in verdict.reasons),
+        *([f"skipped: {verdict.skipped:,} events of paths whose past is not known"] if verdict.skipped else []),
         Text.assemble(state(verdict.status), f": {verdict.events:,} events on {verdict.traces:,} paths"),
         *([f"report: {out / verification.REPORT}"] if out and verdict.events else []),
     )

@@ -262,11 +262,12 @@ class Server(Collector):
         clock, random = environment.node.clock, environment.node.random
         runtime, node, relay = self.runtime, self.runtime.node, self._relay
         durability = DurabilityAdmin(node, runtime.moves, runtime.log_tier, services.keys, services.encryption)
+        traces = TracesAdmin(settings.trace, runtime.context.tracer, node, relay, environment.node.disk, clock)
 
         def problems() -> Sequence[str]:
             found = (*services.rotation.problems(), *durability.problems(), *self.transfers.problems())
             found += (*self.checkpoints.problems(), *runtime.import_pass.problems())
-            found += (*runtime.tiering.resolver.endangered(),)
+            found += (*runtime.tiering.resolver.endangered(), *traces.problems())
             return [*filter(None, (self.audit_log.trouble, *found, *runtime.tiering.resolver.fenced()))]
 
         process = ServerProcess(
@@ -286,7 +287,7 @@ class Server(Collector):
             nodes,
             self.rate_limits,
             AuditAdmin(self.audit_log, relay),
-            TracesAdmin(settings.trace, runtime.flush, relay, clock),
+            traces,
             VolumesAdmin(self.volumes, relay),
             BucketsAdmin(services.buckets),
             OriginsAdmin(services.buckets, self.attachments, runtime.cache, self.transfers),

@@ -216,3 +216,17 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioLogNotRestorable"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_verification_refusals', values: 0x59 1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioTraceRefused"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_unverified_seconds', values: 300x59 300+120x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioNotVerified"}', value: 1}]}

@@ -227,6 +227,20 @@ groups:
           summary: "The restore drill of {{ $labels.instance }} has found the log's archive incomplete."
           description: amberio log drill names what is missing or corrupt (docs/operate/log-tier.md).
 
+      - alert: AmberioTraceRefused
+        expr: amberio_verification_refusals > 0
+        labels: {severity: critical}
+        annotations:
+          summary: The cluster has done something that its specification does not allow.
+          description: "amberio cluster status names the evidence on {{ $labels.instance }}; keep a copy (docs/operate/verification.md)."
+
+      - alert: AmberioNotVerified
+        expr: amberio_unverified_seconds > 5400
+        labels: {severity: warning}
+        annotations:
+          summary: "The trace of {{ $labels.instance }} has not been verified for an hour and a half."
+          description: amberio verify gives the reason, such as a node that is down (docs/operate/verification.md).
+
       - alert: AmberioSoakFailed
         expr: tracegen_runs_total{result="failed"} > 0
         labels: {severity: warning}

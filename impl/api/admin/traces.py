@@ -2,23 +2,33 @@
 
 import asyncio
 import tempfile
-from collections.abc import Callable
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Annotated, Final
 
 import msgspec
+import structlog
+from prometheus_client import Metric
 
+from impl import metrics
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
-from impl.background import Job
+from impl.api.admin.segments import SegmentCalls
+from impl.background import BackgroundTask, Job, every
 from impl.config.monitoring import TraceSettings
-from impl.environment import Clock
-from impl.errors import InvalidArgument, NeverWritten, PeerError
+from impl.environment import Clock, Disk
+from impl.errors import AmberioError, NeverWritten, PeerError
+from impl.node.interface import Node
+from impl.services.admin.continuous import ContinuousVerifier, Kept, Position
 from impl.services.admin.snapshot import Sizes, TraceName, read_piece
 from impl.services.admin.verification import REPORT, VerificationResult, verify
+from impl.trace import Tracer
+from impl.trace_segments import segments_of
 
 CHECKED_BYTES_MAX: Final = 512 * 1024 * 1024
 """The most traces that a node checks itself: the checker takes memory and temporary space on its machine."""
+
+log = structlog.get_logger(__name__)
 
 
 class OfTrace(OfNode, frozen=True):
@@ -35,28 +45,40 @@ class NewVerification(OfNode, frozen=True):
 
 
 class Verification(msgspec.Struct):
-    """`stage` is what it does now, or null if none is running. `verdict` is null until one has ended."""
+    """`stage` is what it does now, or null if none is running. `verdict` is null until one has ended.
+
+    If the cluster verifies itself (`is_continuous`), a verification is a pass of that, whichever node is asked.
+    """
 
     stage: str | None = None
     verdict: VerificationResult | None = None
+    is_continuous: bool = False
 
 
 class TracesAdmin(Job):
-    """Serves this node's trace files, and runs one verification at a time. `flush` writes out buffered events."""
+    """Serves this node's trace files, and runs one verification at a time: on request, or at `trace.verify_every_s`."""
 
-    def __init__(self, settings: TraceSettings, flush: Callable[[], None], relay: Relay, clock: Clock) -> None:
-        self._settings = settings
-        self._flush = flush
+    def __init__(
+        self, settings: TraceSettings, tracer: Tracer, node: Node, relay: Relay, disk: Disk, clock: Clock
+    ) -> None:
+        self._node = node
         self._relay = relay
         self._clock = clock
-        self._verification = Verification()
+        self._segments = SegmentCalls(settings, tracer, node, relay, clock)
+        self._verification = Verification(is_continuous=settings.is_continuous)
         self._report = ""
         self._task: asyncio.Task[None] | None = None
+        self._continuous: ContinuousVerifier | None = None
+        if settings.is_continuous:
+            directory = self._segments.directory / f"{node.node_id}.verification"
+            self._continuous = ContinuousVerifier(self, directory, disk, clock)
+            wait = every(clock, settings.verify_every_s)
+            self.tasks = (BackgroundTask("verification", self._run_pass, wait, waits_first=True),)
 
     @endpoint("GET", "/traces", "ListTraces")
     async def sizes(self) -> Sizes:
         """The trace files of all nodes, with their sizes in bytes. All nodes must be up."""
-        self._directory("this node")  # with tracing off, a retry would not help
+        self._segments.own()  # with tracing off, a retry would not help
         found, failures = await self._relay.call_all(self.of_node, OfNode)
         if failures:
             raise PeerError(f"the traces of all nodes are needed, but {failures[min(failures)]}")
@@ -64,37 +86,40 @@ class TracesAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}/traces", "ListNodeTraces", needs=("admin:ListTraces",))
     async def of_node(self, params: OfNode) -> Sizes:
-        """The trace files of one node, with their sizes in bytes."""
-        self._flush()
-        # not in a thread: the event loop writes the trace, so here a file never ends within a line
-        sizes = {
-            file.name: file.stat().st_size for file in self._directory(params.node).glob(f"{params.node}.*.ndjson")
-        }
-        if not sizes:
-            raise NeverWritten(f"the trace files of {params.node} were deleted")
-        return sizes
+        """The trace files of one node, with their sizes in bytes, counting what was verified and deleted."""
+        return {segment.name: segment.end for segment in self._segments.own()}
 
     @endpoint("GET", "/nodes/{node}/traces/{name}", "ReadTrace")
     async def piece(self, params: OfTrace) -> bytes:
         """Up to 2 MiB of a trace file, in base64. Traces name objects, but never have their contents."""
-        return await asyncio.to_thread(read_piece, self._directory(params.node) / params.name, params.offset)
+        directory = self._segments.directory
+        for segment in reversed(segments_of(directory, params.name.partition(".")[0])):
+            if segment.name == params.name and segment.begin <= params.offset:
+                return await asyncio.to_thread(read_piece, segment.file(directory), params.offset - segment.begin)
+        raise NeverWritten(f"{params.node} has no trace {params.name}, or has deleted this part of it")
 
     @endpoint("POST", "/nodes/{node}/verification", "StartVerification")
     async def start_verification(self, params: NewVerification) -> Verification:
         """Have a node replay the cluster's recent traces against the specification, unless it is doing so."""
+        if other := self._other_verifier():
+            return await self._relay.call(self.start_verification, NewVerification(other))
         if self._verification.stage is None:
-            self._verification, self._report = Verification("starting"), ""
+            self._verification.stage, self._verification.verdict, self._report = "starting", None, ""
             self._task = asyncio.create_task(self._verify(self._clock.now_ms() - int(params.minutes * 60_000)))
         return self._verification
 
     @endpoint("GET", "/nodes/{node}/verification", "GetVerification")
     async def verification(self, params: OfNode) -> Verification:
         """The progress or the verdict of a node's last verification."""
+        if other := self._other_verifier():
+            return await self._relay.call(self.verification, OfNode(other))
         return self._verification
 
     @endpoint("GET", "/nodes/{node}/verification/report", "GetVerificationReport", needs=("admin:GetVerification",))
     async def report(self, params: OfNode) -> str:
         """The checker's HTML report of that verification, as a JSON string."""
+        if other := self._other_verifier():
+            return await self._relay.call(self.report, OfNode(other))
         if not self._report:
             raise NeverWritten(f"{params.node} has no report; start a verification there")
         return self._report
@@ -103,26 +128,60 @@ class TracesAdmin(Job):
         """A piece of any node's trace (`TraceSource`)."""
         return await self._relay.call(self.piece, OfTrace(name.partition(".")[0], name, offset))
 
+    async def kept(self) -> dict[str, Kept]:
+        """See `TracedCluster`."""
+        return await self._segments.kept()
+
+    async def release(self, positions: Mapping[str, Position], is_verified: bool) -> None:
+        """See `TracedCluster`."""
+        await self._segments.release(positions, is_verified)
+
+    def problems(self) -> Iterator[str]:
+        """What continuous verification has refused, and why it fails."""
+        yield from self._continuous.problems() if self._continuous else ()
+
+    def collect(self) -> Iterator[Metric]:
+        verifier = self._continuous
+        segments = segments_of(self._segments.directory, self._node.node_id) if verifier else ()
+        events = verifier.events.items() if verifier else ()
+        yield metrics.TRACE_BYTES.of(sum(segment.end - segment.begin for segment in segments))
+        yield metrics.UNVERIFIED_SECONDS.of(self._clock.monotonic_s() - self._segments.verified_s if verifier else 0)
+        yield metrics.VERIFICATION_EVENTS.by({(outcome,): count for outcome, count in events})
+        yield metrics.VERIFICATION_REFUSALS.of(len(verifier.refusals()) if verifier else 0)
+        yield metrics.VERIFICATION_RESTARTS.of(verifier.restarts if verifier else 0)
+
     async def close(self) -> None:
         """End a verification."""
+        await super().close()
         if self._task is not None:
             self._task.cancel()
 
-    def _directory(self, node: str) -> Path:
-        if not self._settings.enabled or self._settings.directory is None:
-            raise InvalidArgument(f"{node} writes no trace; set trace.enabled before a cluster's first start")
-        return self._settings.directory
+    def _other_verifier(self) -> str:
+        """The node that verifies continuously, unless it is this one. A pass needs all nodes, so none stands in."""
+        first = min(member.node_id for member in self._node.members()) if self._continuous else self._node.node_id
+        return "" if first == self._node.node_id else first
+
+    async def _run_pass(self) -> None:
+        if not self._other_verifier():
+            await self.start_verification(NewVerification(self._node.node_id))
+            assert self._task is not None
+            await self._task
 
     async def _verify(self, since_ms: int) -> None:
         def on_stage(stage: str) -> None:
             self._verification.stage = stage
 
         try:
+            if self._continuous is not None:
+                self._verification.verdict = await self._continuous.run_pass(on_stage, CHECKED_BYTES_MAX)
+                self._report = self._continuous.report
+                return
             with tempfile.TemporaryDirectory(prefix="amberio-verify-") as directory:
                 report = Path(directory) / REPORT
                 self._verification.verdict = await verify(self, report.parent, since_ms, on_stage, CHECKED_BYTES_MAX)
                 self._report = report.read_text(encoding="utf-8") if report.exists() else ""
-        except OSError as error:
+        except (AmberioError, OSError) as error:
+            log.warning("the traces could not be verified", reason=str(error))
             self._verification.verdict = VerificationResult(status="unchecked", reasons=[str(error)])
         finally:
             self._verification.stage = None

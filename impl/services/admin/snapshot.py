@@ -9,6 +9,7 @@ the checker. What remains is a consistent cut: a prefix of some order in which t
 import asyncio
 import os
 from collections.abc import Mapping, Sequence
+from math import inf
 from pathlib import Path
 from typing import Annotated, Final, Protocol
 
@@ -89,14 +90,15 @@ def cut_consistently(directory: Path, certain: Mapping[str, int]) -> None:
 
 
 def _lacks(counts: Mapping[str, int], causes: Sequence[str]) -> bool:
-    return any(int(seq) > counts.get(stem, 0) for stem, _, seq in (cause.rpartition(".") for cause in causes))
+    """A trace that was not copied is of an earlier incarnation: waiting would not bring its events."""
+    return any(int(seq) > counts.get(stem, inf) for stem, _, seq in (cause.rpartition(".") for cause in causes))
 
 
 def _tail(file: Path, offset: int) -> tuple[int, list[tuple[int, Line]]]:
     """The number of a file's last event, and its events from `offset` on, each with its own offset."""
     with file.open("rb") as opened:
         start = opened.seek(max(0, offset - _LINE_BYTES_MAX))
-        last = decode_line(opened.read(offset - start).rstrip().rpartition(b"\n")[2])
+        last = decode_line(opened.read(offset - start).rstrip().rpartition(b"\n")[2]) if offset else Line(0, 0)
         tail = []
         for text in opened:
             last = decode_line(text)

@@ -6,7 +6,7 @@ import mmap
 import os
 import sys
 from bisect import bisect_left
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
@@ -14,7 +14,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from impl.errors import AmberioError, InternalError, NotYetBuilt
+from impl.errors import AmberioError, InternalError, NotYetBuilt, TooLarge
 from impl.services.admin.snapshot import Line, TraceSource, decode_line, take_snapshot
 from impl.storage.records import INCARNATIONS
 
@@ -22,6 +22,8 @@ BINS: Final = 90
 REFUSALS_MAX: Final = 50
 NICENESS: Final = 15
 REPORT: Final = "report.html"
+RESUME: Final = "resume.json"
+CHECKPOINT: Final = "checkpoint.json"
 
 
 class Refusal(msgspec.Struct):
@@ -36,11 +38,13 @@ class Refusal(msgspec.Struct):
 class VerificationResult(msgspec.Struct, kw_only=True):
     """A summary of the checker's verdict on `traces` paths. `reasons` say why the cluster is unchecked.
 
-    `timeline` has each node's number of events, in equal steps of time from `since_ms` to `until_ms`.
+    `timeline` has each node's number of events, in equal steps of time from `since_ms` to `until_ms`. Continuous
+    verification has `skipped` the events of paths whose past it does not know.
     """
 
     status: Literal["accepted", "refused", "unchecked"]
     events: int = 0
+    skipped: int = 0
     traces: int = 0
     refused: list[Refusal] = []
     reasons: list[str] = []
@@ -55,16 +59,11 @@ async def verify(
 ) -> VerificationResult:
     """Check the whole history of each path that was used since `since_ms`. Leaves traces and REPORT in `run`."""
     try:
-        if importlib.util.find_spec("checker") is None:
-            raise NotYetBuilt("this installation has no checker; run `amberio verify` where pip has installed Amberio")
-        on_stage("copying the traces")
-        (run / "traces").mkdir(parents=True)
-        await take_snapshot(source, run / "traces", bytes_max)
-        files = [_TraceFile(file) for file in sorted((run / "traces").iterdir())]
-        on_stage("replaying them in TLC")
+        files = await _copy(source, run, on_stage, bytes_max)
         began_ms = min(file.line_at(0).time_ms for file in files)
         members = await asyncio.to_thread(_ever_members, run)
-        verdict = await _check(run, members, began_ms, since_ms)
+        spec = "membership" if members else "register"
+        verdict = await _check(run, spec, members, began_ms, f"--since-ms={since_ms}")
         _add_timeline(verdict, files, max(began_ms, since_ms))
     except (AmberioError, OSError, msgspec.DecodeError) as error:
         return VerificationResult(status="unchecked", reasons=[str(error)])
@@ -83,6 +82,37 @@ async def verify(
     return verdict
 
 
+async def verify_piece(
+    source: TraceSource, run: Path, nodes: Collection[str], on_stage: Callable[[str], None], bytes_max: float
+) -> VerificationResult:
+    """Check traces that continue the checkpoint RESUME in `run`, if it has one. Leaves CHECKPOINT, if there are any.
+
+    Raises AmberioError if a node cannot be asked, or has just restarted.
+    """
+    try:
+        if not (files := await _copy(source, run, on_stage, bytes_max)):
+            return VerificationResult(status="accepted")
+        began_ms = min(file.line_at(0).time_ms for file in files)
+        resume = [f"--resume={RESUME}"] if (run / RESUME).exists() else []
+        verdict = await _check(run, "register", nodes, began_ms, f"--checkpoint={CHECKPOINT}", *resume)
+        _add_timeline(verdict, files, began_ms)
+    except (NotYetBuilt, TooLarge, InternalError, OSError, msgspec.DecodeError) as error:
+        return VerificationResult(status="unchecked", reasons=[str(error)])
+    return verdict
+
+
+async def _copy(
+    source: TraceSource, run: Path, on_stage: Callable[[str], None], bytes_max: float
+) -> list["_TraceFile"]:
+    if importlib.util.find_spec("checker") is None:
+        raise NotYetBuilt("this installation has no checker; run `amberio verify` where pip has installed Amberio")
+    on_stage("copying the traces")
+    (run / "traces").mkdir(parents=True)
+    await take_snapshot(source, run / "traces", bytes_max)
+    on_stage("replaying them in TLC")
+    return [_TraceFile(file) for file in sorted((run / "traces").iterdir()) if file.stat().st_size]
+
+
 def _ever_members(run: Path) -> set[str]:
     """The nodes of all epochs; none if the membership has never changed."""
     found: set[str] = set()
@@ -93,11 +123,11 @@ def _ever_members(run: Path) -> set[str]:
     return found
 
 
-async def _check(run: Path, members: set[str], began_ms: int, since_ms: int) -> VerificationResult:
-    manifest = "spec/membership/manifest.toml" if members else "spec/register/manifest.toml"
-    described = {"id": "cluster", "manifest": manifest, "nodes": sorted(members), "traces_only": True}
+async def _check(run: Path, spec: str, nodes: Collection[str], began_ms: int, *options: str) -> VerificationResult:
+    manifest = f"spec/{spec}/manifest.toml"
+    described = {"id": "cluster", "manifest": manifest, "nodes": sorted(nodes), "traces_only": True}
     (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
-    command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", f"--since-ms={since_ms}")
+    command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", *options)
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(*command, cwd=run, stdout=pipe, stderr=pipe)
     try:
@@ -118,6 +148,7 @@ def _summarize(verdict_json: bytes) -> VerificationResult:
     return VerificationResult(
         status=verdict["status"],
         events=trace["observations"],
+        skipped=verdict["replay"]["skipped_events"],
         traces=verdict["replay"]["traces"],
         refused=[
             Refusal(each["key"], each["event"]["id"], each["explanation"], each["event"]["time_ms"])
@@ -149,7 +180,7 @@ class _TraceFile:
 
     def count_before(self, time_ms: int) -> int:
         offset = bisect_left(self._offsets, time_ms, key=lambda at: self.line_at(at).time_ms)
-        return self.line_at(offset - 1).seq if offset else 0
+        return self.line_at(offset - 1).seq if offset else self.line_at(0).seq - 1
 
 
 def _add_timeline(verdict: VerificationResult, files: Sequence[_TraceFile], since_ms: int) -> None:

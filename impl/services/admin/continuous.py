@@ -1,0 +1,229 @@
+"""Continuous verification: each pass checks what the nodes have traced since the last, and has them delete it.
+
+One node runs the passes. It keeps its *progress*: how far each node's trace was checked, and the checker's checkpoint
+of that point. A refusal is stored first, then the progress, and only then is anything deleted. So a pass that is killed
+is simply repeated.
+
+If the traces do not continue the progress, verification *begins again* at their end, without a checkpoint. The checker
+then follows the paths that are created from there on, and skips the others (checker/trace/piece.py).
+"""
+
+import asyncio
+import shutil
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from itertools import pairwise
+from pathlib import Path
+from typing import Final, Protocol
+
+import msgspec
+import structlog
+
+from impl.environment import Clock, Disk
+from impl.errors import NotReady
+from impl.services.admin.snapshot import Sizes, TraceSource
+from impl.services.admin.verification import CHECKPOINT, REPORT, RESUME, VerificationResult, verify_piece
+from impl.trace_segments import Segment
+
+FAILURES_MAX: Final = 3
+"""After so many passes without a verdict, the traces themselves may be the reason, and are given up."""
+REFUSALS_KEPT: Final = 3
+REFUSAL: Final = "refusal.txt"
+
+log = structlog.get_logger(__name__)
+
+
+class Scope(msgspec.Struct, frozen=True):
+    """What must be the same on all nodes, and for all events that one checkpoint covers."""
+
+    share: float
+    epoch: int = 0
+    is_stable: bool = True
+
+
+class Kept(msgspec.Struct, frozen=True):
+    """The segments that a node has, oldest first."""
+
+    scope: Scope
+    segments: list[Segment]
+
+
+class Position(msgspec.Struct, frozen=True):
+    """An offset in the trace of an incarnation."""
+
+    incarnation: int = 1
+    offset: int = 0
+
+
+class Progress(msgspec.Struct, frozen=True):
+    """How far each node's trace was checked. `scope` is None if the nodes had no common one."""
+
+    scope: Scope | None
+    positions: dict[str, Position]
+
+
+class TracedCluster(TraceSource, Protocol):
+    """The traces of all nodes. Raises AmberioError if one cannot be asked."""
+
+    async def kept(self) -> dict[str, Kept]: ...
+    async def release(self, positions: Mapping[str, Position], is_verified: bool) -> None:
+        """Have each node delete the segments before its position."""
+
+
+def common_scope(kept: Mapping[str, Kept]) -> Scope | None:
+    """The scope of all nodes, if they have the same and no slots are moving."""
+    first, *others = {own.scope for own in kept.values()}
+    return first if first.is_stable and not others else None
+
+
+def why_discontinued(progress: Progress, kept: Mapping[str, Kept]) -> str:
+    """Why the nodes' traces do not continue the progress without a gap; "" if they do."""
+    if progress.scope is None or progress.scope != common_scope(kept) or progress.positions.keys() != kept.keys():
+        return "the membership or trace.share has changed"
+    for node, at in progress.positions.items():
+        later = [segment for segment in kept[node].segments if segment.incarnation >= at.incarnation]
+        while later and later[0].incarnation == at.incarnation and later[0].end < at.offset:
+            del later[0]
+        if not later or later[0].incarnation != at.incarnation or later[0].begin > at.offset:
+            return f"{node} has not kept its trace from where it was last checked"
+        for before, after in pairwise(later):
+            if (after.incarnation, after.begin) not in ((before.incarnation, before.end), (before.incarnation + 1, 0)):
+                return f"{node} has run without a trace, or has a new disk"
+    return ""
+
+
+class ContinuousVerifier:
+    """Runs passes, with its files in `directory`. `events` counts those checked and skipped, by outcome."""
+
+    def __init__(self, cluster: TracedCluster, directory: Path, disk: Disk, clock: Clock) -> None:
+        self._cluster = cluster
+        self._directory = directory
+        self._file = directory / "progress"
+        self._disk = disk
+        self._clock = clock
+        self._failures = 0
+        self._failure = ""
+        self.events = Counter(checked=0, skipped=0)
+        self.restarts = 0
+        self.report = ""
+
+    def refusals(self) -> list[Path]:
+        """The directories of the refusals that no operator has removed yet."""
+        return sorted(self._directory.glob("refused-*"))
+
+    def problems(self) -> Iterator[str]:
+        for directory in self.refusals():
+            yield f"the specification has refused what this cluster did; see {directory / REFUSAL}"
+        if self._failure:
+            yield f"the traces could not be verified: {self._failure}"
+
+    async def run_pass(self, on_stage: Callable[[str], None], bytes_max: int) -> VerificationResult:
+        """Check all that is new, if it has at most `bytes_max`. Raises AmberioError, OSError."""
+        kept = await self._cluster.kept()
+        progress, checkpoint = await asyncio.to_thread(self._load, kept)
+        reason = why_discontinued(progress, kept)
+        if reason or self._failures >= FAILURES_MAX:
+            return await self._begin_again(kept, reason or self._failure)
+        run = await asyncio.to_thread(self._prepare, checkpoint)
+        try:
+            source = _After(self._cluster, progress)
+            verdict = await verify_piece(source, run, sorted(kept), on_stage, bytes_max)
+            if common_scope(await self._cluster.kept()) != progress.scope:
+                raise NotReady("the membership or trace.share has just changed")
+            advanced = await asyncio.to_thread(self._store, run, verdict, source)
+        finally:
+            await asyncio.to_thread(shutil.rmtree, run, ignore_errors=True)
+        if advanced is None:
+            self._failures, self._failure = self._failures + 1, "; ".join(verdict.reasons)
+            log.warning("the traces could not be verified", reason=self._failure)
+            return verdict
+        self._failures, self._failure = 0, ""
+        self.events.update(checked=verdict.events, skipped=verdict.skipped)
+        await self._cluster.release(advanced.positions, is_verified=True)
+        return verdict
+
+    async def _begin_again(self, kept: Mapping[str, Kept], reason: str) -> VerificationResult:
+        ends = {node: Position(own.segments[-1].incarnation, own.segments[-1].end) for node, own in kept.items()}
+        await asyncio.to_thread(self._save, Progress(common_scope(kept), ends), b"")
+        self._failures, self.restarts, self.report = 0, self.restarts + 1, ""
+        log.warning("verification begins again, with the paths that are created from now on", reason=reason)
+        await self._cluster.release(ends, is_verified=False)
+        return VerificationResult(status="unchecked", reasons=[f"verification begins again: {reason}"])
+
+    def _load(self, kept: Mapping[str, Kept]) -> tuple[Progress, bytes]:
+        """The progress and the checkpoint; at first, those of a cluster that has just been created."""
+        try:
+            progress, _, checkpoint = self._disk.read(self._file).partition(b"\n")
+            return msgspec.json.decode(progress, type=Progress), checkpoint
+        except (FileNotFoundError, msgspec.DecodeError):
+            return Progress(Scope(kept[min(kept)].scope.share), dict.fromkeys(kept, Position())), b""
+
+    def _save(self, progress: Progress, checkpoint: bytes) -> None:
+        self._disk.write_durably(self._file, (msgspec.json.encode(progress), b"\n", checkpoint))
+
+    def _prepare(self, checkpoint: bytes) -> Path:
+        """A directory of its own for the checker: that of a killed node may still be running."""
+        self._directory.mkdir(exist_ok=True)
+        for left in self._directory.glob("pass-*"):
+            shutil.rmtree(left, ignore_errors=True)
+        run = Path(tempfile.mkdtemp(prefix="pass-", dir=self._directory))
+        if checkpoint:
+            (run / RESUME).write_bytes(checkpoint)
+        return run
+
+    def _store(self, run: Path, verdict: VerificationResult, source: "_After") -> Progress | None:
+        """Store what a pass has found. Returns the new progress; None if the checker has left no checkpoint."""
+        self.report = (run / REPORT).read_text(encoding="utf-8") if (run / REPORT).exists() else ""
+        advanced = source.advanced_by(run / "traces")
+        checkpoint = (run / CHECKPOINT).read_bytes() if (run / CHECKPOINT).exists() else None
+        if verdict.status == "refused":
+            self._keep(run, verdict)
+        if checkpoint is None:
+            return advanced if verdict.status == "accepted" and advanced == source.progress else None
+        self._save(advanced, checkpoint)
+        return advanced
+
+    def _keep(self, run: Path, verdict: VerificationResult) -> None:
+        text = "\n\n".join(refusal.text for refusal in verdict.refused)
+        log.error("the specification has refused what this cluster did", reason=text.partition("\n")[0])
+        if len(self.refusals()) < REFUSALS_KEPT:
+            kept = self._directory / f"refused-{self._clock.now_ms()}"
+            self._disk.move(run, kept)
+            self._disk.write_durably(kept / REFUSAL, (text.encode(), b"\n"))
+            self._disk.keep_names(self._directory)
+
+
+class _After:
+    """The traces after a progress, as a `TraceSource` whose files begin there."""
+
+    def __init__(self, source: TraceSource, progress: Progress) -> None:
+        self._source = source
+        self.progress = progress
+
+    async def sizes(self) -> Sizes:
+        sizes = await self._source.sizes()
+        return {name: size - begin for name, size in sizes.items() if (begin := self._begin(name)) is not None}
+
+    async def read(self, name: str, offset: int) -> bytes:
+        return await self._source.read(name, offset + (self._begin(name) or 0))
+
+    def advanced_by(self, copies: Path) -> Progress:
+        """The progress at the end of the copies in this directory."""
+        positions = dict(self.progress.positions)
+        for file in sorted(copies.glob("*.ndjson"), key=lambda file: _named(file.name)):
+            node, incarnation = _named(file.name)
+            positions[node] = Position(incarnation, (self._begin(file.name) or 0) + file.stat().st_size)
+        return Progress(self.progress.scope, positions)
+
+    def _begin(self, name: str) -> int | None:
+        node, incarnation = _named(name)
+        at = self.progress.positions.get(node)
+        if at is None or incarnation < at.incarnation:
+            return None
+        return at.offset if incarnation == at.incarnation else 0
+
+
+def _named(name: str) -> tuple[str, int]:
+    node, incarnation, _ = name.split(".")
+    return node, int(incarnation)
