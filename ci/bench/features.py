@@ -1,24 +1,29 @@
 """What single features cost in CPU time and memory: tracing, encryption, spans, gRPC, and very large objects."""
 
 import itertools
+import json
 import os
 import statistics
 import tempfile
 import time
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import AbstractContextManager
 from functools import partial
 from http.client import HTTPConnection
 from pathlib import Path
 
 from ci.bench import stores
-from ci.bench.load import Load, send_once
+from ci.bench.load import Load
 from ci.bench.server import KIB, MIB, keys, measure
+from impl.config.monitoring import CONTINUOUS_SHARE
 from integration.support import presets
 from integration.support.cluster import Nodes, blob, temporary
 from integration.support.grpc_client import Client, channel_to
 
 TRACING_PAIRS = 10
+TRACED_KEYS = 1000
+VERIFY_EVERY_S = 300
 SECONDS = 2
 REQUESTS = {4 * KIB: 500, 32 * MIB: 2}
 """How many requests a round of `encryption` has, by the size of the object in bytes."""
@@ -32,21 +37,51 @@ NO_COLLECTOR = "http://127.0.0.1:1"
 
 
 def tracing() -> None:
-    """PUT 4 KiB on three nodes, traced and untraced in alternating runs: the ratios of throughput and of CPU time."""
-    load = Load("PUT", keys("traced", 200), 4 * KIB)
+    """PUT 4 KiB on three nodes in alternating runs: untraced, with all paths traced, and with the default share.
+
+    Prints the ratios of throughput and of CPU time, and what the passes of continuous verification add. Their cost for
+    each event is measured with all paths, as the default share has too few events in so short a time.
+    """
+    load = Load("PUT", keys("traced", TRACED_KEYS), 4 * KIB)
     with (
         tempfile.TemporaryDirectory() as home,
-        stores.amberio(Path(home) / "on", 3, trace=True) as traced,
         stores.amberio(Path(home) / "off", 3) as plain,
+        _verifying(Path(home) / "all", 1) as traced,
+        _verifying(Path(home) / "share", CONTINUOUS_SHARE) as sampled,
     ):
-        for target in (traced, plain):
-            send_once(target.host, load)
-        pairs = [(measure(traced, load, SECONDS), measure(plain, load, SECONDS)) for _ in range(TRACING_PAIRS)]
-    for what, ratios in (
-        ("throughput", [on.measured.per_s / off.measured.per_s for on, off in pairs]),
-        ("CPU a request", [on.cpu_us / off.cpu_us for on, off in pairs]),
-    ):
-        print(f"{what}: median {statistics.median(ratios):.2f}, from {min(ratios):.2f} to {max(ratios):.2f}")
+        rounds = [[measure(target, load, SECONDS) for target in (traced, plain, sampled)] for _ in range(TRACING_PAIRS)]
+        (all_s, all_events), (few_s, few_events) = _pass_cpu_s(traced), _pass_cpu_s(sampled)
+    for name, column in (("all paths", 0), ("default share", 2)):
+        for what, ratios in (
+            ("throughput", [each[column].measured.per_s / each[1].measured.per_s for each in rounds]),
+            ("CPU a request", [each[column].cpu_us / each[1].cpu_us for each in rounds]),
+        ):
+            print(f"{name}, {what}: median {statistics.median(ratios):.3f}, {min(ratios):.2f} to {max(ratios):.2f}")
+    event_s = (all_s - few_s) / (all_events - few_events)
+    fixed_s = few_s - few_events * event_s
+    events_a_request = CONTINUOUS_SHARE * all_events / sum(each[0].measured.requests for each in rounds)
+    request_s = statistics.median(each[1].cpu_us for each in rounds) / 1e6
+    print(f"passes: {all_events:,} events in {all_s:.1f} CPU-s, {few_events:,} in {few_s:.1f}")
+    print(f"a pass every {VERIFY_EVERY_S} s: {fixed_s / VERIFY_EVERY_S:.1%} of one core in the cluster")
+    print(f"its events at the default share: {events_a_request * event_s / request_s:.1%} of a request's CPU time")
+
+
+def _verifying(home: Path, share: float) -> AbstractContextManager[stores.S3Store]:
+    """Three nodes that run a pass of verification only when a root key asks for it."""
+    file = home.with_suffix(".keys.yaml")
+    file.touch(0o600)
+    own = {"access_key_id": stores.KEY_ID, "secret": stores.SECRET}
+    file.write_text(json.dumps({"keys": [own, *presets.ADMINISTERED.keys]}))
+    more = {"trace": {"verify_every_s": 1800, "share": share}}
+    return stores.amberio(home, 3, trace=True, s3={"credentials_file": file}, more=more)
+
+
+def _pass_cpu_s(target: stores.S3Store) -> tuple[float, int]:
+    """The CPU time of a pass, with its checker and TLC, and the events that it has checked."""
+    assert target.nodes is not None
+    before_s = target.cpu_s()
+    verdict = target.nodes.json("verify")
+    return target.cpu_s() - before_s, verdict["events"]
 
 
 def encryption() -> None:
