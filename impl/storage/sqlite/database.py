@@ -164,7 +164,7 @@ def copy_back(connection: apsw.Connection) -> None:
 
 def is_sparse(connection: apsw.Connection) -> bool:
     """Is it worth calling `shrink`? Never for a migrated database, which cannot move its pages."""
-    free = int(connection.pragma("freelist_count"))
+    free = int(connection.execute("PRAGMA freelist_count").get)  # `pragma` would compile it at each commit
     if free <= FREE_PAGES_MAX or not connection.pragma("auto_vacuum"):
         return False
     return free > FREE_SHARE_MAX * int(connection.pragma("page_count"))

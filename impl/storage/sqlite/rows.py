@@ -19,16 +19,20 @@ from impl.summary import summary_of
 
 SqlRow = tuple[Any, ...]
 """The columns of a register in the order of the table (migrate.py)."""
-_PLACES: Final = [f"?{number}" for number in range(1, 21)]
-_KEPT_MARK: Final = (
-    "(SELECT deletion FROM registers WHERE ?12 > 0 AND path = ?1 AND accepted_round = ?5 AND accepted_node = ?6 "
-    "AND deletion = ?12 + 2)"
-)
+_COLUMNS: Final = (
+    "path", "slot", "promised_round", "promised_node", "accepted_round", "accepted_node",
+    "archived", "is_finalized", "unshipped_since_ms", "unshipped_bytes", "quarantined", "deletion",
+    "path_checksum", "checksum", "body_checksum", "entry_checksum", "summary", "summary_checksum", "head", "body",
+)  # fmt: skip
+_KEEPS_MARK: Final = "?12 > 0 AND accepted_round = ?5 AND accepted_node = ?6 AND deletion = ?12 + 2"
 PUT: Final = (
-    f"INSERT OR REPLACE INTO registers VALUES "
-    f"({', '.join([*_PLACES[:11], f'coalesce({_KEPT_MARK}, ?12)', *_PLACES[12:]])})"
+    f"INSERT INTO registers VALUES ({', '.join('?' * len(_COLUMNS))}) "
+    f"ON CONFLICT (path) DO UPDATE SET deletion = iif({_KEEPS_MARK}, deletion, ?12), "
+    + ", ".join(f"{column} = excluded.{column}" for column in _COLUMNS if column not in ("path", "deletion"))
 )
-"""Insert or replace a row. A deletion known to be on a write quorum keeps that mark until another ballot is accepted.
+"""Insert or update a row. A deletion known to be on a write quorum keeps that mark until another ballot is accepted.
+
+An update leaves the row in its page. REPLACE would move it to the table's end, and write up to twice as many pages.
 """
 PLAIN: Final = (
     "slot, promised_round, CAST(promised_node AS BLOB), accepted_round, CAST(accepted_node AS BLOB), "
