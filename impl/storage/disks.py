@@ -9,7 +9,6 @@ when the last one fails, the node stops. A full disk refuses only writes.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TypeVar
@@ -41,6 +40,7 @@ from impl.storage.engine import (
 )
 from impl.storage.layout import replacement
 from impl.storage.reserve import Reserve
+from impl.storage.threads import DiskThread
 
 T = TypeVar("T")
 OnCorrupt = Callable[[str], object]
@@ -95,8 +95,8 @@ class DataDisk:
         self.refusal: AmberioError | None = None
         """What every step and query fails with, once the disk has failed or is closed."""
         self._options = options
-        self._writer = ThreadPoolExecutor(1, "registers-writer")
-        self._reader = ThreadPoolExecutor(1, "registers-reader")
+        self._writer = DiskThread("registers-writer")
+        self._reader = DiskThread("registers-reader")
         self._repairing: asyncio.Future[None] | None = None
         self._checkpoint_timer: asyncio.TimerHandle | None = None
         self._is_closed = False
