@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
-from impl.api.block.serving import Connection, ProtocolViolation
+from impl.api.block.serving import SMALL_BYTES, Connection, ProtocolViolation
 from impl.errors import AmberioError, InvalidArgument, RangeNotSatisfiable, VolumeDenied
 from impl.services.volumes.catalog import Snapshot
 from impl.services.volumes.disk import STATUS_BYTES_MAX, Export, VolumeDevice
@@ -108,8 +108,12 @@ class Transmission:
                     f"an NBD payload of {request.length} bytes; at most {PAYLOAD_BYTES_MAX} are allowed"
                 )
             number += 1  # cookies need not be unique
-            connection.start(number, self._serve(request, bool(has_payload), received := asyncio.Event()))
-            await received.wait()
+            if request.length > SMALL_BYTES and (has_payload or request.command == Command.READ):
+                connection.start(number, self._serve_large(request, bool(has_payload), received := asyncio.Event()))
+                await received.wait()
+            else:  # it needs no memory of the budget, so the next request can be read at once
+                payload = await connection.receive(request.length) if has_payload else b""
+                connection.start(number, self._respond(request, payload))
         await asyncio.gather(*connection.requests.values())
 
     async def _next(self) -> _Request:
@@ -124,9 +128,8 @@ class Transmission:
             raise ProtocolViolation(f"an NBD request begins with {request.magic:#x}")
         return request
 
-    async def _serve(self, request: _Request, has_payload: bool, received: asyncio.Event) -> None:
-        has_data = has_payload or request.command == Command.READ
-        async with self._connection.reserved(min(request.length, PAYLOAD_BYTES_MAX) if has_data else 0):
+    async def _serve_large(self, request: _Request, has_payload: bool, received: asyncio.Event) -> None:
+        async with self._connection.reserved(min(request.length, PAYLOAD_BYTES_MAX)):
             payload = await self._connection.receive(request.length) if has_payload else b""
             received.set()
             await self._respond(request, payload)
