@@ -283,6 +283,13 @@ class Node:
         )
         return await self._change(path, await self._bring_back(path, change))
 
+    async def prepare(self, path: str) -> None:
+        """Have the path's head chosen again, which leaves this node with the promises for its next write there.
+
+        That write takes one round trip, unless another node has prepared since. Raises NoQuorum, NotReady, Overloaded.
+        """
+        await self._reader.chosen_again(path)
+
     async def delete(
         self,
         path: str,

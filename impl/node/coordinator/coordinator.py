@@ -24,7 +24,7 @@ from impl.errors import (
     RegisterLost,
     VersionNotLoaded,
 )
-from impl.model import NO_BALLOT, SYSTEM_START, Ballot, Head, Register, ReplicaSet
+from impl.model import JOURNALS_START, NO_BALLOT, SYSTEM_START, Ballot, Head, Register, ReplicaSet
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases, QuorumWait
 from impl.node.replica import records
@@ -305,6 +305,8 @@ class Coordinator:
         """
         if self._node_id in operation.group.nodes:
             return still_holds(lease, own.promised)
+        if operation.path.startswith(JOURNALS_START):  # a journal has one writer, which repeats an uncertain write
+            return True
         unconfirmed = set(lease.states)
         deciding = QuorumWait(self._peers, unconfirmed, 1, self._timing.last_s)
 

@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import Final
 
 from impl.errors import AmberioError
-from impl.model import RECENT_WRITES_MAX, object_of
+from impl.model import JOURNALS_START, RECENT_WRITES_MAX, object_of
 from impl.node.runtime import NodeRuntime
 from impl.services.buckets.transfers import Transfers
 from impl.services.catalog import store as catalog
@@ -19,7 +19,6 @@ from impl.services.recovery.record import CheckpointRecord, read_record
 from impl.services.recovery.service import Checkpoints
 from impl.services.stores import require_all_logs
 from impl.services.volumes.catalog import CATALOG
-from impl.services.volumes.log.journal import JOURNALS_START
 from impl.services.volumes.log.objects import each
 
 TIMEOUT_S: Final = 5.0

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import msgspec
 from prometheus_client import Metric
@@ -28,11 +28,17 @@ PAGE: Final = 1000
 Result = TypeVar("Result")
 
 
+class VolumeNode(ObjectNode, Protocol):
+    """What volumes need of their node."""
+
+    async def prepare(self, path: str) -> None: ...
+
+
 class VolumeService(Job):
     """The volumes of one node, with their metrics."""
 
     def __init__(
-        self, node: ObjectNode, settings: VolumeSettings, clock: Clock, random: Random, trace: SharedTrace | None = None
+        self, node: VolumeNode, settings: VolumeSettings, clock: Clock, random: Random, trace: SharedTrace | None = None
     ) -> None:
         self._node = node
         self.store = NodeStore(node, clock, random, settings.timeout_s)
@@ -81,7 +87,7 @@ class VolumeService(Job):
 class NodeStore:
     """A `Store` whose tags are ETags. Hosts do not retry a disk's errors, so it does, for `timeout_s`."""
 
-    def __init__(self, node: ObjectNode, clock: Clock, random: Random, timeout_s: float) -> None:
+    def __init__(self, node: VolumeNode, clock: Clock, random: Random, timeout_s: float) -> None:
         self._node = node
         self._clock = clock
         self._random = random
@@ -97,6 +103,9 @@ class NodeStore:
         if expected is not None:
             condition = Condition("etag_is", str(expected)) if expected else Condition("absent")
         return await self._patiently(partial(self._put, path, value, condition, self._random.token()))
+
+    async def prepare(self, path: str) -> None:
+        await self._node.prepare(path)
 
     async def delete(self, path: str) -> None:
         await self._patiently(partial(self._node.delete, path, condition=NO_CONDITION, write_id=None))

@@ -11,13 +11,12 @@ from typing import Final
 import msgspec
 
 from impl.errors import ChecksumMismatch, Overloaded
-from impl.model import VOLUMES_START
+from impl.model import JOURNALS_START
 from impl.services.volumes.log.objects import EMPTY, Backing, Home, Ref, TaggedValue, VolumeObjects, each
 from impl.services.volumes.log.runs import BlockRun, BlockRuns
 from impl.services.volumes.log.tree import ExtentMap
 from impl.trace import SharedTrace
 
-JOURNALS_START: Final = VOLUMES_START + "j/"
 LOADS_MAX: Final = 10
 
 
@@ -91,6 +90,10 @@ class Journal:
             return False
         self._apply(record)
         return True
+
+    async def prepare(self, numbers: range) -> None:
+        """Prepare the slots of these future records, so that `append` takes one round trip. Raises AmberioError."""
+        await each(self._store.prepare, [self._slot(seq) for seq in numbers])
 
     def ring(self) -> dict[str, TaggedValue]:
         """Registers, by path, from which this state is loaded and continued. Records before `base` are left empty."""

@@ -41,6 +41,9 @@ class VolumeStore(Protocol):
     async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
         """Write durably. Returns False instead, unless the tag is `expected`: 0 for no value, None for any."""
 
+    async def prepare(self, path: str) -> None:
+        """Do now what would make this node's next `put` to the path take a second round trip. Changes no value."""
+
     async def delete(self, path: str) -> None:
         """Remove the value, if there is one."""
 

@@ -3,9 +3,13 @@
 All changes that wait go into the next record together, and one record is in flight at a time. So after a crash, the
 volume has exactly the changes up to some point. A writer that fails to append a record stays failed: it cannot know
 whether the record will still land, and its clients must learn that their unflushed writes may be lost.
+
+A record takes one round trip if this node holds the promises of its slot. Each record leaves them for the record a lap
+later. For its first lap, a writer gets them in the background, a few slots ahead.
 """
 
 import asyncio
+import contextlib
 from collections.abc import Sequence
 from typing import Final
 
@@ -20,6 +24,8 @@ DIRTY_BYTES_MAX: Final = 8 * MIB
 """Writes wait while this much is unsent; a record is sent at half of it. A change counts as a block at least."""
 TAIL_RUNS_MAX: Final = 65_536
 """Records wait for a checkpoint while the tail has this many runs, or fills the ring; one begins at half of either."""
+PREPARED_SLOTS: Final = 8
+"""Slots are prepared this many at a time, to share commits, whenever no more than this many are ready."""
 
 log = structlog.get_logger(__name__)
 
@@ -45,6 +51,8 @@ class VolumeWriter:
         self._folding = asyncio.Lock()
         self._committer: asyncio.Task[None] | None = None
         self._checkpointer: asyncio.Task[None] | None = None
+        self._preparer: asyncio.Task[None] | None = None
+        self._unprepared = range(0)
 
     async def take_over(self) -> None:
         """Recover the volume, and fence its former writer with an empty record (spec: Load)."""
@@ -54,6 +62,8 @@ class VolumeWriter:
                 break
             self.journal.trace.emit("Load", epoch=self.epoch, number=self.journal.seq)
             if await self._commit():
+                self._unprepared = range(self.journal.seq + 1, self.journal.seq + self.journal.home.layout.slots)
+                self._prepare_ahead()
                 return
         raise VolumeLost("another node has attached the volume at the same time")
 
@@ -94,7 +104,7 @@ class VolumeWriter:
         """Stop permanently; unflushed changes are lost."""
         self.failure = self.failure or reason
         self._progress.set()
-        for task in (self._committer, self._checkpointer):
+        for task in (self._committer, self._checkpointer, self._preparer):
             if task is not None:
                 task.cancel()
 
@@ -131,6 +141,7 @@ class VolumeWriter:
                     raise VolumeLost("another node has taken the volume over")
                 self._progress.set()
                 self._progress.clear()
+                self._prepare_ahead()
                 if self._fullness >= 0.5 and (self._checkpointer is None or self._checkpointer.done()):
                     self._checkpointer = asyncio.create_task(self._fold_early())
         except AmberioError as error:
@@ -157,6 +168,17 @@ class VolumeWriter:
         self._sending = None
         journal.trace.emit("Acknowledge", epoch=self.epoch)
         return True
+
+    def _prepare_ahead(self) -> None:
+        seq, unprepared = self.journal.seq, self._unprepared
+        if unprepared and unprepared.start <= seq + PREPARED_SLOTS and (not self._preparer or self._preparer.done()):
+            ahead = range(max(unprepared.start, seq + 1), unprepared.stop)
+            self._unprepared = ahead[PREPARED_SLOTS:]
+            self._preparer = asyncio.create_task(self._prepare(ahead[:PREPARED_SLOTS]))
+
+    async def _prepare(self, numbers: range) -> None:
+        with contextlib.suppress(AmberioError):  # a record prepares its own slot then, and reports what fails
+            await self.journal.prepare(numbers)
 
     async def _fold_early(self) -> None:
         try:

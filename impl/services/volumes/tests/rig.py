@@ -38,6 +38,9 @@ class MemoryStore:
         self.registers[path] = value
         return True
 
+    async def prepare(self, path: str) -> None:
+        pass
+
     async def delete(self, path: str) -> None:
         self.registers.pop(path, None)
 
