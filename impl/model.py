@@ -16,6 +16,8 @@ DiskStatus = Literal["healthy", "full", "failed"]
 TOTAL_SLOTS: Final = 2048
 PATH_BYTES_MAX: Final = 1024
 INLINE_BODY_BYTES_MAX: Final = 64 * 1024
+RECORD_HEADER_BYTES: Final = 8 * 1024
+"""Enough for the ranges of a journal's record, even if each of its sectors is a range of its own."""
 PART_BYTES: Final = 8 * 1024 * 1024
 """The largest part, and the default of `advanced.part_bytes`."""
 RECENT_WRITES_MAX: Final = 16
@@ -257,7 +259,7 @@ class Lineage(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The current metadata record of a path, the value that the register agrees on. Spec: Heads.tla.
 
-    A body up to INLINE_BODY_BYTES_MAX is in `body`; a larger one is named by `parts`, in order. `recent` holds the last
+    A body up to `inline_limit_bytes` is in `body`; a larger one is named by `parts`, in order. `recent` holds the last
     RECENT_WRITES_MAX writes, oldest first. `attributes` are what an API stores beside the body.
 
     All of this describes the path's current version, `version`; `older` has those before it, oldest first. If
@@ -681,6 +683,11 @@ def object_of(path: str) -> str:
 def slot_of(path: str, total_slots: int = TOTAL_SLOTS) -> int:
     """The slot of a path: xxh3_64 of its UTF-8 bytes, modulo the number of slots. A version has its object's."""
     return xxhash.xxh3_64_intdigest(object_of(path).encode()) % total_slots
+
+
+def inline_limit_bytes(path: str) -> int:
+    """The largest body that a head of this path holds itself. A journal's record has 64 KiB, and its header."""
+    return INLINE_BODY_BYTES_MAX + (RECORD_HEADER_BYTES if path.startswith(JOURNALS_START) else 0)
 
 
 def head_digest(head: Head) -> str:

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from impl.errors import AmberioError
-from impl.model import INLINE_BODY_BYTES_MAX, Ballot, Head, ReplicaSet, present
+from impl.model import Ballot, Head, ReplicaSet, inline_limit_bytes, present
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import QuorumWait
 from impl.node.coordinator.coordinator import Coordinator
@@ -149,7 +149,7 @@ class Reader:
         """A report with the inline body, from another replica; None if all have moved on, or do not answer."""
         state = next(iter(agreeing.values()))
         head = state.head
-        if head is None or head.deleted or head.parts or not 0 < head.size_bytes <= INLINE_BODY_BYTES_MAX:
+        if head is None or head.deleted or head.parts or not 0 < head.size_bytes <= inline_limit_bytes(path):
             return state
         for node in agreeing:
             request = Read(path, next(self._reads), body=True)

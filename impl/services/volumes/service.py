@@ -12,7 +12,7 @@ from impl.background import BackgroundTask, Job, every
 from impl.config.apis import VolumeSettings
 from impl.environment import Clock, Random
 from impl.errors import AmberioError, DiskFull
-from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
+from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody, inline_limit_bytes
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.services.volumes.catalog import VolumeCatalog, VolumeHolder
@@ -134,7 +134,7 @@ class NodeStore:
 
     async def _put(self, path: str, value: TaggedValue, condition: Condition, write_id: str) -> bool:
         stored = Stored(value.body, (), len(value.body), str(value.tag))
-        if len(value.body) > INLINE_BODY_BYTES_MAX:
+        if len(value.body) > inline_limit_bytes(path):
             in_parts = await self._node.store(path, WholeBody(value.body), INLINE_BODY_BYTES_MAX)
             stored = msgspec.structs.replace(in_parts, etag=stored.etag)
         written = await self._node.write(path, stored, condition=condition, write_id=write_id, content_type="")

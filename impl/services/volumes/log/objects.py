@@ -113,7 +113,7 @@ class VolumeLayout(msgspec.Struct, frozen=True, omit_defaults=True):
 
     slots: int = 256
     """The journal is a ring of this many registers."""
-    inline_bytes: int = 48 * 1024
+    inline_bytes: int = 64 * 1024
     """A record holds up to this much content itself, and then takes one round trip."""
     extent_bytes: int = MIB
     chunk_bytes: int = 4 * MIB
