@@ -1,20 +1,27 @@
 """Volumes against other NBD servers, by fio; the cost of snapshots; the size of maps; and with BOOT=1, a guest's boot.
 
-All servers run on this machine, one job at a time. qemu-nbd and nbdkit write one local file. s3backer stores blocks of
-64 KiB in the same three nodes as the volume, writes through (its cache ignores flushes), and is exported by nbdkit.
+All servers run on this machine, and keep their files under TMPDIR, which should be on a real disk. Each job runs
+against one server after the other, ROUNDS times. A ratio is that of two runs of the same round.
+
+qemu-nbd and nbdkit write one local file through the page cache, and answer a flush after fdatasync. The file is written
+and synced beforehand, so a flush allocates nothing: this is their best case. s3backer stores blocks of 64 KiB in the
+same three nodes as a volume, writes through (its cache ignores flushes), and is exported by nbdkit.
+PEERS=qemu-nbd leaves the other two out, and SNAPSHOTS=0 the snapshots.
 """
 
 import asyncio
 import json
+import operator
 import os
 import statistics
 import subprocess
 import tempfile
 import time
 import tracemalloc
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from subprocess import DEVNULL, PIPE
 
 from impl.services.volumes.log.objects import EMPTY, VolumeObjects
 from impl.services.volumes.log.runs import BlockRun
@@ -27,7 +34,11 @@ from integration.support.packages import need
 from tracegen.backends.spawning import free_ports
 
 SIZE_BYTES = 64 * MIB
-JOB_S = int(os.environ.get("JOB_S", "5"))
+JOB_S = int(os.environ.get("JOB_S", "2"))
+ROUNDS = int(os.environ.get("ROUNDS", "5"))
+PEERS = os.environ.get("PEERS", "qemu-nbd,nbdkit,s3backer").split(",")
+"""The first is the one that ratios refer to."""
+QEMU_FLAGS = "--format=raw --cache=writeback --aio=threads"
 SNAPSHOTS = int(os.environ.get("SNAPSHOTS", "2000"))
 JOBS = {
     "1 MiB write, depth 4": "--rw=write --bs=1M --iodepth=4",
@@ -36,38 +47,46 @@ JOBS = {
     "4 KiB random write, depth 32": "--rw=randwrite --iodepth=32",
     "4 KiB with flush, depth 1": "--rw=randwrite --iodepth=1 --fsync=1",
     "4 KiB with flush, depth 32": "--rw=randwrite --iodepth=32 --fsync=1",
+    "64 KiB with flush, depth 1": "--rw=randwrite --bs=64k --iodepth=1 --fsync=1",
 }
 
 
 @contextmanager
 def started(command: str) -> Iterator[None]:
-    with subprocess.Popen(command.split(), stderr=subprocess.DEVNULL) as process:
+    with subprocess.Popen(command.split(), stdin=PIPE, stdout=DEVNULL, stderr=DEVNULL) as process:
         try:
             yield
         finally:
             process.terminate()
 
 
-def peers(nodes: BlockNodes, stack: ExitStack) -> Iterator[tuple[str, str]]:
-    """Start the other servers; yields the name and the URI of each."""
-    root = nodes.root
+def written_file(file: Path) -> Path:
+    """A file of SIZE_BYTES, all of whose blocks are on the disk."""
+    run("dd", "if=/dev/urandom", f"of={file}", "bs=1M", f"count={SIZE_BYTES // MIB}", "conv=fsync")
+    return file
+
+
+def s3backer_file(nodes: BlockNodes, stack: ExitStack) -> Path:
+    """Mount a bucket of these nodes as a file."""
     nodes.do("buckets create blocks")
-    (root / "mount").mkdir()
-    run("truncate", "-s", SIZE_BYTES, root / "one", root / "two")
+    (mount := nodes.root / "mount").mkdir()
     store = f"--baseURL=http://127.0.0.1:{nodes.ports['n1']}/ --accessId=AKIAROOT --accessKey=AKIAROOT-secret"
     tuning = "--blockSize=64k --blockCacheSync --blockCacheWriteDelay=0 --md5CacheSize=0 --md5CacheTime=0"
-    stack.enter_context(started(f"s3backer -f {store} {tuning} --minWriteDelay=0 --size=64m blocks {root}/mount"))
-    wait_until((root / "mount/file").exists, 20)
-    commands = {
-        "qemu-nbd": f"qemu-nbd -t -f raw -b 127.0.0.1 {root}/one",
-        "nbdkit": f"nbdkit -f -i 127.0.0.1 file {root}/two",
-        "s3backer": f"nbdkit -f -i 127.0.0.1 file {root}/mount/file",
-    }
-    for (name, command), port in zip(commands.items(), free_ports(3), strict=True):
-        stack.enter_context(started(f"{command} -p {port}"))
-        uri = f"nbd://127.0.0.1:{port}"
-        wait_until(lambda uri=uri: str(SIZE_BYTES) in run("nbdinfo", "--size", uri, codes=(0, 1)))
-        yield name, uri
+    stack.enter_context(started(f"s3backer -f {store} {tuning} --minWriteDelay=0 --size=64m blocks {mount}"))
+    wait_until((mount / "file").exists, 20)
+    return mount / "file"
+
+
+def start_peer(name: str, nodes: BlockNodes, stack: ExitStack) -> str:
+    """Start one of the other servers; returns its URI."""
+    need("qemu-nbd=qemu-utils" if name == "qemu-nbd" else "nbdkit", *(["s3backer"] if name == "s3backer" else []))
+    file = s3backer_file(nodes, stack) if name == "s3backer" else written_file(nodes.root / name)
+    server = f"qemu-nbd -t {QEMU_FLAGS} -b 127.0.0.1" if name == "qemu-nbd" else "nbdkit -f -i 127.0.0.1 file"
+    (port,) = free_ports(1)
+    stack.enter_context(started(f"{server} {file} -p {port}"))
+    uri = f"nbd://127.0.0.1:{port}"
+    wait_until(lambda: str(SIZE_BYTES) in run("nbdinfo", "--size", uri, codes=(0, 1)))
+    return uri
 
 
 def fio(uri: str, job: str) -> tuple[float, int]:
@@ -79,16 +98,29 @@ def fio(uri: str, job: str) -> tuple[float, int]:
     return counted["iops"], counted["total_ios"]
 
 
-def compare(nodes: BlockNodes, uris: dict[str, str]) -> None:
-    print(f"{'requests a second':30}", *(f"{name:>9}" for name in uris), " nodes' CPU ms a request: volume, s3backer")
+def spread(values: Sequence[float]) -> str:
+    return f"{statistics.median(values):.1f} ({min(values):.1f} to {max(values):.1f})"
+
+
+def compare(clusters: Mapping[str, BlockNodes], uris: Mapping[str, str]) -> None:
+    """Print a table of median requests per second. For volumes, it also has the CPU ms of all nodes for a request."""
+    columns = [*uris, *(f"{PEERS[0]} ÷ {name}" for name in clusters), *(f"CPU ms, {name}" for name in clusters)]
+    print("| requests per second |", " | ".join(columns), f"|\n|---|{'--:|' * len(columns)}")
     for title, job in JOBS.items():
-        rates, costs_ms = [], {}
-        for name, uri in uris.items():
-            before_ms = 1000 * nodes.cpu_s()
-            rate, count = fio(uri, job)
-            rates.append(f"{rate:9,.1f}")
-            costs_ms[name] = (1000 * nodes.cpu_s() - before_ms) / count
-        print(f"{title:30}", *rates, f"{costs_ms['amberio']:9.2f} {costs_ms['s3backer']:9.2f}", flush=True)
+        rates: dict[str, list[float]] = {name: [] for name in uris}
+        costs_ms: dict[str, list[float]] = {name: [] for name in clusters}
+        for _ in range(ROUNDS):
+            for name, uri in uris.items():
+                before_s = clusters[name].cpu_s() if name in clusters else 0.0
+                rate, count = fio(uri, job)
+                rates[name].append(rate)
+                if name in clusters:
+                    costs_ms[name].append(1000 * (clusters[name].cpu_s() - before_s) / count)
+                os.sync()  # or the next server would wait for what this one has left in the page cache
+        cells = [f"{statistics.median(each):,.0f}" for each in rates.values()]
+        cells += [spread(list(map(operator.truediv, rates[PEERS[0]], rates[name]))) for name in clusters]
+        cells += [f"{statistics.median(each):.2f}" for each in costs_ms.values()]
+        print(f"| {title} |", " | ".join(cells), "|", flush=True)
 
 
 def snapshots(nodes: BlockNodes) -> None:
@@ -129,13 +161,22 @@ def boot(root: Path, uris: dict[str, str]) -> None:
 
 
 def main() -> None:
-    need("fio", "nbdkit", "qemu-nbd=qemu-utils", "nbdinfo=libnbd-bin", "s3backer")
+    need("fio", "nbdinfo=libnbd-bin", "qemu-io=qemu-utils")
     asyncio.run(map_size(MIB, 1024 * MIB))
     asyncio.run(map_size(4096, 16 * MIB))
-    with tempfile.TemporaryDirectory() as root, running(nodes := BlockNodes(Path(root), 3)), ExitStack() as stack:
-        nodes.do(f"volumes create bench {SIZE_BYTES}")
-        uris = {"amberio": nodes.nbd("bench"), **dict(peers(nodes, stack))}
-        compare(nodes, uris)
-        snapshots(nodes)
+    with tempfile.TemporaryDirectory() as root, ExitStack() as stack:
+        one, three = (stack.enter_context(running(BlockNodes(Path(root, str(count)), count))) for count in (1, 3))
+        clusters = {"1 node": one, "3 nodes": three}
+        for nodes in clusters.values():
+            nodes.do(f"volumes create bench {SIZE_BYTES}")
+            # An idle client keeps the volume attached, as its host would. Detaching would disturb the next run.
+            stack.enter_context(started(f"qemu-io -f raw {nodes.nbd('bench')}"))
+        uris = {name: nodes.nbd("bench") for name, nodes in clusters.items()}
+        uris |= {name: start_peer(name, three, stack) for name in PEERS}
+        file_system = run("findmnt", "--noheadings", "--output=FSTYPE", "--target", root).split()[-1]
+        print(f"{ROUNDS} rounds of {JOB_S} s on {file_system}; qemu-nbd {QEMU_FLAGS}, on a file that is fully written")
+        compare(clusters, uris)
+        if SNAPSHOTS:
+            snapshots(three)
         if os.environ.get("BOOT"):
             boot(Path(root), uris)
