@@ -29,19 +29,20 @@ KIB, MIB = 1024, 1024 * 1024
 Start = Callable[[Path], AbstractContextManager[stores.S3Store]]
 GROUPS: dict[str, dict[str, Start]] = {
     "one copy": {
-        "one": partial(stores.amberio, nodes=1),
         "minio": partial(stores.minio, nodes=1),
+        "one": partial(stores.amberio, nodes=1),
+        "workers": partial(stores.amberio, nodes=1, limits={"http_workers": os.cpu_count()}),
         "seaweedfs": partial(stores.seaweedfs, copies=1),
         "rgw": stores.rgw,
     },
     "three nodes": {
-        "three": partial(stores.amberio, nodes=3),
         "minio-3": partial(stores.minio, nodes=3),
+        "three": partial(stores.amberio, nodes=3),
         "seaweedfs-3": partial(stores.seaweedfs, copies=3),
         "garage": stores.garage,
     },
 }
-"""Ours comes first, and the peer of the chart second."""
+"""The ratios are to the first store of a group."""
 PROGRAMS = {"minio": "minio", "seaweedfs": "weed", "rgw": "radosgw", "garage": "garage"}
 NEW_KEYS_PER_S = 6000
 """More small objects than any store writes here. wrk would begin again with the first key."""
@@ -113,7 +114,7 @@ def main(
 ) -> None:
     """Measure each group of stores, and print a table in Markdown."""
     wanted = [case for case in cases(seconds) if not only or any(word in case.name for word in only)]
-    charted: dict[str, Table] = {}
+    charted: dict[str, dict[str, list[float]]] = {}
     for group, members in GROUPS.items():
         names = [name for name in members if (not store or name in store) and _is_installed(name)]
         if not names:
@@ -126,8 +127,9 @@ def main(
             table = compare(targets, its_cases, seconds, rounds)
         print(f"\n{group}, on {os.cpu_count()} cores\n")
         print_table(table)
-        if names[:2] == list(members)[:2]:
-            charted[group] = table
+        for place, target in enumerate(targets):
+            if target.nodes and targets[0].name == "MinIO":
+                charted[target.name] = {case: ratios(its[place], its[0]) for case, its in table.items()}
     if chart is not None:
         chart.write_text(_chart(charted))
 
@@ -162,9 +164,9 @@ def measure(target: stores.S3Store, load: Load, seconds: int) -> CaseResult:
     return CaseResult(target.name, measured, cpu_us, each, target.peak_mib())
 
 
-def ratios(ours: Rounds, theirs: Rounds) -> list[float]:
-    """Our rate by theirs in each round, in ascending order."""
-    return sorted(one.measured.per_s / max(other.measured.per_s, 0.01) for one, other in zip(ours, theirs, strict=True))
+def ratios(ones: Rounds, others: Rounds) -> list[float]:
+    """The rate of one store by that of another in each round, in ascending order."""
+    return sorted(one.measured.per_s / max(other.measured.per_s, 0.01) for one, other in zip(ones, others, strict=True))
 
 
 def spread(values: Sequence[float], form: str) -> str:
@@ -173,17 +175,17 @@ def spread(values: Sequence[float], form: str) -> str:
 
 
 def print_table(table: Table) -> None:
-    """Medians, with the first store's ratio to each other one; but none to a store that failed or mostly waited."""
-    print("| request | store | per second | ours ÷ theirs | p99 ms | CPU µs | peak MiB |")
+    """Medians, with each store's ratio to the first. A store that mostly waited is marked with †."""
+    print("| request | store | per second | ratio | p99 ms | CPU µs | peak MiB |")
     print("|---|---|" + "--:|" * 5)
     for case, by_store in table.items():
         for its in by_store:
             cpu_us = statistics.median(each.cpu_us for each in its)
-            ratio = "" if its is by_store[0] else spread(ratios(by_store[0], its), ".2f")
+            ratio = "" if its is by_store[0] else spread(ratios(its, by_store[0]), ".2f")
             if errors := sum(each.measured.errors for each in its):
                 ratio = f"{errors} errors"
-            elif ratio and _rate(its) * cpu_us / 1e6 < BUSY_CORES_MIN:
-                ratio = "it mostly waits"
+            elif _rate(its) * cpu_us / 1e6 < BUSY_CORES_MIN:
+                ratio += " †"
             rates = spread([each.measured.per_s for each in its], ",.0f" if _rate(its) >= 100 else ".1f")
             p99_ms = statistics.median(each.measured.p99_ms for each in its)
             cells = case if its is by_store[0] else "", its[0].store, rates, ratio, f"{p99_ms:,.0f}", f"{cpu_us:,.0f}"
@@ -222,8 +224,7 @@ def _until_quiet(targets: Sequence[stores.S3Store], step_s: float = 0.2, steps_m
             return
 
 
-def _chart(tables: Mapping[str, Table]) -> str:
-    groups = {group: {case: ratios(*its[:2]) for case, its in table.items()} for group, table in tables.items()}
+def _chart(groups: Mapping[str, Mapping[str, Sequence[float]]]) -> str:
     environment = jinja2.Environment(autoescape=True, trim_blocks=True, lstrip_blocks=True)
     template = environment.from_string(Path(__file__).with_name("chart.svg.jinja").read_text())
     return template.render(groups=groups, median=statistics.median, log2=math.log2) + "\n"
