@@ -141,6 +141,9 @@ class ContinuousVerifier:
         self._failures, self._failure = 0, ""
         self.events.update(checked=verdict.events, skipped=verdict.skipped)
         await self._cluster.release(advanced.positions, is_verified=True)
+        if verdict.status == "accepted" and verdict.skipped and not verdict.events:
+            reason = "all traced paths are older than the checkpoint; only new ones can be checked"
+            return msgspec.structs.replace(verdict, status="unchecked", reasons=[reason])
         return verdict
 
     async def _begin_again(self, kept: Mapping[str, Kept], reason: str) -> VerificationResult:
