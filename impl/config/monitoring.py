@@ -74,6 +74,8 @@ class TraceSettings(Section, frozen=True):
         return self.share if self.share is not None else CONTINUOUS_SHARE if self.is_continuous else 1.0
 
     def validated(self, source: Source) -> Self:
+        if self.is_continuous and self.share == 0:
+            source.error("share", 0, "nothing would be verified; use more, or remove verify_every_s")
         if self.enabled and not self.directory:
             source.error("directory", "missing", "tracing is on; give the directory to write traces into")
         return self

@@ -30,15 +30,12 @@ class Certificate:
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self.context = context
-        self.loads = 1
-        """How many certificates it has had."""
         self._current = context
         context.sni_callback = self._choose
 
     def replace(self, context: ssl.SSLContext) -> None:
         """Present the certificate of another context in all handshakes from now on."""
         self._current = context
-        self.loads += 1
 
     def _choose(self, handshake: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
         """OpenSSL calls this in every handshake, whether the client has named a server or not."""
@@ -47,10 +44,16 @@ class Certificate:
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:
     """TLS 1.2 or above with this certificate. Raises ConfigError, which names the file and its error."""
+    context = empty_server_context()
+    _refuse(_load(context, settings, "tls"))
+    return context
+
+
+def empty_server_context() -> ssl.SSLContext:
+    """The same, still without a certificate."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1", "h2"])  # in this order: only gRPC clients, which offer no other, get h2
-    _refuse(_load(context, settings, "tls"))
     return context
 
 

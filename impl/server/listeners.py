@@ -30,9 +30,9 @@ from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.membership import MembershipApi
 from impl.api.internal.replica import PREFIX
-from impl.api.monitoring.health import LIVE, READY, HealthApi
+from impl.api.monitoring.health import HealthApi
 from impl.api.monitoring.metrics import METRICS, HttpMetrics, frontend_metrics
-from impl.api.native.api import HEALTH
+from impl.api.monitoring.paths import MONITORING
 from impl.api.native.guard import ADMIN
 from impl.api.s3.api import PATTERN
 from impl.background import Job
@@ -43,6 +43,7 @@ from impl.config.file import importing
 from impl.config.limits import HttpLimits
 from impl.config.monitoring import HEALTH as HEALTH_OPERATION
 from impl.config.schema import Address
+from impl.config.settings import Settings
 from impl.config.tls import Certificate, peer_context
 from impl.environment import Clock, Random
 from impl.errors import NotReady
@@ -56,8 +57,6 @@ from impl.server.process import Reloads
 from impl.server.server import Server
 from impl.services.volumes.gateway import Gateway
 
-MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
-"""Served on every port, even when there are too many clients."""
 _SHOWING_STATE: Final = (ADMIN, "metrics", "internal_admin", "internal_drain")
 
 
@@ -88,11 +87,16 @@ class SocketListeners(Job):
         self._draining: list[Callable[[float], Awaitable[None]]] = []
         self._closing = AsyncExitStack()
         self._tls: ssl.SSLContext | None = None
-        self._certificate: Certificate | None = None
+        self._pem = b""
         if settings.tls is not None and config.me.tls_bind_addr is not None:
-            self._certificate = certificate = Certificate(tls_context(settings))
-            reloads.register("TLS certificate", tls_context, certificate.replace, covers=("tls",))
-            self._tls = certificate.context
+            self._tls, self._pem = _load_certificate(settings)
+            certificate = Certificate(self._tls)
+
+            def use(loaded: tuple[ssl.SSLContext, bytes]) -> None:
+                certificate.replace(loaded[0])
+                self._pem = loaded[1]
+
+            reloads.register("TLS certificate", _load_certificate, use, covers=("tls",))
 
     @asynccontextmanager
     async def bootstrapping(self, node: Uninitialised) -> AsyncIterator[None]:
@@ -186,7 +190,7 @@ class SocketListeners(Job):
                 http_server=self._http_server,
                 settings=self._settings,
                 reloaded=self._reloads.settings,
-                certificates=self._certificate.loads if self._certificate else 0,
+                pem=self._pem,
                 access_keys=ring.keys if ring.is_set else None,
                 master_keys=server.services.keys.keys,
                 limited=frozenset(server.rate_limits.limiter.limits),
@@ -332,6 +336,16 @@ def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]
     # Prometheus's default path; on the port for clients, it is a bucket
     aliases = tuple(Route("/metrics", route.operations) for route in of_both if route.pattern == METRICS)
     return tuple(route for route in routes if route not in for_nodes), (*for_nodes, *of_both, *aliases)
+
+
+def _load_certificate(settings: Settings) -> tuple[ssl.SSLContext, bytes]:
+    """The context for clients, and its key and certificates for HTTP workers, which may start when the files are gone.
+
+    Raises ConfigError.
+    """
+    context, files = tls_context(settings), settings.tls
+    assert files is not None, "there is a context"
+    return context, files.certificate_file.read_bytes() + b"\n" + files.key_file.read_bytes()
 
 
 async def _account_of(verifier: Verifier, clock: Clock, metadata: Mapping[str, str]) -> str:

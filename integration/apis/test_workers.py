@@ -37,6 +37,7 @@ GETS = 'http_request_seconds_count{operation="s3_get_object",status="200"}'
 def with_workers(root: Path, count: int = 2) -> TlsNodes:
     nodes = TlsNodes(root, 1, preset=presets.ADMINISTERED, files=certificate(root, "first"))
     nodes.options, nodes.more = ("--workers", str(count)), {"audit": {"objects": True}}
+    nodes.s3 = {"rules": {"access_logs_every_s": 0.5}}
     return nodes
 
 
@@ -141,6 +142,7 @@ def test_a_reload_of_keys_and_certificate_reaches_every_worker(nodes: TlsNodes, 
     nodes.files = certificate(nodes.root, "second")
     nodes.config("n1")
     assert nodes.request("POST /_admin/v1/nodes/n1/reload").status == 200
+    Path(nodes.files["key_file"]).unlink()
     assert [each.ask("GET", "/of-bob", headers=bobs) for each in to_each] == [403, 403]
     trusted = ssl.create_default_context(cafile=nodes.files["certificate_file"])
     with ExitStack() as stack:
@@ -180,6 +182,27 @@ def test_metrics_and_audit_log_have_the_requests_of_all_workers(
     assert [each.ask("DELETE", target, headers={}) for each in to_each] == [403, 403]
     events = nodes.request("GET /_admin/v1/audit").json["events"]
     assert sorted(event["kind"] for event in events if event["resource"] == target) == ["denial", "denial", "object"]
+
+
+def test_a_delete_that_bypasses_a_retention_is_audited_as_a_change(
+    nodes: Nodes, bucket: BucketClient, to_each: list[Connection]
+) -> None:
+    bucket.put("key")
+    target = f"/{bucket.bucket}/key"
+    bypass = ROOT | {"x-amz-bypass-governance-retention": "true"}
+    assert to_each[0].ask("DELETE", f"{target}?versionId=null", headers=bypass) == 204
+    events = nodes.request("GET /_admin/v1/audit").json["events"]
+    assert [event["kind"] for event in events if event["resource"] == target] == ["change", "object"]
+
+
+def test_the_access_log_has_the_requests_of_workers(nodes: Nodes, bucket: BucketClient) -> None:
+    logs = BucketClient(bucket.s3, "access-logs")
+    logs.create_bucket()
+    statement = {"Effect": "Allow", "Principal": {"Service": "logging.s3.amazonaws.com"}, "Action": "s3:PutObject"}
+    logs.put_bucket_policy(Policy=json.dumps({"Statement": [statement | {"Resource": "arn:aws:s3:::access-logs/*"}]}))
+    bucket.put_bucket_logging(BucketLoggingStatus={"LoggingEnabled": {"TargetBucket": logs.bucket, "TargetPrefix": ""}})
+    bucket.get("wanted")
+    wait_until(lambda: any(b"REST.GET.OBJECT wanted" in (logs.get(key) or b"") for key in logs.listed()), every_s=0.2)
 
 
 @pytest.mark.parametrize("mode", ["shared", "write_through"])

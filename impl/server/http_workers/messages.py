@@ -4,11 +4,9 @@ Frequent messages are MessagePack. Rare ones with arbitrary objects, such as set
 """
 
 import mmap
-import os
-import tempfile
 from collections.abc import Callable
 from functools import cache
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
 import msgspec
 
@@ -16,6 +14,7 @@ from impl.access.credentials import Credentials
 from impl.api.http.exchange import HeaderPairs
 from impl.api.http.listener import ServerName
 from impl.config.settings import Settings
+from impl.host.anonymous_files import anonymous_file
 from impl.keys.master import MasterKeys
 from impl.model import Attributes, Head, Stored
 from impl.node.cache.calls import Found, Wanted
@@ -40,15 +39,9 @@ def decoder(kind: Any) -> Callable[[Piece], Any]:
     return _decoder(kind).decode
 
 
-def new_counters() -> int:
-    """The descriptor of new shared memory for `counters_in`."""
-    if hasattr(os, "memfd_create"):
-        descriptor = os.memfd_create("amberio-counters")
-    else:
-        with tempfile.TemporaryFile() as file:
-            descriptor = os.dup(file.fileno())
-    os.ftruncate(descriptor, _COUNTERS_BYTES)
-    return descriptor
+def new_counters() -> BinaryIO:
+    """New shared memory, whose descriptor is for `counters_in`."""
+    return anonymous_file(bytes(_COUNTERS_BYTES))
 
 
 def counters_in(descriptor: int) -> memoryview:
@@ -85,7 +78,7 @@ class GetConfiguration(Message, frozen=True):
 class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     """What a worker serves by, as of the value `version` of RELOADS.
 
-    Of `reloaded`, only what a node applies without a restart counts. `certificates` is how many the node has loaded.
+    Of `reloaded`, only what a node applies without a restart counts. `pem` has its TLS certificates and key, if any.
     `limited` are the keys and accounts with a rate limit.
     """
 
@@ -96,7 +89,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     http_server: ServerName
     settings: Settings
     reloaded: Settings
-    certificates: int
+    pem: bytes
     access_keys: Credentials | None
     master_keys: MasterKeys
     limited: frozenset[str]

@@ -43,7 +43,7 @@ HUNG_REPORTS: Final = 30
 RESTART_S: Final = (0.1, 30.0)
 """The least and the most delay of a restart. It doubles while a worker lives less than the most."""
 START_S: Final = 10.0
-"""How long connections wait for the first start of the workers: they stay where they are first served."""
+"""For so long after the start, connections wait until all workers run: they stay where they are first served."""
 FIRST_BYTES_S: Final = 1.0
 """How long a client has to show what its connection is for. After that, the node serves it."""
 PEEK_BYTES: Final = 4096
@@ -113,14 +113,15 @@ class HttpWorkers(Job):
         self._server = server
         self._clock = clock
         self._has_grpc = configuration(0).settings.grpc.enabled
-        self._descriptor = messages.new_counters()
-        self._counters = counters = messages.counters_in(self._descriptor)
+        self._counters_file = messages.new_counters()
+        self._counters = counters = messages.counters_in(self._counters_file.fileno())
         self._calls = WorkerCalls(server, router, counters, lambda: configuration(counters[RELOADS]))
         self._running: dict[int, _Process] = {}
         self._starts = 0
         self._delays_s = dict.fromkeys(range(1, count + 1), RESTART_S[0])
         self._starting = set(self._delays_s)
         self._have_started = asyncio.Event()
+        self._started_by_s = clock.monotonic_s() + START_S
         self._is_leaving = False
         self._counted_by_ended: Samples = []
         self._refreshing = asyncio.Lock()
@@ -138,9 +139,9 @@ class HttpWorkers(Job):
             return False
         if (self._has_grpc or not has_tls) and not is_for_workers(await _first_bytes(accepted), has_tls):
             return False
-        if self._starting:
+        if self._starting and (wait_s := self._started_by_s - self._clock.monotonic_s()) > 0:
             with suppress(TimeoutError):
-                await asyncio.wait_for(self._have_started.wait(), START_S)
+                await asyncio.wait_for(self._have_started.wait(), wait_s)
         responsive = (worker for worker in self._running.values() if worker.is_responsive and not self._is_leaving)
         return any(worker.give(accepted, has_tls) for worker in sorted(responsive, key=lambda each: each.connections))
 
@@ -173,6 +174,11 @@ class HttpWorkers(Job):
         await self.close()
         return sum(await asyncio.gather(*cuts))
 
+    async def close(self) -> None:
+        """Kill the workers."""
+        await super().close()
+        self._counters_file.close()
+
     def collect(self) -> Iterator[Metric]:
         yield metrics.HTTP_WORKERS.of(sum(worker.is_responsive for worker in self._running.values()))
         yield metrics.HTTP_WORKER_RESTARTS.of(max(0, self._starts - self._count))
@@ -204,7 +210,7 @@ class HttpWorkers(Job):
         channel = Channel(self._calls.serve, first_number=0, on_lost=lost.set, before_bytes=self._server.runtime.flush)
         worker = _Process(f"w{self._starts}", channel)
         try:
-            await worker.start(self._descriptor)
+            await worker.start(self._counters_file.fileno())
         except OSError as error:
             self._has_started(number)
             log.error("an HTTP worker cannot start", reason=error.strerror)

@@ -10,7 +10,7 @@ from contextvars import ContextVar
 from typing import Final, NoReturn, cast
 
 from impl.api.s3.call import S3Call
-from impl.api.s3.wire import sse
+from impl.api.s3.wire import lock_headers, sse
 from impl.environment import Clock
 from impl.model import NULL_VERSION, Attributes, Head, Stored
 from impl.node.cache.calls import Found, Wanted
@@ -40,7 +40,7 @@ _HEAD: Final = cast("type[Head | None]", Head | None)
 def require_servable(operation: str, call: S3Call | None) -> None:
     """Raises NodeNeeded unless a worker may serve this. `call` is None until the request is admitted.
 
-    Quotas, outboxes and sealing keys have state in the node, and retentions and expiry dates need the cluster's time.
+    Quotas, outboxes, sealing keys and the audit log are in the node, and retentions and expiry dates need its time.
     """
     if operation not in SERVED:
         raise NodeNeeded
@@ -54,8 +54,9 @@ def require_servable(operation: str, call: S3Call | None) -> None:
     elif operation in WRITES:
         rules = bucket.documents
         has_rules = rules.object_lock or rules.notification or rules.replication or call.stamp
+        is_audited = lock_headers.BYPASS in call.headers
         adds_more = rules.quota or rules.lifecycle or rules.encryption or not _lacks(call, sse.OF_WRITES)
-        if has_rules or (adds_more and operation == "PutObject"):
+        if has_rules or is_audited or (adds_more and operation == "PutObject"):
             raise NodeNeeded
 
 
@@ -184,7 +185,7 @@ class _RemoteSharedBucket(OnlyInNode):
 
 
 class RemoteAuditLog(OnlyInNode):
-    """See `AuditLog`. No operation in SERVED is recorded durably."""
+    """See `AuditLog`. What must be recorded durably is forwarded."""
 
     def __init__(self, link: NodeLink) -> None:
         self._link = link

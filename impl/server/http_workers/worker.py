@@ -31,11 +31,13 @@ from impl.api.http.listener import listener_without_port
 from impl.api.http.router import Router, error_in_json
 from impl.api.http.routes import Route
 from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, frontend_metrics
+from impl.api.monitoring.paths import MONITORING
 from impl.api.s3.api import S3Api
 from impl.config.limits import HttpLimits
-from impl.config.tls import Certificate, server_context
+from impl.config.tls import Certificate, empty_server_context
 from impl.environment import RealClock, RealRandom
-from impl.errors import AmberioError, ConfigError, OutcomeUnknown
+from impl.errors import OutcomeUnknown
+from impl.host.anonymous_files import anonymous_file
 from impl.host.event_loop import run, tune_garbage_collector
 from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
@@ -65,7 +67,7 @@ log = structlog.get_logger(__name__)
 
 
 class HttpWorker:
-    """Serves the connections that the node sends. Raises ConfigError if the TLS certificate cannot be loaded."""
+    """Serves the connections that the node sends."""
 
     def __init__(self, name: str, link: NodeLink, counters: memoryview, configuration: Configuration) -> None:
         settings = configuration.settings
@@ -83,8 +85,7 @@ class HttpWorker:
         self._freed_memory = FreedMemory(clock)
         self.limiter = RateLimiter()
         """It stays empty, as requests with a rate limit are forwarded."""
-        tls = configuration.reloaded.tls if configuration.certificates else None
-        self._certificate = None if tls is None else Certificate(server_context(tls))
+        self._certificate = Certificate(empty_server_context())
         self._ring = KeyRing()
         s3 = self._s3_api()
         documents_bytes = max(settings.limits.documents_bytes_max // configuration.workers, DOCUMENTS_BYTES_MIN)
@@ -97,8 +98,8 @@ class HttpWorker:
             request_id_prefix=f"{configuration.node_id}-{configuration.incarnation}-{name}-",
             proxies=TrustedProxies(settings.access.trusted_proxies) if settings.access.trusted_proxies else None,
         )
-        render_error = s3.render_http_error if settings.s3.enabled else error_in_json
-        router = Router(self._routes(s3), self._frontend, render_error=render_error)
+        self._render_error = s3.render_http_error if settings.s3.enabled else error_in_json
+        router = Router(self._routes(s3), self._frontend, render_error=self._render_error, vital=MONITORING)
         self._listener = listener_without_port(router, configuration.http_server)
         self._apply(configuration)
         self._process.start()
@@ -115,7 +116,7 @@ class HttpWorker:
             with suppress(BlockingIOError):
                 for _ in range(ACCEPT_BATCH):
                     has_tls, descriptors, _, _ = socket.recv_fds(connections, 1, 1)
-                    tls = self._certificate.context if self._certificate and any(has_tls) else None
+                    tls = self._certificate.context if any(has_tls) else None
                     for descriptor in descriptors:  # there is none if this process has too many open files
                         self._listener.adopt(socket.socket(fileno=descriptor), tls)
 
@@ -187,7 +188,8 @@ class HttpWorker:
                 return await operation.handle(request)
             except NodeNeeded:
                 if remote.HAS_CHANGED.get():
-                    raise OutcomeUnknown("a worker has made the change, but cannot complete the request") from None
+                    log.exception("a worker has made a change, and cannot complete its request", path=request.path)
+                    return self._render_error(request, OutcomeUnknown("an unexpected error after the change"))
             return await self._link.forward(request)
 
         return replace(operation, handle=handle)
@@ -198,17 +200,17 @@ class HttpWorker:
                 self._apply(await configuration_from(self._link))
 
     def _apply(self, new: Configuration) -> None:
-        old, self._configuration = self._configuration, new
+        self._configuration = new
         self._ring.replace(new.access_keys)
         self._keys.keys = new.master_keys
         logs.set_level(new.reloaded.logging.level)
         self._metrics.log_every(new.reloaded.logging.access_every)
         self._frontend.set_limits(_share_of(new.reloaded.limits.http, new.workers))
-        if new.certificates != old.certificates and self._certificate and new.reloaded.tls:
-            try:
-                self._certificate.replace(server_context(new.reloaded.tls))
-            except ConfigError as error:  # the files have changed again since the node loaded them
-                log.error("reload refused", part="TLS certificate", reason=str(error))
+        if new.pem:
+            context = empty_server_context()
+            with anonymous_file(new.pem) as file:
+                context.load_cert_chain(f"/dev/fd/{file.fileno()}")
+            self._certificate.replace(context)
 
     def _report(self) -> Report:
         families = list(self._collect())
@@ -263,12 +265,7 @@ async def _main(name: str, channel_descriptor: int, connections_descriptor: int,
     link = NodeLink(channel)
     configuration = await configuration_from(link)
     logs.set_up(configuration.settings.logging, configuration.node_id, worker=name)
-    try:
-        worker = HttpWorker(name, link, counters_in(counters_descriptor), configuration)
-    except AmberioError as error:
-        log.error("an HTTP worker cannot start", reason=str(error))
-        os._exit(2)
-    started.set_result(worker)
+    started.set_result(worker := HttpWorker(name, link, counters_in(counters_descriptor), configuration))
     tune_garbage_collector()
     connections = socket.socket(fileno=connections_descriptor)
     connections.setblocking(False)

@@ -141,8 +141,8 @@ class ContinuousVerifier:
         self._failures, self._failure = 0, ""
         self.events.update(checked=verdict.events, skipped=verdict.skipped)
         await self._cluster.release(advanced.positions, is_verified=True)
-        if verdict.status == "accepted" and verdict.skipped and not verdict.events:
-            reason = "all traced paths are older than the checkpoint; only new ones can be checked"
+        if verdict.status == "accepted" and not verdict.events:
+            reason = "since the last pass, no traced path was used that was created after verification began"
             return msgspec.structs.replace(verdict, status="unchecked", reasons=[reason])
         return verdict
 

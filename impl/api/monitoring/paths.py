@@ -1,0 +1,10 @@
+"""The paths of health checks and metrics."""
+
+from typing import Final
+
+from impl.api.monitoring.health import LIVE, READY
+from impl.api.monitoring.metrics import METRICS
+from impl.api.native.api import HEALTH
+
+MONITORING: Final = (HEALTH, LIVE, READY, METRICS)
+"""Served on every port, even when there are too many clients."""
