@@ -142,6 +142,7 @@ class FileTrace:
         self._node_id = node_id
         self._file = trace_file(directory, node_id, incarnation)
         self._segment_begin = 0
+        self._is_full = False
         self._commits: dict[int, int] = {}
         self._writer = _Lines(self._file, node_id, incarnation, 0, disk or RealDisk(), buffer_bytes)
         self._incarnation = incarnation
@@ -217,7 +218,9 @@ class FileTrace:
         try:
             Rotated(writer.seq, self._now_ms(), self._commits).write(self._file)
             writer.continue_in(segment_file(self._file, writer.end))
-            if trim(directory, self._node_id, self._bytes_max - self._bytes_max // SEGMENTS):
+            was_full = self._is_full
+            self._is_full = bool(trim(directory, self._node_id, self._bytes_max - self._bytes_max // SEGMENTS))
+            if self._is_full and not was_full:
                 log.warning("traces have reached trace.bytes_max; the oldest were deleted", bytes_max=self._bytes_max)
         except OSError as error:
             log.error("the trace cannot be rotated", directory=str(directory), error=error.strerror)

@@ -15,6 +15,7 @@ from rich.text import Text
 
 from impl.cli.declarations import command, group
 from impl.cli.output import state
+from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.services.admin import verification
@@ -63,6 +64,9 @@ def _run_pass(session: Session, url: str, out: Path | None, on_stage: Callable[[
         time.sleep(POLL_S)
         status = session.admin("GET", url)
     verdict = msgspec.convert(status["verdict"], VerificationResult)
+    if status["refusals"]:
+        verdict.status, verdict.reasons = "refused", []
+        warn(*(f"a refusal is kept on the verifying node until you remove it: {each}" for each in status["refusals"]))
     if out and verdict.events:
         out.mkdir(parents=True, exist_ok=True)
         (out / verification.REPORT).write_text(session.admin("GET", f"{url}/report"), encoding="utf-8")
@@ -81,9 +85,11 @@ def verify(
 ) -> None:
     """Check the cluster's traces against the specification.
 
-    The whole history of each recent path is replayed. So all nodes must be up, and must have had trace.enabled since
-    the cluster's first start. The traces of nodes that were removed are needed, too. A cluster with
-    trace.verify_every_s checks what it has traced since its last pass.
+    All nodes must be up. A cluster with trace.verify_every_s checks what it has traced since its last pass; it counts
+    as refused while it keeps an earlier refusal, and --out gets only the report.
+
+    Otherwise, the whole history of each recent path is replayed. So the nodes must have had trace.enabled since the
+    cluster's first start, and the traces of nodes that were removed are needed, too.
     """
     identity = session.admin("GET", "/identity")
     since_ms, url = identity["time_ms"] - int(minutes * 60_000), f"/nodes/{identity['node']}/verification"

@@ -92,6 +92,7 @@ def test_a_planted_bug_raises_the_alert_until_its_evidence_is_removed(tmp_path: 
         evidence = Path(next(text for text in problems if "has refused" in text).rpartition(" ")[2])
         assert "a/0" in evidence.read_text()
         assert (evidence.parent / "report.html").exists()
+        assert nodes.amberio("verify").code == 1
         shutil.rmtree(evidence.parent)
         assert not any(str(evidence) in text for text in nodes.request("GET /_admin/v1/cluster").json["problems"])
 

@@ -230,3 +230,17 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioNotVerified"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_http_worker_restarts_total', values: 1x59 1+1x60}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioWorkersFail"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_verification_restarts_total', values: 0x89 1x30}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioVerificationBeganAgain"}', value: 1}]}

@@ -66,7 +66,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is short of CPU."
-          description: Spread the clients over more nodes, or give this one a core to itself.
+          description: Give it HTTP workers (docs/operate/workers.md) and free cores, or spread the clients over more nodes.
+
+      - alert: AmberioWorkersFail
+        expr: increase(amberio_http_worker_restarts_total[30m]) > 2
+        labels: {severity: warning}
+        annotations:
+          summary: "HTTP workers of {{ $labels.instance }} keep ending."
+          description: The node's log has their exit codes; -9 may be the kernel's, for lack of memory.
 
       - alert: AmberioFewFilesLeft
         expr: process_open_fds{job="amberio"} / process_max_fds > 0.9
@@ -240,6 +247,13 @@ groups:
         annotations:
           summary: "The trace of {{ $labels.instance }} has not been verified for an hour and a half."
           description: amberio verify gives the reason, such as a node that is down (docs/operate/verification.md).
+
+      - alert: AmberioVerificationBeganAgain
+        expr: increase(amberio_verification_restarts_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has given up unverified traces, and no longer checks older paths."
+          description: Expect it after a change of members or disks. Otherwise, see its log (docs/operate/verification.md).
 
       - alert: AmberioSoakFailed
         expr: tracegen_runs_total{result="failed"} > 0

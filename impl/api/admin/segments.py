@@ -41,7 +41,8 @@ class SegmentCalls:
     def directory(self) -> Path:
         """Where this node's traces are. Raises InvalidArgument."""
         if not self._settings.enabled or self._settings.directory is None:
-            raise InvalidArgument(f"{self._node.node_id} writes no trace; set trace.enabled")
+            remedy = "set trace.enabled, trace.directory and trace.verify_every_s (docs/operate/verification.md)"
+            raise InvalidArgument(f"{self._node.node_id} writes no trace; {remedy}")
         return self._settings.directory
 
     def own(self) -> list[Segment]:

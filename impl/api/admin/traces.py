@@ -48,11 +48,13 @@ class Verification(msgspec.Struct):
     """`stage` is what it does now, or null if none is running. `verdict` is null until one has ended.
 
     If the cluster verifies itself (`is_continuous`), a verification is a pass of that, whichever node is asked.
+    `refusals` are the directories of those that it keeps, from this pass or earlier ones.
     """
 
     stage: str | None = None
     verdict: VerificationResult | None = None
     is_continuous: bool = False
+    refusals: list[str] = []
 
 
 class TracesAdmin(Job):
@@ -113,6 +115,7 @@ class TracesAdmin(Job):
         """The progress or the verdict of a node's last verification."""
         if other := self._other_verifier():
             return await self._relay.call(self.verification, OfNode(other))
+        self._verification.refusals = list(map(str, self._continuous.refusals())) if self._continuous else []
         return self._verification
 
     @endpoint("GET", "/nodes/{node}/verification/report", "GetVerificationReport", needs=("admin:GetVerification",))

@@ -216,6 +216,7 @@ class HttpWorkers(Job):
             log.error("an HTTP worker cannot start", reason=error.strerror)
             return
         self._running[number] = worker
+        log.info("HTTP worker started", worker=worker.name, pid=worker.process.pid)
         try:
             worker.reporting = asyncio.create_task(self._get_report(worker, 0))
             worker.reporting.add_done_callback(lambda _: self._has_started(number))

@@ -86,10 +86,10 @@ def why_discontinued(progress: Progress, kept: Mapping[str, Kept]) -> str:
         while later and later[0].incarnation == at.incarnation and later[0].end < at.offset:
             del later[0]
         if not later or later[0].incarnation != at.incarnation or later[0].begin > at.offset:
-            return f"{node} has not kept its trace from where it was last checked"
+            return f"{node} lacks a part of its trace: it has reached trace.bytes_max, or was restored"
         for before, after in pairwise(later):
             if (after.incarnation, after.begin) not in ((before.incarnation, before.end), (before.incarnation + 1, 0)):
-                return f"{node} has run without a trace, or has a new disk"
+                return f"{node} has run without a trace, or its disk is new or restored"
     return ""
 
 
@@ -123,6 +123,8 @@ class ContinuousVerifier:
         kept = await self._cluster.kept()
         progress, checkpoint = await asyncio.to_thread(self._load, kept)
         reason = why_discontinued(progress, kept)
+        if reason and not await asyncio.to_thread(self._disk.size_bytes, self._file):
+            reason = "the cluster is older than its traces, so only paths that are created from now on are checked"
         if reason or self._failures >= FAILURES_MAX:
             return await self._begin_again(kept, reason or self._failure)
         run = await asyncio.to_thread(self._prepare, checkpoint)
@@ -140,6 +142,7 @@ class ContinuousVerifier:
             return verdict
         self._failures, self._failure = 0, ""
         self.events.update(checked=verdict.events, skipped=verdict.skipped)
+        log.info("traces verified", status=verdict.status, checked=verdict.events, skipped=verdict.skipped)
         await self._cluster.release(advanced.positions, is_verified=True)
         if verdict.status == "accepted" and not verdict.events:
             reason = "since the last pass, no traced path was used that was created after verification began"

@@ -96,7 +96,10 @@ async def verify_piece(
         resume = [f"--resume={RESUME}"] if (run / RESUME).exists() else []
         verdict = await _check(run, "register", nodes, began_ms, f"--checkpoint={CHECKPOINT}", *resume)
         _add_timeline(verdict, files, began_ms)
-    except (NotYetBuilt, TooLarge, InternalError, OSError, msgspec.DecodeError) as error:
+    except msgspec.DecodeError as error:
+        reason = f"a trace does not continue where it was last checked, as after a restore or a power cut: {error}"
+        return VerificationResult(status="unchecked", reasons=[reason])
+    except (NotYetBuilt, TooLarge, InternalError, OSError) as error:
         return VerificationResult(status="unchecked", reasons=[str(error)])
     return verdict
 
