@@ -38,7 +38,7 @@ nav:
       - Query an object: operate/select.md
       - Use gRPC: operate/grpc.md
       - Monitor: operate/monitoring.md
-      - Let a cluster verify itself: operate/verification.md
+      - Let a cluster verify itself: verify/continuous.md
       - Use the console: operate/console.md
       - Administer a cluster: operate/admin.md
       - Add and remove nodes: operate/membership.md

@@ -137,7 +137,7 @@ HTTP_UNREAD_BYTES: Final = Gauge("amberio_http_unread_bytes", "Memory for buffer
 DOCUMENT_BYTES: Final = Gauge("amberio_document_bytes", "Memory that requests have reserved for documents.")
 WORKERS_BUSY: Final = Gauge("amberio_workers_busy", "Worker processes that are running a job.")
 HTTP_CONNECTIONS: Final = Gauge("amberio_http_connections", "Open client connections.")
-HTTP_WORKERS: Final = Gauge("amberio_http_workers", "HTTP workers that take connections; only with `--workers`.")
+HTTP_WORKERS: Final = Gauge("amberio_http_workers", "HTTP workers that take connections (`--workers`).")
 HTTP_WORKER_RESTARTS: Final = Counter("amberio_http_worker_restarts", "HTTP workers that have died or hung.")
 HTTP_WORKER_CPU_SECONDS: Final = Counter(
     "amberio_http_worker_cpu_seconds", "The part of `process_cpu_seconds` that HTTP workers have taken."

@@ -57,7 +57,7 @@ class TraceSettings(Section, frozen=True):
     directory: Path | None = None
     """Where traces are written. Required with `enabled`."""
     verify_every_s: Annotated[float, Range(0, 1800)] = 0.0
-    """How often the cluster verifies its traces and deletes them (docs/operate/verification.md). 0: never."""
+    """How often the cluster verifies its traces and deletes them (docs/verify/continuous.md). 0: never."""
     share: Annotated[float | None, Range(0, 1), Derived("0.01 with `verify_every_s`, else 1")] = None
     """The share of paths that are traced. Use the same on all nodes."""
     bytes_max: Annotated[int, Range(2**16, 2**40)] = 128 * 2**20

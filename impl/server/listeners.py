@@ -52,7 +52,7 @@ from impl.request_scope import DocumentBudget
 from impl.s3_errors import S3Error
 from impl.server.configuration import NodeConfig, tls_context
 from impl.server.http_workers.messages import Configuration
-from impl.server.http_workers.pool import HttpWorkers
+from impl.server.http_workers.pool import HttpWorkers, worker_metrics
 from impl.server.process import Reloads
 from impl.server.server import Server
 from impl.services.volumes.gateway import Gateway
@@ -172,7 +172,7 @@ class SocketListeners(Job):
         yield from self._metrics.collect()
         yield from frontend_metrics(self._frontends[-1])  # that of the clients
         yield from self._grpc_metrics.collect()
-        yield from self._workers.collect() if self._workers else ()
+        yield from self._workers.collect() if self._workers else worker_metrics()
 
     def totals(self, families: Iterable[Metric]) -> Iterator[Metric]:
         """See `Environment`."""

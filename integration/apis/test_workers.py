@@ -19,6 +19,8 @@ from time import sleep
 import pytest
 from botocore.exceptions import BotoCoreError
 
+from impl import metrics
+from impl.tests.moved import assert_moved
 from integration.support import moto_server, presets
 from integration.support.attached import BucketClient, attached, refusal
 from integration.support.cluster import Nodes, children_of, running, wait_until
@@ -237,6 +239,8 @@ def test_dead_workers_are_restarted_and_the_node_serves_meanwhile(nodes: Nodes, 
     assert nodes.request(f"GET /{bucket.bucket}/key").body == b"kept"
     wait_for_workers(nodes)
     assert (nodes.total("http_worker_restarts_total"), nodes.total(GETS)) == (2, counted + 1)
+    assert_moved(nodes.scrape(), metrics.HTTP_WORKERS, metrics.HTTP_WORKER_RESTARTS)
+    assert_moved(nodes.scrape(), metrics.HTTP_WORKER_CPU_SECONDS, metrics.HTTP_FORWARDED)
 
 
 def test_a_stop_waits_for_the_requests_of_workers_and_their_number_may_change(tmp_path: Path) -> None:

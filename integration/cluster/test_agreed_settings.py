@@ -117,7 +117,8 @@ MAY_DIFFER = {
         advanced: accept_queue_max commit_queue_max read_queue_max replica_lag_bytes_max leases_max lease_bytes_max
         advanced: read_leases_max read_repairs_max hints_max shipment_timers_max grace_timers_max shard_timers_max
         advanced: recent_parts_max checksum_block_bytes checksum_parts_max shard_lookups_max eviction_failures_max
-        advanced: cache_row_bytes_max
+        advanced: cache_row_bytes_max hot_pieces_bytes_max
+        limits: http_workers
         advanced: receiver_wait_s scrub_checkpoint_s cache_read_ahead_blocks cache_memory_bytes cache_generations_max
         advanced: cache_metadata_bytes_min
         cache: size_bytes

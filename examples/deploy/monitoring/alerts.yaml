@@ -239,21 +239,21 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The cluster has done something that its specification does not allow.
-          description: "amberio cluster status names the evidence on {{ $labels.instance }}; keep a copy (docs/operate/verification.md)."
+          description: "amberio cluster status names the evidence on {{ $labels.instance }}; keep a copy (docs/verify/continuous.md)."
 
       - alert: AmberioNotVerified
         expr: amberio_unverified_seconds > 5400
         labels: {severity: warning}
         annotations:
           summary: "The trace of {{ $labels.instance }} has not been verified for an hour and a half."
-          description: amberio verify gives the reason, such as a node that is down (docs/operate/verification.md).
+          description: amberio verify gives the reason, such as a node that is down (docs/verify/continuous.md).
 
       - alert: AmberioVerificationBeganAgain
         expr: increase(amberio_verification_restarts_total[1h]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has given up unverified traces, and no longer checks older paths."
-          description: Expect it after a change of members or disks. Otherwise, see its log (docs/operate/verification.md).
+          description: Expect it after a change of members or disks. Otherwise, see its log (docs/verify/continuous.md).
 
       - alert: AmberioSoakFailed
         expr: tracegen_runs_total{result="failed"} > 0

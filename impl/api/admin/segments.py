@@ -41,7 +41,7 @@ class SegmentCalls:
     def directory(self) -> Path:
         """Where this node's traces are. Raises InvalidArgument."""
         if not self._settings.enabled or self._settings.directory is None:
-            remedy = "set trace.enabled, trace.directory and trace.verify_every_s (docs/operate/verification.md)"
+            remedy = "set trace.enabled, trace.directory and trace.verify_every_s (docs/verify/continuous.md)"
             raise InvalidArgument(f"{self._node.node_id} writes no trace; {remedy}")
         return self._settings.directory
 

@@ -180,10 +180,8 @@ class HttpWorkers(Job):
         self._counters_file.close()
 
     def collect(self) -> Iterator[Metric]:
-        yield metrics.HTTP_WORKERS.of(sum(worker.is_responsive for worker in self._running.values()))
-        yield metrics.HTTP_WORKER_RESTARTS.of(max(0, self._starts - self._count))
-        yield metrics.HTTP_WORKER_CPU_SECONDS.of(0)
-        yield metrics.HTTP_FORWARDED.of(self._calls.forwarded)
+        serving = sum(worker.is_responsive for worker in self._running.values())
+        return worker_metrics(serving, max(0, self._starts - self._count), self._calls.forwarded)
 
     def totals(self, families: Iterable[Metric]) -> Iterator[Metric]:
         """The node's metrics with those of its workers added. Counters keep what ended workers had last reported."""
@@ -271,6 +269,14 @@ class HttpWorkers(Job):
         except AmberioError:
             return worker.connections
         return cut
+
+
+def worker_metrics(serving: int = 0, restarts: int = 0, forwarded: int = 0) -> Iterator[Metric]:
+    """By default, those of a node without workers. Workers report their CPU time themselves."""
+    yield metrics.HTTP_WORKERS.of(serving)
+    yield metrics.HTTP_WORKER_RESTARTS.of(restarts)
+    yield metrics.HTTP_WORKER_CPU_SECONDS.of(0)
+    yield metrics.HTTP_FORWARDED.of(forwarded)
 
 
 def is_for_workers(first_bytes: bytes, has_tls: bool) -> bool:

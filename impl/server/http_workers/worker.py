@@ -11,7 +11,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from math import ceil
-from typing import Any, Final, NoReturn, cast
+from typing import Any, Final, cast
 
 import structlog
 from msgspec.structs import replace
@@ -33,6 +33,7 @@ from impl.api.http.routes import Route
 from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, frontend_metrics
 from impl.api.monitoring.paths import MONITORING
 from impl.api.s3.api import S3Api
+from impl.background import BackgroundTask
 from impl.config.limits import HttpLimits
 from impl.config.tls import Certificate, empty_server_context
 from impl.environment import RealClock, RealRandom
@@ -105,20 +106,15 @@ class HttpWorker:
         self._process.start()
         self._freed_memory.start()
 
-    async def accept(self, connections: socket.socket) -> NoReturn:
-        """Serve each connection whose descriptor arrives on this socket, with a byte that says if it has TLS."""
-        readable = asyncio.Event()
-        asyncio.get_running_loop().add_reader(connections, readable.set)
-        while True:
-            await readable.wait()
-            readable.clear()
-            await self._reload()  # the certificate may be new
-            with suppress(BlockingIOError):
-                for _ in range(ACCEPT_BATCH):
-                    has_tls, descriptors, _, _ = socket.recv_fds(connections, 1, 1)
-                    tls = self._certificate.context if any(has_tls) else None
-                    for descriptor in descriptors:  # there is none if this process has too many open files
-                        self._listener.adopt(socket.socket(fileno=descriptor), tls)
+    async def accept(self, connections: socket.socket) -> None:
+        """Serve the connections whose descriptors wait on this socket, each with a byte that says if it has TLS."""
+        await self._reload()  # the certificate may be new
+        with suppress(BlockingIOError):
+            for _ in range(ACCEPT_BATCH):
+                has_tls, descriptors, _, _ = socket.recv_fds(connections, 1, 1)
+                tls = self._certificate.context if any(has_tls) else None
+                for descriptor in descriptors:  # there is none if this process has too many open files
+                    self._listener.adopt(socket.socket(fileno=descriptor), tls)
 
     async def serve(self, message: ToWorker) -> object:
         """Execute a call of the node."""
@@ -252,7 +248,7 @@ async def _in_node(request: Request) -> Response:
     raise NodeNeeded
 
 
-async def _main(name: str, channel_descriptor: int, connections_descriptor: int, counters_descriptor: int) -> NoReturn:
+async def _main(name: str, channel_descriptor: int, connections_descriptor: int, counters_descriptor: int) -> int:
     loop = asyncio.get_running_loop()
     started: asyncio.Future[HttpWorker] = loop.create_future()
 
@@ -269,7 +265,20 @@ async def _main(name: str, channel_descriptor: int, connections_descriptor: int,
     tune_garbage_collector()
     connections = socket.socket(fileno=connections_descriptor)
     connections.setblocking(False)
-    await worker.accept(connections)
+    readable = asyncio.Event()
+    loop.add_reader(connections, readable.set)
+
+    async def accept() -> None:
+        readable.clear()
+        await worker.accept(connections)
+
+    async def until_readable() -> None:
+        await readable.wait()
+
+    accepting = BackgroundTask("accepting", accept, until_readable, waits_first=True)
+    accepting.start()
+    never: asyncio.Future[int] = loop.create_future()  # the process ends when the channel is lost
+    return await never
 
 
 if __name__ == "__main__":
