@@ -15,6 +15,7 @@ from tracegen.systems.amberio.model.steps import ANONYMOUS, ROOT, Chosen, Docume
 
 CONFLICT: Final = "409 MembershipConflict"
 _REPORT: Final = Including({"is_draining": ANY, "incarnation": PRESENT, "disks": PRESENT})
+_ON_DEMAND: Final[Document] = {"is_continuous": False, "refusals": []}
 _KEYS: Final = {"keys": PRESENT, "missing": [], "resealed": ANY, "obstacles": ANY}
 _NO_SECRETS: Final = Satisfying("free of secrets", lambda found: found and "secret-of-" not in str(found))
 RESPONSES: Final[Mapping[str, object]] = {
@@ -31,6 +32,7 @@ RESPONSES: Final[Mapping[str, object]] = {
     **dict.fromkeys(("ListMasterKeys", "RotateMasterKeys"), _KEYS),
     "ListNodeMasterKeys": dict.fromkeys(MASTER_KEYS, PRESENT),
     "GetVerification": {
+        **_ON_DEMAND,
         "stage": ANY,
         "verdict": OneOf((None, Including({"status": OneOf(("unchecked", "accepted"))}))),
     },
@@ -122,7 +124,7 @@ def read_traces(request: Request) -> object:
 def start_verification(request: Request) -> Document:
     _authorize(request)
     request.check(request["minutes"] > 0, INVALID)
-    return {"stage": PRESENT}
+    return {**_ON_DEMAND, "stage": PRESENT}
 
 
 @rule("admin:GetObjectDurability")
