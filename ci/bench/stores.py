@@ -1,6 +1,6 @@
-"""Starts S3 stores for a comparison, each with the same key and an empty bucket. All but moto sync what they write.
+"""Starts S3 stores for a comparison, each with the same key and an empty bucket.
 
-docs/internals/performance.md says what exactly each syncs. Their programs are taken from the PATH; `make bench-peers`
+docs/internals/performance.md says what each syncs. Their programs are taken from the PATH; `make bench-peers`
 installs them.
 """
 
@@ -108,12 +108,10 @@ def minio(home: Path, nodes: int) -> Iterator[S3Store]:
 
 @contextmanager
 def seaweedfs(home: Path, copies: int) -> Iterator[S3Store]:
-    """One master, filer and gateway. Bodies have so many copies, and are synced, which they are not by default."""
+    """One master, filer and gateway. Bodies have so many copies."""
     before = set(children_of(os.getpid()))
-    with other_stores.seaweedfs(home, KEY_ID, SECRET, copies) as (port, shell):
+    with other_stores.seaweedfs(home, KEY_ID, SECRET, copies) as (port, _):
         pids = set(children_of(os.getpid())) - before
-        configure = b"fs.configure -locationPrefix=/buckets/ -fsync -apply\n"
-        subprocess.run(shell, input=configure, check=True, capture_output=True)
         yield _with_bucket(S3Store("SeaweedFS", f"http://127.0.0.1:{port}", lambda: pids))
 
 

@@ -162,14 +162,15 @@ def test_a_rate_limit_is_that_of_the_node_and_not_of_each_worker(nodes: Nodes, t
 
 
 def test_a_quota_counts_what_workers_wrote_while_it_was_lifted(nodes: Nodes, bucket: BucketClient) -> None:
-    def set_quota(*options: str) -> None:
-        nodes.json("buckets", "quota", bucket.bucket, *options)
+    def set_quota(objects: int | None) -> None:
+        body = json.dumps({"objects_max": objects}).encode()
+        assert nodes.request(f"PUT /_admin/v1/buckets/{bucket.bucket}/quota", body).status == 200
 
-    set_quota("--objects", "2")
+    set_quota(2)
     bucket.put("first")
-    set_quota("--none")
+    set_quota(None)
     bucket.put("second")
-    set_quota("--objects", "2")
+    set_quota(2)
     assert refusal(bucket.put, "third")[1] == "QuotaExceeded"
 
 

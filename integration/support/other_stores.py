@@ -20,7 +20,9 @@ def minio(home: Path, key_id: str, secret: str, nodes: int = 1) -> Iterator[int]
     ports = free_ports(nodes)
     drives = [f"http://127.0.0.1:{port}{home}/{port}" for port in ports] if nodes > 1 else [f"{home}/data"]
     program = from_conda_forge("minio", "minio-server")
-    commands = [[program, "server", *drives, "--address", f"127.0.0.1:{port}"] for port in ports]
+    addresses = [f"127.0.0.1:{port}" for port in ports]
+    # without this variable, a node in a container waits for an address other than loopback
+    commands = [["env", f"_MINIO_SERVER_LOCAL={at}", program, "server", *drives, "--address", at] for at in addresses]
     environment = {
         "MINIO_ROOT_USER": key_id,
         "MINIO_ROOT_PASSWORD": secret,
@@ -76,5 +78,5 @@ def _serving(
             processes.append(subprocess.Popen(command, cwd=home, env=environment, stdout=log, stderr=log))
             ending.callback(processes[-1].wait)
             ending.callback(processes[-1].kill)
-        wait_until(answers, f"{commands[0][0]} does not answer", every_s=0.2)
+        wait_until(answers, f"{home.name} does not answer", every_s=0.2)
         yield
