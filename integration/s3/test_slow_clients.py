@@ -17,7 +17,7 @@ pytestmark = pytest.mark.deep
 OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 LIMITS = {"body_stall_s": 4.0, "header_s": 4.0, "write_stall_s": 4.0}
 WAIT_S = 20.0
-CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+CONTINUE = (b"HTTP/1.1 100 Continue\r\n\r\n", b"HTTP/1.1 100 (Continue)\r\n\r\n")  # the second is Tornado's
 
 
 @pytest.fixture(scope="module", params=OPTIONS)
@@ -105,7 +105,7 @@ def test_who_waits_for_100_continue_gets_it_only_if_the_body_is_wanted(nodes: No
     expecting = ("Expect: 100-continue", f"Content-Length: {len(body)}")
     with connected(nodes) as client:
         client.sendall(head("PUT", "/bucket/expected", *expecting))
-        assert client.recv(65536) == CONTINUE
+        assert client.recv(65536) in CONTINUE
         client.sendall(body)
         assert reply(client)[0].startswith(b"HTTP/1.1 200 ")
         client.sendall(head("GET", "/bucket/expected"))
