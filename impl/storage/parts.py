@@ -108,7 +108,7 @@ class PartStore(Collector):
     def hot_piece(self, slot: int, digest: str, span: range) -> bytes | None:
         """A piece that `get_pieces` has returned, if it is in memory. This counts as a use of the part."""
         # once a part is deleted or found corrupt, a read must notice that, and store it again
-        piece = self._hot.get((digest, span)) if digest in self.verified else None
+        piece = self._hot.get((digest, span)) if (slot, digest) in self.verified else None
         if piece is not None:
             self.uses.used((slot, digest))
             self._hot_read_bytes += len(piece)
@@ -116,7 +116,7 @@ class PartStore(Collector):
 
     def locate(self, slot: int, digest: str) -> tuple[Path, bytes] | None:
         """For another process that is about to read a part in `verified`: its directory, and its blocks' checksums."""
-        if (checksums := self.verified.of(digest)) is None:
+        if (checksums := self.verified.of((slot, digest))) is None:
             return None
         self.uses.used((slot, digest))
         return self._layout.parts(slot), checksums
@@ -191,14 +191,14 @@ class PartStore(Collector):
         self.uses.used((slot, digest))  # before looking for it, so that it is not collected meanwhile
         try:
             # the name alone proves nothing: a part that is corrupt is written again
-            if self._is_whole(file, size_bytes, digest) and self._is_durable(slot, digest):
+            if self._is_whole(file, size_bytes, slot, digest) and self._is_durable(slot, digest):
                 return True
             if not self._has_free_space(slot):
                 raise DiskFull(f"the disk is full; part {digest} was not stored here")
             self._write(slot, digest, chunks)
         except OSError as error:
             raise _as_error(error, digest) from error
-        self._learn(digest, chunks)
+        self._learn((slot, digest), chunks)
         self._stored += 1
         self._stored_bytes += size_bytes
         self._count(slot, size_bytes)
@@ -212,17 +212,17 @@ class PartStore(Collector):
     def _fits(self, digest: str, chunks: Sequence[bytes]) -> bool:
         return sha256(chunks) == digest
 
-    def _learn(self, digest: str, chunks: Sequence[bytes]) -> None:
-        self.verified.learn(digest, chunks)
+    def _learn(self, part: Part, chunks: Sequence[bytes]) -> None:
+        self.verified.learn(part, chunks)
 
-    def _is_whole(self, file: Path, size_bytes: int, digest: str) -> bool:
+    def _is_whole(self, file: Path, size_bytes: int, slot: int, digest: str) -> bool:
         if self._disk.size_bytes(file) != size_bytes:
             return False
         try:
             part = self._disk.read(file)
         except OSError:  # an unreadable sector, or the scrubber has just quarantined it: the new file replaces it
             return False
-        return self.verified.confirm_whole(digest, part) or self._fits(digest, (part,))
+        return self.verified.confirm_whole((slot, digest), part) or self._fits(digest, (part,))
 
     def _write(self, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
         part, file = (slot, digest), self._layout.parts(slot) / digest
@@ -241,9 +241,9 @@ class PartStore(Collector):
 
     def _get(self, slot: int, digest: str) -> bytes:
         part = self._read_file(slot, digest)
-        if not self.verified.confirm_whole(digest, part):
+        if not self.verified.confirm_whole((slot, digest), part):
             part = self._right(slot, digest, part)
-            self._learn(digest, (part,))
+            self._learn((slot, digest), (part,))
         self.uses.used((slot, digest))  # not before: attempts to repair unreadable garbage would keep it forever
         self._read += 1
         return part
@@ -253,11 +253,11 @@ class PartStore(Collector):
         try:
             contents = self._disk.read_spans(self._layout.parts(slot) / digest, covering)
         except OSError:
-            self.verified.forget(digest)
+            self.verified.forget((slot, digest))
             return None
         pieces = {}
         for span, blocks, content in zip(spans, covering, contents, strict=True):
-            if not self.verified.confirm(digest, blocks, content):
+            if not self.verified.confirm((slot, digest), blocks, content):
                 return None
             pieces[span] = content[span.start - blocks.start : span.stop - blocks.start]
         self.uses.used((slot, digest))
@@ -327,7 +327,7 @@ class PartStore(Collector):
             return False
         except OSError as error:
             raise _as_error(error, digest) from error
-        self.verified.forget(digest)
+        self.verified.forget((slot, digest))
         self._count(slot, -size_bytes)
         self._collected += 1
         self._collected_bytes += size_bytes
@@ -346,7 +346,7 @@ class PartStore(Collector):
         """Verify a part that was just read against its digest; a corrupt one is quarantined."""
         if self._fits(digest, (part,)):
             return part
-        self.verified.forget(digest)
+        self.verified.forget((slot, digest))
         file, quarantined = self._layout.parts(slot) / digest, self._layout.corrupt(slot, digest)
         try:
             self._disk.move(file, quarantined)
@@ -424,7 +424,7 @@ class ShardStore(PartStore):
             return False
         return True
 
-    def _learn(self, name: str, chunks: Sequence[bytes]) -> None:
+    def _learn(self, part: Part, chunks: Sequence[bytes]) -> None:
         """Nothing: a shard's name does not fix its content, so each read checks the digests inside it."""
 
     def _get(self, slot: int, name: str) -> bytes:
@@ -435,54 +435,54 @@ _CHECKSUM_BYTES: Final = 8
 
 
 class BlockChecksums:
-    """By the digest of the part; the least recently used are dropped. Thread-safe."""
+    """By slot and digest, as another slot may lack the same part. The least recently used are dropped. Thread-safe."""
 
     def __init__(self, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
         self._block_bytes = advanced.checksum_block_bytes
         self._lock = threading.Lock()
-        self._of_parts: OrderedDict[str, bytes] = OrderedDict()
+        self._of_parts: OrderedDict[Part, bytes] = OrderedDict()
 
-    def __contains__(self, digest: str) -> bool:
-        return digest in self._of_parts
+    def __contains__(self, part: Part) -> bool:
+        return part in self._of_parts
 
-    def learn(self, digest: str, chunks: Sequence[bytes]) -> None:
+    def learn(self, part: Part, chunks: Sequence[bytes]) -> None:
         """Keep the checksums of a part that matches its digest."""
-        self.keep(digest, self._checksums(chunks))
+        self.keep(part, self._checksums(chunks))
 
-    def of(self, digest: str) -> bytes | None:
+    def of(self, part: Part) -> bytes | None:
         """The checksums of a part, for `keep` in another process. This counts as a use of them."""
-        if (checksums := self._of_parts.get(digest)) is not None:
-            self.keep(digest, checksums)
+        if (checksums := self._of_parts.get(part)) is not None:
+            self.keep(part, checksums)
         return checksums
 
-    def keep(self, digest: str, checksums: bytes) -> None:
+    def keep(self, part: Part, checksums: bytes) -> None:
         """Keep checksums that were computed from a part that matches its digest."""
         with self._lock:
-            self._of_parts[digest] = checksums
-            self._of_parts.move_to_end(digest)
+            self._of_parts[part] = checksums
+            self._of_parts.move_to_end(part)
             if len(self._of_parts) > self._advanced.checksum_parts_max:
                 self._of_parts.popitem(last=False)
 
-    def forget(self, digest: str) -> None:
+    def forget(self, part: Part) -> None:
         """Drop the checksums of a part, if there are any."""
         with self._lock:
-            self._of_parts.pop(digest, None)
+            self._of_parts.pop(part, None)
 
-    def confirm_whole(self, digest: str, content: bytes) -> bool:
+    def confirm_whole(self, part: Part, content: bytes) -> bool:
         """Are the checksums of this part known, and is this all of it?"""
-        known = self._of_parts.get(digest)
+        known = self._of_parts.get(part)
         return known is not None and known == self._checksums((content,))
 
-    def confirm(self, digest: str, blocks: range, content: bytes) -> bool:
+    def confirm(self, part: Part, blocks: range, content: bytes) -> bool:
         """Is this the content of these whole blocks? If not, the part must be verified again."""
         found = self._checksums((content,))
         first, end = (place // self._block_bytes * _CHECKSUM_BYTES for place in (blocks.start, blocks.stop))
         with self._lock:
-            known = self._of_parts.pop(digest, None)
+            known = self._of_parts.pop(part, None)
             if known is None or known[first:end] != found:
                 return False
-            self._of_parts[digest] = known
+            self._of_parts[part] = known
             return True
 
     def covering(self, span: range) -> range:

@@ -181,7 +181,7 @@ class Uploads:
         ahead: LentPart | None = None
 
         def is_verified_here(ref: PartRef) -> bool:
-            return ref.code is None and self._node_id in group.nodes and ref.digest in self._parts.verified
+            return ref.code is None and self._node_id in group.nodes and (slot, ref.digest) in self._parts.verified
 
         def lend(ref: PartRef, spans: list[range]) -> LentPart:
             first, last = spans[0].start, spans[-1].stop

@@ -76,7 +76,7 @@ class Bodies:
         if local is None:
             raise ChecksumMismatch(f"part {ref.digest} is not verified on this node")
         self._layout.directories[local.slot] = local.directory
-        self.parts.verified.keep(ref.digest, local.checksums)
+        self.parts.verified.keep((local.slot, ref.digest), local.checksums)
         spans = split(span, self._piece_bytes)
         while spans and (hot := self.parts.hot_piece(local.slot, ref.digest, spans[0])) is not None:
             del spans[0]
