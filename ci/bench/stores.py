@@ -10,7 +10,7 @@ import sys
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -19,7 +19,7 @@ import urllib3
 
 from ci.bench.load import KEY_ID, REGION, SECRET, Load, send_once
 from integration.support import other_stores
-from integration.support.cluster import START_S, Nodes, children_of, cpu_s, peak_mib, running
+from integration.support.cluster import START_S, Nodes, children_of, cpu_s, peak_mib, running, wait_until
 from integration.support.presets import Preset
 from tracegen.backends.spawning import free_ports
 
@@ -112,7 +112,16 @@ def seaweedfs(home: Path, copies: int) -> Iterator[S3Store]:
     before = set(children_of(os.getpid()))
     with other_stores.seaweedfs(home, KEY_ID, SECRET, copies) as (port, _):
         pids = set(children_of(os.getpid())) - before
-        yield _with_bucket(S3Store("SeaweedFS", f"http://127.0.0.1:{port}", lambda: pids))
+        target = _with_bucket(S3Store("SeaweedFS", f"http://127.0.0.1:{port}", lambda: pids))
+
+        def takes_writes() -> object:
+            """They fail until all volume servers have joined."""
+            with suppress(SystemExit):
+                return send_once(target.host, Load("PUT", [f"{BUCKET}/ready/{number}" for number in range(64)], 4096))
+            return False
+
+        wait_until(takes_writes, every_s=0.5)
+        yield target
 
 
 @contextmanager

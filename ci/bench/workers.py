@@ -23,7 +23,7 @@ COUNTS = (1, 2, 4, 8)
 CASES = ("GET 4 KiB", "GET 1 MiB", "LIST 1,000", "PUT 4 KiB", "PUT 1 MiB")
 CLIENTS = 32
 ROUNDS = 5
-SECONDS = 2
+SECONDS = 1
 CORES = 16
 
 
