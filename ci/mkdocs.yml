@@ -30,13 +30,13 @@ nav:
       - Set up a server: tutorial/quickstart.md
       - Come from MinIO: tutorial/from-minio.md
       - Run three nodes: tutorial/cluster.md
-      - Connect an S3 client: operate/clients.md
+      - Connect an S3 client: use/clients.md
       - Manage access: operate/access.md
       - Manage users and tenants: operate/iam.md
       - Encrypt objects: operate/encryption.md
-      - Host a website: operate/website.md
-      - Query an object: operate/select.md
-      - Use gRPC: operate/grpc.md
+      - Host a website: use/website.md
+      - Query an object: use/select.md
+      - Use gRPC: use/grpc.md
       - Monitor: operate/monitoring.md
       - Let a cluster verify itself: verify/continuous.md
       - Use the console: operate/console.md
@@ -50,15 +50,15 @@ nav:
       - Use an archive: operate/origins.md
       - Back up and restore: operate/backup.md
       - Recover a lost site: operate/recovery.md
-      - Lock objects: operate/object-lock.md
-      - Expire and transition: operate/lifecycle.md
-      - Send notifications: operate/notifications.md
-      - Replicate a bucket: operate/replication.md
-      - Log requests: operate/access-logs.md
-      - Serve Iceberg tables: operate/iceberg.md
-      - Control access to tables: operate/iceberg-access.md
-      - Share tables: operate/delta-sharing.md
-      - Serve block volumes: operate/volumes.md
+      - Lock objects: use/object-lock.md
+      - Expire and transition: use/lifecycle.md
+      - Send notifications: use/notifications.md
+      - Replicate a bucket: use/replication.md
+      - Log requests: use/access-logs.md
+      - Serve Iceberg tables: use/iceberg.md
+      - Control access to tables: use/iceberg-access.md
+      - Share tables: use/delta-sharing.md
+      - Serve block volumes: use/volumes.md
       - Let a log decide: operate/log-tier.md
       - Formats of the log tier: reference/log-formats.md
       - Test any S3 store: verify/s3-conformance.md

@@ -178,7 +178,7 @@ class InvalidEncryptionAlgorithm(S3Error, status=400, code="InvalidEncryptionAlg
 
 class InvalidObjectState(S3Error, status=403):
     message = "Restore is not allowed for the object's current storage class"
-    remedy = "Just read the object: no [lifecycle](../operate/lifecycle.md) rule has moved it."
+    remedy = "Just read the object: no [lifecycle](../use/lifecycle.md) rule has moved it."
 
 
 class InvalidPart(S3Error, status=400):
@@ -206,7 +206,7 @@ class InvalidPolicyDocument(S3Error, status=400):
 
 class InvalidQuery(S3Error, status=400):
     message = "The SQL expression is not valid, does not fit the object, or exceeds a limit."
-    remedy = "Correct what the message names ([queries](../operate/select.md))."
+    remedy = "Correct what the message names ([queries](../use/select.md))."
 
 
 class InvalidRange(S3Error, status=416):
@@ -376,7 +376,7 @@ class NoSuchVersion(S3Error, status=404):
 
 class NoSuchWebsiteConfiguration(S3Error, status=404):
     message = "The specified bucket does not have a website configuration"
-    remedy = "Give the bucket one ([websites](../operate/website.md))."
+    remedy = "Give the bucket one ([websites](../use/website.md))."
 
 
 class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
@@ -388,7 +388,7 @@ class NotImplementedByS3(S3Error, status=501, code="NotImplemented"):
 
 class ObjectLockConfigurationNotFound(S3Error, status=404, code="ObjectLockConfigurationNotFoundError"):
     message = "Object Lock configuration does not exist for this bucket"
-    remedy = "Enable [object lock](../operate/object-lock.md) if you need it."
+    remedy = "Enable [object lock](../use/object-lock.md) if you need it."
 
 
 class OperationAborted(S3Error, status=409):

@@ -25,8 +25,8 @@ a version, it is the action for
 versions, such as `s3:GetObjectVersion`; for a copy, the source needs `s3:GetObject`, too.
 
 An operation that is not in this table answers `NotImplemented` (501). More on
-[encryption](../operate/encryption.md), [websites](../operate/website.md),
-[queries](../operate/select.md), and [smaller differences](s3-notes.md).
+[encryption](../operate/encryption.md), [websites](../use/website.md),
+[queries](../use/select.md), and [smaller differences](s3-notes.md).
 
 | operation | permission | honoured | harmless | refused |
 |---|---|---|---|---|

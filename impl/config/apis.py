@@ -33,7 +33,7 @@ class TargetSettings(Section, frozen=True):
     """
 
     name: Annotated[str, Match("[A-Za-z0-9_.-]{1,64}", "use up to 64 letters, digits, '.', '-' or '_'")]
-    """Its name in the rules of buckets (docs/operate/notifications.md, docs/operate/replication.md)."""
+    """Its name in the rules of buckets (docs/use/notifications.md, docs/use/replication.md)."""
     kind: Literal["webhook", "file", "s3"] = "webhook"
     """`webhook` and `file` take notifications, `s3` takes replicas."""
     accounts: tuple[str, ...] = ()
@@ -76,11 +76,11 @@ class RuleSettings(Section, frozen=True):
     """How often the rules of buckets are executed, and the targets that they may name."""
 
     lifecycle_every_s: Seconds = 3600.0
-    """The interval between passes of the lifecycle job (docs/operate/lifecycle.md)."""
+    """The interval between passes of the lifecycle job (docs/use/lifecycle.md)."""
     lifecycle_day_s: Annotated[float, Range(0.001, above=True), Agreed(float)] = 86_400.0
     """The length of a day for lifecycle rules, by which one node deletes for all. Shorten it only in tests."""
     access_logs_every_s: Seconds = 60.0
-    """How long a node buffers access logs (docs/operate/access-logs.md)."""
+    """How long a node buffers access logs (docs/use/access-logs.md)."""
     deliver_every_s: Seconds = 1.0
     """The interval between scans for pending deliveries."""
     backlog_max: Annotated[int, Range(1, 2**20)] = 100_000
@@ -118,7 +118,7 @@ class S3Settings(Section, frozen=True):
     part_bytes_min: Annotated[int, Range(1, PART_BYTES_MIN)] = PART_BYTES_MIN
     """The minimum size of each part of a multipart upload but the last."""
     website_domains: Annotated[tuple[str, ...], _HOST_NAME] = ()
-    """Domains for websites: `BUCKET.DOMAIN` (docs/operate/website.md)."""
+    """Domains for websites: `BUCKET.DOMAIN` (docs/use/website.md)."""
     customer_keys_without_tls: bool = False
     """Accept SSE-C keys over plain HTTP, as behind a proxy that terminates TLS."""
     rules: RuleSettings = RuleSettings()
@@ -140,7 +140,7 @@ class NativeSettings(Section, frozen=True):
 
 
 class GrpcSettings(Section, frozen=True):
-    """The gRPC API (docs/operate/grpc.md)."""
+    """The gRPC API (docs/use/grpc.md)."""
 
     enabled: bool = False
     """Serve gRPC on the ports for clients. With access keys, it needs `s3.simple_keys`."""
@@ -151,14 +151,14 @@ class GrpcSettings(Section, frozen=True):
 
 
 class CatalogSettings(Section, frozen=True):
-    """The Iceberg catalog (docs/operate/iceberg.md)."""
+    """The Iceberg catalog (docs/use/iceberg.md)."""
 
     enabled: bool = True
     """Serve the catalog, and maintain its tables."""
 
 
 class SharingSettings(Section, frozen=True):
-    """Delta Sharing (docs/operate/delta-sharing.md)."""
+    """Delta Sharing (docs/use/delta-sharing.md)."""
 
     enabled: bool = True
     """Serve shares to recipients."""
@@ -191,7 +191,7 @@ class ChapAccount(Section, frozen=True):
 
 
 class VolumeSettings(Section, frozen=True):
-    """Block volumes (docs/operate/volumes.md). NBD clients authenticate by `tls`, and iSCSI clients by `chap`."""
+    """Block volumes (docs/use/volumes.md). NBD clients authenticate by `tls`, and iSCSI clients by `chap`."""
 
     anonymous: tuple[BlockProtocol, ...] = ()
     """The protocols that need no authentication. For trusted networks."""

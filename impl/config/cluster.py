@@ -48,7 +48,7 @@ class NodeSettings(Section, frozen=True):
     grpc_bind_addr: Address | None = None
     """A port for gRPC only; with TLS if the node has a `tls_bind_addr`."""
     nbd_bind_addr: Address | None = None
-    """Where it serves volumes over NBD, usually on port 10809 (docs/operate/volumes.md)."""
+    """Where it serves volumes over NBD, usually on port 10809 (docs/use/volumes.md)."""
     iscsi_bind_addr: Address | None = None
     """Where it serves volumes over iSCSI, usually on port 3260."""
     nvme_bind_addr: Address | None = None

@@ -131,7 +131,7 @@ def _runs(process: int) -> bool:
 
 @pytest.mark.clients
 def test_the_examples_for_clients_work_as_they_are_written(tmp_path: Path, shell: dict[str, str]) -> None:
-    page = (ROOT / "docs/operate/clients.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/use/clients.md").read_text(encoding="utf-8")
     port = str(free_ports(1)[0])
     with quickstart(tmp_path / "data", "--port", port) as started:
         started.wait_until_printed("curl")

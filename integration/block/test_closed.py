@@ -28,7 +28,7 @@ SKIPPED = re.compile(
     r"(EXTENDEDCOPY|RECEIVE_?COPY_?RESULTS?|WRITEATOMIC16|READDEFECTDATA1[02]) is not implemented|--allow-sanitize"
     r"|not removable|not write-protected|LBPPB < 2|does not support 0-blocks"
 )
-"""Every reason for which iscsi-test-cu skips something; docs/operate/volumes.md explains them."""
+"""Every reason for which iscsi-test-cu skips something; docs/use/volumes.md explains them."""
 
 
 def for_libnbd(directory: Path, files: dict[str, Path]) -> None:

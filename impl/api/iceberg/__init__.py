@@ -1,4 +1,4 @@
-"""The Iceberg REST catalog (docs/operate/iceberg.md), over `impl/services/catalog`.
+"""The Iceberg REST catalog (docs/use/iceberg.md), over `impl/services/catalog`.
 
 operations/   the handlers, each declared with its URL
 api.py        finds the handler of a request; `authentication.py` finds its sender

@@ -1,4 +1,4 @@
 """SQL on one object. A node imports only `query` and `job`; the rest runs in a worker.
 
-See docs/operate/select.md.
+See docs/use/select.md.
 """

@@ -1,4 +1,4 @@
-"""What browsers use: forms, CORS and websites (docs/operate/website.md). And the access logs that record visits."""
+"""What browsers use: forms, CORS and websites (docs/use/website.md). And the access logs that record visits."""
 
 from collections.abc import Sequence
 from typing import Final

@@ -1,4 +1,4 @@
-"""Who may do what in the Iceberg catalog, and the settings that decide it (docs/operate/iceberg-access.md)."""
+"""Who may do what in the Iceberg catalog, and the settings that decide it (docs/use/iceberg-access.md)."""
 
 from dataclasses import dataclass, replace
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""Which targets and origins must get a change of an object (docs/operate/notifications.md, replication.md)."""
+"""Which targets and origins must get a change of an object (docs/use/notifications.md, replication.md)."""
 
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,4 +1,4 @@
-"""gRPC (docs/operate/grpc.md). Each call is an S3 request, so steps have its parameters, and responses its names."""
+"""gRPC (docs/use/grpc.md). Each call is an S3 request, so steps have its parameters, and responses its names."""
 
 from typing import Any
 

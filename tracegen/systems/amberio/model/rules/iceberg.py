@@ -1,4 +1,4 @@
-"""Namespaces, tables and views (docs/operate/iceberg.md, and Iceberg's REST specification).
+"""Namespaces, tables and views (docs/use/iceberg.md, and Iceberg's REST specification).
 
 The client reduces a table's metadata to the fields of `_shown`, and replaces each data file by its rows.
 """

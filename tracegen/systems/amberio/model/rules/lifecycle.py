@@ -1,4 +1,4 @@
-"""Lifecycle rules (docs/operate/lifecycle.md). A period of N days ends at the midnight after it."""
+"""Lifecycle rules (docs/use/lifecycle.md). A period of N days ends at the midnight after it."""
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace

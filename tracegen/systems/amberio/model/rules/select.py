@@ -1,4 +1,4 @@
-"""SelectObjectContent (docs/operate/select.md). The model parses nothing: it knows some bodies, and some queries."""
+"""SelectObjectContent (docs/use/select.md). The model parses nothing: it knows some bodies, and some queries."""
 
 import bz2
 import gzip

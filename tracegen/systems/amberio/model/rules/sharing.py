@@ -1,4 +1,4 @@
-"""Delta Sharing (docs/operate/delta-sharing.md). A recipient's requests have a `token`; their caller is ignored."""
+"""Delta Sharing (docs/use/delta-sharing.md). A recipient's requests have a `token`; their caller is ignored."""
 
 import math
 from collections.abc import Iterator, Mapping

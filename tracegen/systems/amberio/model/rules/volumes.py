@@ -1,4 +1,4 @@
-"""Block volumes and their snapshots, through the admin API (docs/operate/volumes.md)."""
+"""Block volumes and their snapshots, through the admin API (docs/use/volumes.md)."""
 
 import base64
 import re
