@@ -38,6 +38,7 @@ nav:
       - Query an object: use/select.md
       - Use gRPC: use/grpc.md
       - Monitor: operate/monitoring.md
+      - Respond to an alert: operate/runbooks.md
       - Let a cluster verify itself: verify/continuous.md
       - Use the console: operate/console.md
       - Administer a cluster: operate/admin.md

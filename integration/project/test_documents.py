@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from integration.support.clone import DOCUMENTS
+from integration.support.manual import RUNBOOKS, runbook_urls, sections
 from integration.support.packages import ROOT
 from tracegen.cli.ci_job import SUMMARY
 
@@ -33,6 +34,15 @@ def test_functions_are_defined_where_documents_place_them(document: Path) -> Non
         source = (ROOT / file).read_text(encoding="utf-8")
         for part in name.split("."):
             assert re.search(rf"^ *(async )?(def|class) {part}\b", source, re.MULTILINE), f"{file} has no {name}"
+
+
+def test_each_alert_links_to_a_runbook_of_its_own_and_each_runbook_has_an_alert() -> None:
+    urls, runbooks = runbook_urls(), sections(RUNBOOKS)
+    assert urls == {alert: f"{RUNBOOKS}#{alert.lower()}" for alert in urls}
+    assert runbooks.keys() == {alert.lower() for alert in urls}
+    assert [
+        name for name, text in runbooks.items() if "**Check**" not in text or "**It is over when**" not in text
+    ] == []
 
 
 def test_no_source_cites_a_document_that_is_not_in_the_repository() -> None:

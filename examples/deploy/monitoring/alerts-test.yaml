@@ -4,10 +4,20 @@ rule_files: [alerts.yaml]
 tests:
   - interval: 1m
     input_series:
-      - {series: 'up{job="amberio"}', values: 1x59 0x60}
+      - {series: 'up{job="amberio",instance="n1"}', values: 1x59 0x60}
+      - {series: 'up{job="amberio",instance="n2"}', values: 1x120}
     promql_expr_test:
       - &quiet {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 59m, exp_samples: []}
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioNodeDown"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="amberio"}', values: 1x59 0x60}
+    promql_expr_test:
+      - *quiet
+      - expr: *firing
+        eval_time: 2h
+        exp_samples: [{labels: '{alertname="AmberioClusterDown"}', value: 1}, {labels: '{alertname="AmberioNodeDown"}', value: 1}]
 
   - interval: 1m
     input_series:
