@@ -214,13 +214,13 @@ class RealDisk:
 
 
 class RealNetwork:
-    """TCP, or TLS with the context `tls`."""
+    """TCP, or TLS with the context that `tls` returns at that time."""
 
-    def __init__(self, tls: ssl.SSLContext | None = None) -> None:
+    def __init__(self, tls: Callable[[], ssl.SSLContext | None] = lambda: None) -> None:
         self._tls = tls
 
     async def dial(self, factory: Callable[[], asyncio.Protocol], host: str, port: int) -> None:
-        await asyncio.get_running_loop().create_connection(factory, host, port, ssl=self._tls)
+        await asyncio.get_running_loop().create_connection(factory, host, port, ssl=self._tls())
 
 
 def _write_all(descriptor: int, chunks: Sequence[bytes]) -> None:

@@ -1,7 +1,8 @@
-"""The certificate and key that the node presents to TLS clients, from the files that the configuration names."""
+"""The certificates and keys that a node presents to clients and to other nodes, from the configuration's files."""
 
 import ssl
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from impl.config.schema import Section
@@ -40,6 +41,46 @@ class Certificate:
     def _choose(self, handshake: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
         """OpenSSL calls this in every handshake, whether the client has named a server or not."""
         handshake.context = self._current
+
+
+class PeerTls:
+    """Both ends of TLS between nodes, replaceable while the node runs. Raises ConfigError.
+
+    Listen with `listening`, and read `dialling` anew for each connection.
+    """
+
+    def __init__(self, settings: PeerTlsSettings) -> None:
+        self.listening = peer_context(settings, is_server=True)
+        self.dialling = peer_context(settings, is_server=False)
+        self._certificate = Certificate(self.listening)
+
+    def replace(self, contexts: tuple[ssl.SSLContext, ssl.SSLContext]) -> None:
+        """Use the result of `tested_peer_contexts` for all new connections."""
+        self._certificate.replace(contexts[0])
+        self.dialling = contexts[1]
+
+
+def tested_peer_contexts(settings: PeerTlsSettings | None) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+    """The contexts for listening and for dialling, once they have accepted each other. Raises ConfigError.
+
+    Open links outlast a reload, so a wrong certificate would otherwise show only when they are next broken.
+    """
+    if settings is None:
+        raise ConfigError("peer_tls is missing, but this node uses it; restart all nodes together to end that")
+    listening, dialling = peer_context(settings, is_server=True), peer_context(settings, is_server=False)
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = dialling.wrap_bio(back, there), listening.wrap_bio(there, back, server_side=True)
+    try:
+        for end in (*ends, *ends):  # a handshake of TLS 1.3 has three flights
+            with suppress(ssl.SSLWantReadError):
+                end.do_handshake()
+    except ssl.SSLError as error:
+        raise ConfigError(
+            f"peer_tls.certificate_file is {settings.certificate_file}: nodes would refuse it "
+            f"({getattr(error, 'verify_message', error.reason)}); give a current one for servers and clients, "
+            f"from an authority in {settings.ca_file}"
+        ) from None
+    return listening, dialling
 
 
 def server_context(settings: TlsSettings) -> ssl.SSLContext:

@@ -44,7 +44,7 @@ from impl.config.limits import HttpLimits
 from impl.config.monitoring import HEALTH as HEALTH_OPERATION
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.config.tls import Certificate, peer_context
+from impl.config.tls import Certificate, PeerTls, peer_context
 from impl.environment import Clock, Random
 from impl.errors import NotReady
 from impl.node.startup.bootstrap import Uninitialised
@@ -71,7 +71,9 @@ class SocketListeners(Job):
         random: Random,
         http_server: ServerName,
         http_workers: int,
+        peer_tls: PeerTls | None,
     ) -> None:
+        self._peer_tls = peer_tls
         self._worker_count = http_workers
         self._workers: HttpWorkers | None = None
         self._config = config
@@ -259,9 +261,9 @@ class SocketListeners(Job):
     async def _listen(
         self, router: Router, closing: AsyncExitStack, *, for_nodes: bool, http2: Http2Server | None = None
     ) -> Listener:
-        me, peer_tls = self._config.me, self._settings.peer_tls
+        me = self._config.me
         if for_nodes and me.peer_bind_addr is not None:
-            tls = None if peer_tls is None else peer_context(peer_tls, is_server=True)
+            tls = None if self._peer_tls is None else self._peer_tls.listening
             listener = await listen(
                 router, self._http_server, me.peer_bind_addr.host, me.peer_bind_addr.port, "peer_bind_addr", tls
             )

@@ -31,7 +31,7 @@ from impl.config.apis import anonymous_access
 from impl.config.cluster import NodeSettings
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.config.tls import peer_context
+from impl.config.tls import PeerTls, tested_peer_contexts
 from impl.environment import RealClock, RealDisk, RealNetwork, RealRandom
 from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.event_loop import tune_garbage_collector
@@ -122,7 +122,7 @@ async def greet(greeting: Greeting, stop: StopSignals) -> None:
         print(text, flush=True)
 
 
-def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
+def node_environment(peer_tls: PeerTls | None = None) -> NodeEnvironment:
     """The clock, randomness, disks and network of this machine. Links to other nodes use `peer_tls`."""
     clock, random, disk = RealClock(), RealRandom(), RealDisk()
 
@@ -140,7 +140,7 @@ def node_environment(peer_tls: ssl.SSLContext | None = None) -> NodeEnvironment:
         clock=clock,
         random=random,
         disk=disk,
-        network=RealNetwork(peer_tls),
+        network=RealNetwork(partial(_dialling_context, peer_tls)),
         disk_at=lambda directory: disk,
         space_at=RealSpace,
         lock=DirectoryLock,
@@ -154,7 +154,10 @@ def _environment(
     config: NodeConfig, reloads: Reloads, stop: StopSignals, http_server: ServerName, http_workers: int
 ) -> Environment:
     settings, limits, directory = config.settings, config.settings.limits, config.me.disks[0].path
-    node = node_environment(_dialling_context(settings))
+    peer_tls = None if settings.peer_tls is None else PeerTls(settings.peer_tls)
+    if peer_tls is not None:
+        reloads.register("peer TLS", lambda new: tested_peer_contexts(new.peer_tls), peer_tls.replace, ("peer_tls",))
+    node = node_environment(peer_tls)
     keys = KeysFile(settings.s3.credentials_file)
     reloads.register("keys", lambda new: read_keys(new.s3.credentials_file), keys.take_over, ("s3.credentials_file",))
 
@@ -162,9 +165,9 @@ def _environment(
         await keys.run_pass(reloads.settings.s3.credentials_file, lambda: reloads.reload("keys"))
 
     watching_keys = BackgroundTask("keys", watch_keys, every(node.clock, POLL_EVERY_S), waits_first=True)
-    listeners = SocketListeners(config, reloads, node.clock, node.random, http_server, http_workers)
+    listeners = SocketListeners(config, reloads, node.clock, node.random, http_server, http_workers, peer_tls)
     workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
-    relay = _RelayClient(settings)
+    relay = _RelayClient(settings, peer_tls)
     return Environment(
         node=node,
         listeners=listeners,
@@ -194,23 +197,23 @@ def _environment(
 class _RelayClient(Job):
     """Posts operations of the admin API to other nodes. It has its own threads, which a silent node may block."""
 
-    def __init__(self, settings: Settings) -> None:
+    def __init__(self, settings: Settings, peer_tls: PeerTls | None) -> None:
         self._secret = Secret(settings.auth.cluster_secret)
-        self._tls = _dialling_context(settings)
+        self._peer_tls = peer_tls
         self._threads = ThreadPoolExecutor(RELAY_CONCURRENCY, "relay")
 
     async def post(self, address: Address, body: bytes) -> bytes:
         from impl.cli.http import call_internal_api  # lazy import: a plain start needs no HTTP client
 
-        post = partial(call_internal_api, address, "POST", RELAY, self._secret, self._tls, body)
+        post = partial(call_internal_api, address, "POST", RELAY, self._secret, _dialling_context(self._peer_tls), body)
         return await asyncio.get_running_loop().run_in_executor(self._threads, post)
 
     async def close(self) -> None:
         self._threads.shutdown(wait=False, cancel_futures=True)
 
 
-def _dialling_context(settings: Settings) -> ssl.SSLContext | None:
-    return None if settings.peer_tls is None else peer_context(settings.peer_tls, is_server=False)
+def _dialling_context(peer_tls: PeerTls | None) -> ssl.SSLContext | None:
+    return None if peer_tls is None else peer_tls.dialling
 
 
 def _log_anonymous_access(settings: Settings, me: NodeSettings, log: structlog.stdlib.BoundLogger) -> None:

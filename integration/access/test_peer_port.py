@@ -1,6 +1,7 @@
 """Nodes with a separate port for each other, with TLS: clients cannot reach it, and a crowd of them cannot block it."""
 
 import os
+import shutil
 import socket
 import ssl
 import subprocess
@@ -11,12 +12,15 @@ from pathlib import Path
 
 import pytest
 
+from integration.support.amberio_command import CommandResult
 from integration.support.cluster import SECRET, Nodes, running
+from integration.support.presets import ADMINISTERED
 from integration.support.tls import of_an_authority
 
 pytestmark = pytest.mark.gate
 
 CLIENTS_MAX = 20
+Files = dict[str, Path]
 
 
 @pytest.fixture(scope="module")
@@ -85,3 +89,24 @@ def test_operators_reach_nodes_by_the_same_way(nodes: Nodes, tmp_path: Path) -> 
     joined = command(nodes, "join", url, "--node", "n9", "--peer-tls", *tls)
     assert "there is no node 'n9' in this cluster" in joined.stderr, joined
     assert "does not answer" in command(nodes, "join", url, "--node", "n2", "--wait", "0").stderr
+
+
+def test_reloads_replace_certificates_and_their_authority_and_refuse_a_step_that_is_too_early(tmp_path: Path) -> None:
+    old, new = of_an_authority(tmp_path, "old"), of_an_authority(tmp_path, "new")
+    used = {name: Path(shutil.copy(file, tmp_path / name)) for name, file in old.items()}
+    nodes = Nodes(tmp_path, 2, listeners=("peer",), preset=ADMINISTERED, more={"peer_tls": used})
+
+    def reload(certificate: Files, *authorities: Files) -> CommandResult:
+        for name in ("certificate_file", "key_file"):
+            shutil.copy(certificate[name], used[name])
+        used["ca_file"].write_bytes(b"".join(each["ca_file"].read_bytes() for each in authorities))
+        return nodes.amberio("cluster", "reload", "--json")
+
+    with running(nodes):
+        early = reload(new, old)
+        assert early.code == 1 and "nodes would refuse it" in early.json["n2"]["refused"][0], early
+        assert [reload(*step).code for step in ((old, old, new), (new, old, new), (new, new))] == [0, 0, 0]
+        nodes.kill("n2")
+        nodes.start("n2")  # it knows only the new authority, and returns once it reaches n1
+        assert nodes.put("n1", "a", b"x").status == 201
+        assert nodes.amberio("nodes", "logs", "n2").code == 0
