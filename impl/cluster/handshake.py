@@ -144,8 +144,11 @@ def greet(
         raise LinkRefused(
             "version", f"{own.node_id} speaks {PROTOCOL}, the caller {requested!r}; run one version everywhere"
         )
-    key, received = secret.link_key, headers.get(HELLO, b"")
-    if not _is_right(headers, _proof(key, b"dialler", received)):
+    received = headers.get(HELLO, b"")
+    proved = next(
+        (each for each in secret.accepted if _is_right(headers, _proof(each.link_key, b"dialler", received))), None
+    )
+    if proved is None:
         raise LinkRefused("secret", f"the caller's cluster_secret differs from that of {own.node_id}; use the same")
     hello = _decoded(received)
     # a node from a later epoch may have been added since
@@ -153,9 +156,11 @@ def greet(
     reply = Hello(own.cluster_id, own.node_id, hello.sender, hello.channel, own.incarnation, disk_generation, nonce)
     response_hello = msgspec.json.encode(reply)
     head = f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n".encode()
-    there, back = _seals(secret, received, response_hello)
+    there, back = _seals(proved, received, response_hello)
     return Greeting(
-        hello, head + _headers(response_hello, _proof(key, b"responder", received, response_hello)), Seals(back, there)
+        hello,
+        head + _headers(response_hello, _proof(proved.link_key, b"responder", received, response_hello)),
+        Seals(back, there),
     )
 
 

@@ -18,9 +18,13 @@ PROOF: Final = b"x-amberio-proof"
 
 
 class Secret:
-    """Creates and checks proofs. Never printed."""
+    """Creates and checks proofs. Never printed.
 
-    def __init__(self, cluster_secret: str) -> None:
+    While the secret is changed, a caller may prove one of the `others` instead, and is answered with the same.
+    """
+
+    def __init__(self, cluster_secret: str, *others: str) -> None:
+        self.accepted: Final[tuple[Secret, ...]] = (self, *map(Secret, others))
         self._key = cluster_secret.encode()
         self.link_key: Final = hmac.digest(self._key, b"links between nodes", "sha256")
         """What the handshakes of links prove (handshake.py): a key of their own, so that no proof can be reused."""
@@ -42,6 +46,11 @@ class Secret:
 
         Header names are lower-case.
         """
+        self.proved_by(method, target, headers)
+        return headers[DIGEST].decode("latin-1")
+
+    def proved_by(self, method: str, target: str, headers: Mapping[bytes, bytes]) -> "Secret":
+        """Which of the accepted secrets a request proves. Raises Unauthorised."""
         challenge, digest, proof = (headers.get(name, b"").decode("latin-1") for name in (CHALLENGE, DIGEST, PROOF))
         if not (challenge and digest and proof):
             names = ", ".join(name.decode() for name in (CHALLENGE, DIGEST, PROOF))
@@ -49,7 +58,7 @@ class Secret:
                 f"the internal API is for nodes: send {names}, made with the cluster's secret and the challenge that "
                 "comes with this answer"
             )
-        expected = self.proof(method, target, challenge, digest)
-        if not hmac.compare_digest(expected.encode(), proof.encode()):
-            raise Unauthorised("the proof does not match the request; both sides need the same cluster_secret")
-        return digest
+        for secret in self.accepted:
+            if hmac.compare_digest(secret.proof(method, target, challenge, digest).encode(), proof.encode()):
+                return secret
+        raise Unauthorised("the proof does not match the request; both sides need the same cluster_secret")

@@ -135,11 +135,21 @@ class Replication(Section, frozen=True):
         return replace(self, factor=factor, min_write_replicas=quorum)
 
 
+ClusterSecret = Annotated[str, Match(".{8,}", "it is too short; use 8 characters or more, ideally 32 random ones")]
+
+
 class AuthSettings(Section, frozen=True):
     """How nodes authenticate to each other."""
 
-    cluster_secret: Annotated[str, Match(".{8,}", "it is too short; use 8 characters or more, ideally 32 random ones")]
+    cluster_secret: ClusterSecret
     """The same on all nodes; 8 characters or more."""
+    other_secret: ClusterSecret | None = None
+    """Also accepted from other nodes, while the secret is [changed](../operate/nodes.md#change-the-secret)."""
+
+    @property
+    def secrets(self) -> tuple[str, ...]:
+        """The node's own, and then any other that it accepts."""
+        return (self.cluster_secret, self.other_secret) if self.other_secret else (self.cluster_secret,)
 
 
 class _RegistryLogin(Section, frozen=True, kw_only=True):

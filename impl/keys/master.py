@@ -92,9 +92,9 @@ def key_ids_in(name: str, value: str) -> set[str]:
     return {found["key_id"] for found in SEALED.finditer(value)} if is_ours else set()
 
 
-def configured(settings: EncryptionSettings, cluster_secret: str) -> MasterKeys:
-    """A node's keys. The cluster's secret is the oldest version of the default key, so there always is one."""
-    return MasterKeys((*settings.keys, KeySettings(secret=cluster_secret)))
+def configured(settings: EncryptionSettings, *cluster_secrets: str) -> MasterKeys:
+    """A node's keys. The cluster's secrets are the last versions of the default key, so there always is one."""
+    return MasterKeys((*settings.keys, *(KeySettings(secret=each) for each in cluster_secrets)))
 
 
 def _digest(context: str) -> bytes:

@@ -94,7 +94,7 @@ class NodeContext:
         self.liveness = Liveness(hello, others, clock, self.marks, lambda: not all(store.disks.health.values()))
         self.endpoint = Endpoint(
             identity,
-            Secret(settings.auth.cluster_secret),
+            Secret(*settings.auth.secrets),
             DiskGenerations(store.records),
             self.liveness,
             clock=clock,

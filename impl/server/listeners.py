@@ -116,7 +116,7 @@ class SocketListeners(Job):
             metrics = HttpMetrics(settings.logging.access_every)
             return self._plain_router((*routes, others), name, links, metrics, before_bytes=lambda: None)
 
-        nodes_only = NodesOnly(Secret(settings.auth.cluster_secret), self._clock, self._random)
+        nodes_only = NodesOnly(Secret(*settings.auth.secrets), self._clock, self._random)
         shared = self._config.shared.with_members
         membership = MembershipApi(me.node_id, lambda: node.epochs.current, shared, node.liveness, int, nodes_only)
         health = HealthApi({"serving": (why, "unhealthy")}, self._clock).routes()

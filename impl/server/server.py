@@ -310,7 +310,7 @@ class Server(Collector):
             *self.health.routes(),
             *ArchiveApi(node, runtime.tiering).routes(),
         )
-        nodes_only = NodesOnly(Secret(settings.auth.cluster_secret), clock, random)
+        nodes_only = NodesOnly(Secret(*settings.auth.secrets), clock, random)
         in_flight, shared = self._environment.listeners.in_flight, config.shared.with_members
         for_nodes = (
             *InternalApi(

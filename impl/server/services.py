@@ -126,7 +126,7 @@ class Services:
 
 def master_keys(settings: Settings) -> MasterKeys:
     """The configured master keys. Raises ConfigError."""
-    return configured(settings.encryption, settings.auth.cluster_secret)
+    return configured(settings.encryption, *settings.auth.secrets)
 
 
 def _disabled(section: str) -> Handler:

@@ -18,7 +18,7 @@ from impl import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.amberio_command import CommandResult, amberio
-from integration.support.cluster import Nodes, running, wait_until
+from integration.support.cluster import SECRET, Nodes, running, wait_until
 from integration.support.encrypting import CUSTOMER, ENCRYPTED, WRITING, content, read, upload
 from integration.support.packages import from_conda_forge
 from integration.support.presets import Preset
@@ -218,3 +218,23 @@ def test_vault_wraps_data_keys_and_its_revocations_count_at_once(vault: str, tmp
             with refused("ServiceUnavailable"):
                 call()
         assert token.read_text() not in nodes.log("n1")
+
+
+def test_the_clusters_secret_is_changed_one_node_at_a_time_even_if_it_is_the_master_key(tmp_path: Path) -> None:
+    with running(nodes := OperatedNodes(tmp_path, 2, more={"encryption": {"keys": [], "rotation_grace_s": 0.1}})):
+
+        def restart_with(own: str, other: str | None) -> None:
+            for node in nodes.names:
+                nodes.per_node[node] = {"auth": {"cluster_secret": own, "other_secret": other}}
+                nodes.kill(node)
+                nodes.start(node)
+                assert nodes.amberio("nodes", "logs", "n2").code == 0, "n1 relays this to n2"
+                assert nodes.as_root(node).get_object(**at("key"))["Body"].read() == b"body"
+
+        nodes.as_root().create_bucket(Bucket="secrets")
+        nodes.as_root().put_object(**at("key"), Body=b"body", ServerSideEncryption="AES256")
+        restart_with(SECRET, NEW)
+        restart_with(NEW, SECRET)
+        assert nodes.encryption("rotate").code == 0
+        restart_with(NEW, None)
+        assert nodes.ask_as_node("n1", "GET", "/internal/v1/drain", secret=SECRET).status == 403

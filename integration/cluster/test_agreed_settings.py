@@ -25,7 +25,7 @@ MAY_DIFFER = {
         initial_cluster.nodes[].disks[]: weight
         registry: namespace
         initial_cluster.replication: factor min_write_replicas total_slots
-        auth: cluster_secret
+        auth: cluster_secret other_secret
     """,
     "master keys change one node at a time, by their own protocol (impl/keys/cluster_keys.py)": """
         encryption.keys[]: name secret

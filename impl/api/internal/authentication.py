@@ -44,9 +44,8 @@ class NodesOnly:
         """Wraps `handle`: it runs only if the caller has proved the secret, and the body matches the proof."""
 
         async def checked(request: Request) -> Response:
-            target = f"{request.path}?{request.query}" if request.query else request.path
             try:
-                digest = self._secret.check(request.method, target, request.headers)
+                digest = self._secret.check(request.method, _target(request), request.headers)
                 self._spend(request.headers[CHALLENGE].decode("latin-1"))
             except Unauthorised as error:
                 return error_response(error, request.request_id, ((CHALLENGE.decode(), self._challenge()),))
@@ -63,7 +62,8 @@ class NodesOnly:
         """The response with a proof that the intended node sent it, unaltered, in reply to this request."""
         assert isinstance(response.body, bytes)
         received = (request.headers[name].decode("latin-1") for name in (CHALLENGE, PROOF))
-        proof = self._secret.proof("200", *received, hashlib.sha256(response.body).hexdigest())
+        secret = self._secret.proved_by(request.method, _target(request), request.headers)
+        proof = secret.proof("200", *received, hashlib.sha256(response.body).hexdigest())
         return msgspec.structs.replace(response, headers=(*response.headers, (PROOF.decode(), proof)))
 
     def _challenge(self) -> str:
@@ -88,3 +88,7 @@ class NodesOnly:
 
     def _mac(self, text: str) -> str:
         return hmac.digest(self._key, text.encode(), "sha256").hex()
+
+
+def _target(request: Request) -> str:
+    return f"{request.path}?{request.query}" if request.query else request.path

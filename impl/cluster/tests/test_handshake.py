@@ -40,6 +40,14 @@ def test_both_ends_learn_who_the_other_is_and_share_keys_that_differ_by_directio
     assert greeting.seals.receiving.fits(there, b"x") and greeting.seals.sending.fits(back, b"x") and there != back
 
 
+@pytest.mark.parametrize("own", ["the old secret", "the new secret"])
+def test_a_dialler_that_knows_either_accepted_secret_is_answered_with_that_one(own: str) -> None:
+    dialling = Dialling(Secret(own), hello())
+    greeting = respond(dialling.request("host"), secret=Secret("the old secret", "the new secret"))
+    _, seals = dialling.check_response(greeting.response.removesuffix(b"\r\n\r\n"))
+    assert greeting.seals.receiving.fits(seals.sending.tag(b"x"), b"x")
+
+
 def test_the_keys_of_two_sessions_differ_if_either_nonce_does() -> None:
     def tag(dialler: str, responder_disk: str) -> bytes:
         return respond(Dialling(SECRET, hello(nonce=dialler)).request("h"), nonce=responder_disk).seals.receiving.tag(

@@ -102,7 +102,7 @@ class Uninitialised:
         self.liveness = liveness = Liveness(Sender(node_id, identity.incarnation), dialled_at, clock, marks)
         endpoint = Endpoint(
             identity,
-            Secret(settings.auth.cluster_secret),
+            Secret(*settings.auth.secrets),
             DiskGenerations(store.records, is_asking=True),
             liveness,
             clock=clock,
