@@ -369,6 +369,20 @@ class MembershipConflict(AmberioError):
     remedy = "Do what the message says ([membership](../operate/membership.md))."
 
 
+class NotFinalized(AmberioError):
+    """The request needs a later cluster version than the cluster has; nothing was changed."""
+
+    code, status = "NotFinalized", 409
+    remedy = "Upgrade all nodes, and run `amberio cluster finalize` ([upgrades](../operate/upgrades.md))."
+
+
+class UpgradeIncomplete(AmberioError):
+    """The cluster version cannot rise, as a node is down or runs an earlier release."""
+
+    code, status = "UpgradeIncomplete", 409
+    remedy = "Start the nodes that the message names with the new release ([upgrades](../operate/upgrades.md))."
+
+
 class VolumeConflict(AmberioError):
     """The volume is in use or has snapshots, or the name is taken; nothing was changed."""
 

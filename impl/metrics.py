@@ -257,6 +257,10 @@ REJOIN_SLOTS_BEHIND: Final = Gauge(
 )
 REJOIN_PATHS: Final = Counter("amberio_rejoin_paths", "Paths recovered from other replicas after a lost disk.")
 MEMBERSHIP_EPOCH: Final = Gauge("amberio_membership_epoch", "The node's epoch; each change of membership raises it.")
+CLUSTER_VERSION: Final = Gauge("amberio_cluster_version", "The cluster version whose formats the node uses.")
+CLUSTER_VERSION_SUPPORTED: Final = Gauge(
+    "amberio_cluster_version_supported", "The newest cluster version of the node's release; higher until finalized."
+)
 SLOTS_MOVING: Final = Gauge("amberio_slots_moving", "Slots that are moving to other replicas.")
 OBJECTS_SHORT: Final = Gauge(
     "amberio_objects_short_of_copies", "Objects with too few verified copies in this node's last count of durability."

@@ -14,6 +14,7 @@ from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, FrameKind, record
 from impl.errors import AmberioError, DiskFull, NeverWritten, Overloaded, PeerError
 from impl.protocol.messages import Failure
+from impl.protocol.upgrade import OLDEST
 
 PING_S: Final = 1.0
 SILENCE_S: Final = {"control": 3.0, "bulk": 20.0}
@@ -49,6 +50,8 @@ class Channel:
         self._asked_s = 0.0
         self.last_error = "it was not dialled yet"
         self.has_refused = False
+        self.newest_version = OLDEST
+        """The newest cluster version that the node supported when the last link was opened."""
 
     def ask(self, kind: FrameKind, payload: bytes, deadline_s: float, on_response: OnResponse) -> int | None:
         """Send a request and return its id. If it cannot be sent, pass the error to `on_response` and return None."""
@@ -147,7 +150,7 @@ class Channel:
             return
         if self._name == "bulk" and link.has_received and now_s - link.received_s < SILENCE_S["bulk"] / BULK_PINGS:
             return
-        link.send(FrameKind.PING, 0, self._endpoint.liveness.pulse())
+        link.send(FrameKind.PING, 0, self._endpoint.pulse())
 
     def is_back(self) -> None:
         """The node has just dialled this one: if a redial is pending, dial now."""
@@ -222,8 +225,10 @@ class Channel:
             nonce,
             endpoint.epoch,
             own.settings,
+            endpoint.version.current,
         )
-        dialled = Dialled(Dialling(endpoint.secret, hello), self._address[0])
+        dialling = Dialling(endpoint.secret, hello)
+        dialled = Dialled(dialling, self._address[0])
         try:
             async with asyncio.timeout(HANDSHAKE_S):
                 await endpoint.network.dial(lambda: dialled, *self._address)
@@ -231,13 +236,15 @@ class Channel:
                 endpoint.disk_generations.admit(self._node, response.disk_generation)
                 if endpoint.disk_generations.must_record(self._node, response.disk_generation):
                     await endpoint.disk_generations.learn(self._node, response.disk_generation)
+                await endpoint.version.admit(response.version)
                 if dialled.transport.is_closing():
                     # the finished handshake got the close event, so the link would never see it
                     raise PeerError("it closed the connection right after the handshake")
         except BaseException:
             dialled.abandon()
             raise
-        link = Link(endpoint, self._received, self._gone, seals)
+        link = Link(endpoint, self._received, self._gone, seals, (hello.version, response.version))
+        self.newest_version = dialling.newest_version
         self._lost = asyncio.Event()
         self._link, self._disk_generation, self._incarnation = link, response.disk_generation, response.incarnation
         dialled.confirm(seals)
@@ -250,7 +257,7 @@ class Channel:
         if received[0] is FrameKind.WATERMARKS:
             self._endpoint.liveness.receive_watermarks(received[2])
         elif received[0] is FrameKind.PONG:
-            self._endpoint.liveness.receive(received[2])
+            self._endpoint.liveness.receive(received[2], link.version)
         waiting = self._pending.pop(received[1], None)
         if waiting is not None:  # else it is late: the request has already failed
             self._respond(waiting[1], received)

@@ -12,6 +12,7 @@ from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.handshake import REASONS, LinkRefused, NodeIdentity, Reason
 from impl.cluster.liveness import Liveness
 from impl.cluster.secret import Secret
+from impl.cluster.version import ClusterVersion, Unrecorded
 from impl.cluster.wire import FrameKind
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Clock, Network, Random
@@ -113,10 +114,12 @@ class Endpoint:
         network: Network,
         before_bytes: Callable[[], None] = lambda: None,
         advanced: AdvancedSettings = ADVANCED_DEFAULTS,
+        version: ClusterVersion | None = None,
     ) -> None:
         """`before_bytes` runs before each write to a link, so that trace events are written first."""
         self.advanced = advanced
         self.identity = identity
+        self.version = version or ClusterVersion(Unrecorded())
         self.secret = secret
         self.disk_generations = disk_generations
         self.liveness = liveness
@@ -128,6 +131,10 @@ class Endpoint:
         self.counters = LinkCounters()
         self.refusals = LinkRefusals(clock, self.counters)
         self.epoch = 0
+
+    def pulse(self) -> bytes:
+        """The payload of a ping, or of its response, that is sent now."""
+        return self.liveness.pulse(self.version.current)
 
     def carry(self, epochs: Epochs) -> None:
         """Have the links spread the membership. Call it before anything else follows `epochs`, and may send."""

@@ -1,6 +1,6 @@
 """The handshake in which two nodes authenticate each other, before a link carries any frame. No I/O.
 
-    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/8, its Hello and a proof
+    dialler  -> GET /internal/v1/rpc, Upgrade: amberio-rpc/9, its Hello and a proof
     responder -> 101, its own Hello and a proof over both
     dialler  -> an empty record, sealed with the session's key; only now does the responder trust it
 
@@ -9,6 +9,9 @@ with the cluster's secret over the Hellos as they were sent, and over the sender
 earlier, meant for another node, or reflected to its sender proves nothing (RFC 9257, section 4, describes these
 attacks). The session's keys, one for each direction, are derived from the same bytes, and so from both nonces. No clock
 matters.
+
+The protocol is that of the cluster version (version.py), which each Hello states. Both ends also name the newest
+version of their release, in a header that release 0.1 ignores. No proof covers it: a wrong one only ends the link.
 
 All nodes share one secret: any program that has it can pose as any node. Frames are authenticated, not encrypted; for
 that there is TLS between nodes (`peer_tls`).
@@ -23,9 +26,11 @@ import msgspec
 from impl.cluster.secret import Secret
 from impl.cluster.wire import Seal
 from impl.errors import Unauthorised
+from impl.protocol.upgrade import NEWEST, OLDEST, VERSIONS
 
 TARGET: Final = "/internal/v1/rpc"
-PROTOCOL: Final = "amberio-rpc/8"
+PROTOCOLS: Final = tuple(formats.link_protocol for formats in VERSIONS.values())
+NEWEST_VERSION: Final = b"x-amberio-newest-version"
 HELLO: Final = b"x-amberio-hello"
 PROOF: Final = b"x-amberio-proof"
 REFUSAL: Final = b"x-amberio-refusal"
@@ -35,6 +40,7 @@ NONCE_CHARS: Final = 32
 TEXT_MAX: Final = 400
 DISK_GENERATION_MAX: Final = 2**32
 """More than any node needs; beyond 2**43, incarnations would run out of numbers (impl/storage/records.py)."""
+_SAME_RELEASE: Final = "run the same release on both (docs/operate/upgrades.md)"
 
 Reason = Literal[
     "version", "secret", "cluster", "name", "address", "settings", "disk_generation", "starting", "silence", "forged"
@@ -76,6 +82,7 @@ class Hello(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaul
     nonce: str
     epoch: int = 0
     settings: dict[str, str] = {}
+    version: int = 1
 
 
 class Seals(msgspec.Struct, frozen=True):
@@ -93,13 +100,13 @@ class Dialling:
         self._key = secret.link_key
         self._hello = hello
         self._sent = msgspec.json.encode(hello)
+        self.newest_version = OLDEST
+        """The newest cluster version that the responder supports, once its response has been checked."""
 
     def request(self, host: str) -> bytes:
         """The HTTP request that asks for a link."""
-        return (
-            f"GET {TARGET} HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n".encode()
-            + _headers(self._sent, _proof(self._key, b"dialler", self._sent))
-        )
+        head = f"GET {TARGET} HTTP/1.1\r\nHost: {host}\r\n".encode()
+        return head + _headers(self._hello.version, self._sent, _proof(self._key, b"dialler", self._sent))
 
     def check_response(self, head: bytes) -> tuple[Hello, Seals]:
         """Check the other end's response; returns its Hello and the session's seals. Raises LinkRefused."""
@@ -116,6 +123,7 @@ class Dialling:
             raise LinkRefused(
                 "address", f"{hello.sender[:40]!r} answers there, not {own.receiver}; check its advertise_addr"
             )
+        self.newest_version = _newest_version(headers)
         there, back = _seals(self._secret, self._sent, received)
         return hello, Seals(there, back)
 
@@ -137,13 +145,12 @@ def greet(
     headers: Mapping[bytes, bytes],
     *,
     epoch: int = 0,
+    version: int = OLDEST,
 ) -> Greeting:
     """Answer a request for a link; raises LinkRefused. The dialler has proved nothing until it has sealed a record."""
-    if headers.get(b"upgrade") != PROTOCOL.encode():
-        requested = headers.get(b"upgrade", b"nothing").decode("latin-1")[:40]
-        raise LinkRefused(
-            "version", f"{own.node_id} speaks {PROTOCOL}, the caller {requested!r}; run one version everywhere"
-        )
+    if (requested := headers.get(b"upgrade", b"nothing").decode("latin-1")[:40]) not in PROTOCOLS:
+        spoken = " and ".join(PROTOCOLS)
+        raise LinkRefused("version", f"{own.node_id} speaks {spoken}, the caller {requested!r}; {_SAME_RELEASE}")
     received = headers.get(HELLO, b"")
     proved = next(
         (each for each in secret.accepted if _is_right(headers, _proof(each.link_key, b"dialler", received))), None
@@ -153,15 +160,27 @@ def greet(
     hello = _decoded(received)
     # a node from a later epoch may have been added since
     _check(hello, own, (hello.sender,) if hello.epoch > epoch else members)
-    reply = Hello(own.cluster_id, own.node_id, hello.sender, hello.channel, own.incarnation, disk_generation, nonce)
-    response_hello = msgspec.json.encode(reply)
-    head = f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n".encode()
-    there, back = _seals(proved, received, response_hello)
-    return Greeting(
-        hello,
-        head + _headers(response_hello, _proof(proved.link_key, b"responder", received, response_hello)),
-        Seals(back, there),
+    if _newest_version(headers) < version:
+        raise LinkRefused(
+            "version",
+            f"the cluster was finalized at version {version}, which {hello.sender} does not support; start "
+            f"{hello.sender} with release {VERSIONS[version].release} or later",
+        )
+    reply = Hello(
+        own.cluster_id,
+        own.node_id,
+        hello.sender,
+        hello.channel,
+        own.incarnation,
+        disk_generation,
+        nonce,
+        version=version,
     )
+    response_hello = msgspec.json.encode(reply)
+    proof = _proof(proved.link_key, b"responder", received, response_hello)
+    response = b"HTTP/1.1 101 Switching Protocols\r\n" + _headers(version, response_hello, proof)
+    there, back = _seals(proved, received, response_hello)
+    return Greeting(hello, response, Seals(back, there))
 
 
 def refusal(refused: LinkRefused) -> bytes:
@@ -204,9 +223,7 @@ def _check(hello: Hello, own: NodeIdentity, members: Collection[str]) -> None:
         text = f"{hello.sender} and {node_id} differ in {', '.join(differing)}; use the same on all nodes"
         raise LinkRefused("settings", text, "; ".join(differing.values()))
     if len(hello.nonce) != NONCE_CHARS or not 0 <= hello.disk_generation <= DISK_GENERATION_MAX:
-        raise LinkRefused(
-            "version", f"{node_id} does not understand the greeting of {hello.sender}; run one version everywhere"
-        )
+        raise LinkRefused("version", f"{node_id} does not understand the greeting of {hello.sender}; {_SAME_RELEASE}")
 
 
 def _proof(key: bytes, role: bytes, *texts: bytes) -> bytes:
@@ -224,8 +241,15 @@ def _seals(secret: Secret, dialled: bytes, response_hello: bytes) -> tuple[Seal,
     return there, back
 
 
-def _headers(hello: bytes, proof: bytes) -> bytes:
-    return b"%b: %b\r\n%b: %b\r\n\r\n" % (HELLO, hello, PROOF, proof.hex().encode())
+def _headers(version: int, hello: bytes, proof: bytes) -> bytes:
+    upgrade = b"Connection: Upgrade\r\nUpgrade: %b\r\n" % VERSIONS[version].link_protocol.encode()
+    newest = b"%b: %d\r\n" % (NEWEST_VERSION, NEWEST)
+    return upgrade + newest + b"%b: %b\r\n%b: %b\r\n\r\n" % (HELLO, hello, PROOF, proof.hex().encode())
+
+
+def _newest_version(headers: Mapping[bytes, bytes]) -> int:
+    stated = headers.get(NEWEST_VERSION, b"")[:9]
+    return int(stated) if stated.isdigit() else 1
 
 
 def _is_right(headers: Mapping[bytes, bytes], proof: bytes) -> bool:
@@ -234,11 +258,12 @@ def _is_right(headers: Mapping[bytes, bytes], proof: bytes) -> bool:
 
 def _decoded(encoded: bytes) -> Hello:
     try:
-        return msgspec.json.decode(encoded, type=Hello)
+        hello = msgspec.json.decode(encoded, type=Hello)
     except msgspec.DecodeError as error:
-        raise LinkRefused(
-            "version", f"the other node's greeting cannot be read: {error}; run one version everywhere"
-        ) from None
+        raise LinkRefused("version", f"the other node's greeting cannot be read: {error}; {_SAME_RELEASE}") from None
+    if hello.version not in VERSIONS:
+        raise LinkRefused("version", f"the other node has cluster version {hello.version}; {_SAME_RELEASE}")
+    return hello
 
 
 def _parsed(head: bytes) -> tuple[str, dict[bytes, bytes]]:
@@ -256,7 +281,7 @@ def _refusal(status: str, headers: Mapping[bytes, bytes]) -> LinkRefused:
     for reason in REASONS:
         if reason == named:
             return LinkRefused(reason, f"it refuses the link: {text}", _printable(headers.get(DETAIL, b"")))
-    return LinkRefused("version", f"it returned HTTP status {status[:20]!r}, so it does not speak {PROTOCOL}")
+    return LinkRefused("version", f"it returned HTTP status {status[:20]!r}, so it does not speak amberio-rpc")
 
 
 def _printable(value: bytes) -> str:

@@ -39,7 +39,11 @@ class Link(asyncio.Protocol):
         on_frame: Callable[["Link", Frame], None],
         on_lost: Callable[["Link", str], None],
         seals: Seals,
+        versions: tuple[int, int],
     ) -> None:
+        """`versions` are the cluster versions in the handshake: this end's, and the other's."""
+        self._sent_version, self.version = versions
+        """The cluster version of the frames that are received."""
         self.received_s = endpoint.clock.monotonic_s()
         self.is_open = False
         self.has_received = False
@@ -74,6 +78,9 @@ class Link(asyncio.Protocol):
         """Queue a frame, sent together with others of this iteration of the event loop; dropped if the link is gone."""
         if not self.is_open:
             return
+        if self._sent_version != self._endpoint.version.current:
+            self._sent_version = self._endpoint.version.current
+            self.send(FrameKind.VERSION, 0, wire.encode(self._sent_version))
         if self._sent_epoch != self._endpoint.epoch and self._endpoint.epochs is not None:
             self._sent_epoch = self._endpoint.epoch
             self.send(FrameKind.EPOCH, 0, wire.encode(self._endpoint.epochs.current))
@@ -182,6 +189,8 @@ class Link(asyncio.Protocol):
                 self._counters.received[received[0]] += 1
                 if received[0] is FrameKind.EPOCH:
                     self._enter(received[2])
+                elif received[0] is FrameKind.VERSION:
+                    self._hear(wire.decode(received[2], type=int))
                 else:
                     self._on_frame(self, received)
             if self._frames.is_in_part:  # else only whole frames count: a record may claim any length
@@ -196,6 +205,13 @@ class Link(asyncio.Protocol):
         self._received_epoch = membership.epoch
         if self._endpoint.epochs is not None:
             self._endpoint.epochs.enter(membership)
+
+    def _hear(self, version: int) -> None:
+        if not self.version <= version <= self._endpoint.version.prepared:
+            self.close(f"it has entered cluster version {version}")  # the next handshake prepares this node
+            return
+        self.version = version
+        self._endpoint.version.hear(version)
 
     def connection_lost(self, error: Exception | None) -> None:
         if self.is_open:

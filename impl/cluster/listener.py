@@ -17,6 +17,7 @@ from impl.cluster.handshake import Greeting, LinkRefused, Seals, greet, refusal
 from impl.cluster.link import Link
 from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError
+from impl.protocol.upgrade import UNDECIDED
 
 CONFIRM_S: Final = 5.0
 """How long a dialler may take to prove that it has the session's key; it may first have to sync its disks."""
@@ -44,6 +45,8 @@ class Dialler:
     node: str
     channel: str
     disk_generation: int
+    versions: tuple[int, int]
+    """The cluster versions in the handshake: this node's, and the dialler's."""
 
 
 class PeerListener:
@@ -51,7 +54,7 @@ class PeerListener:
 
     Only `members`, the other nodes of the cluster, are admitted. `on_frame` gets the frames of initialised nodes; None
     means that this node is uninitialised. `on_dialled` is called with the node of each new link, except for links from
-    uninitialised nodes to an initialised one.
+    uninitialised nodes to an initialised one. Unless this node `has_served`, it does not know the cluster version.
     """
 
     def __init__(
@@ -60,7 +63,10 @@ class PeerListener:
         members: Collection[str],
         on_frame: Callable[[Link, Frame], None] | None,
         on_dialled: Callable[[str], None],
+        *,
+        has_served: bool = True,
     ) -> None:
+        self._has_served = has_served
         self._endpoint = endpoint
         self._disk_generations = endpoint.disk_generations
         self._refusals = endpoint.refusals
@@ -78,7 +84,8 @@ class PeerListener:
             epoch, epochs = self._endpoint.epoch, self._endpoint.epochs
             # one that was removed must be able to learn of that
             members = epochs.current.nodes() if epochs is not None and epoch else self._members
-            greeting = greet(secret, identity, self._disk_generations.own, nonce, members, request.headers, epoch=epoch)
+            own, version = self._disk_generations.own, self._endpoint.version.current
+            greeting = greet(secret, identity, own, nonce, members, request.headers, epoch=epoch, version=version)
             dialler = self._dialler(greeting)
         except LinkRefused as refused:
             self._refusals.add("refused a link", _address(transport), refused)
@@ -124,13 +131,14 @@ class PeerListener:
         """Answer the requests that an uninitialised node may send."""
         kind, request_id, payload, _ = received
         if kind is FrameKind.PING:  # ignore its view of the cluster: it does not serve
-            link.send(FrameKind.PONG, request_id, self._endpoint.liveness.pulse())
+            link.send(FrameKind.PONG, request_id, self._endpoint.pulse())
         elif kind is FrameKind.ASK_DISK_GENERATION:
             node = wire.decode(payload, type=str)
             disk_generation = wire.DiskGeneration(
                 self._disk_generations.of(node),
                 dict(self._endpoint.liveness.watermarks_of(node)),
                 not self._is_uninitialised,
+                self._endpoint.version.current if self._has_served else UNDECIDED,
             )
             link.send(FrameKind.RESPONSE, request_id, wire.encode(disk_generation))
         else:
@@ -144,7 +152,9 @@ class PeerListener:
                 "starting",
                 "this node is asking the others whether its disk is new; until it knows, it serves no requests",
             )
-        return Dialler(hello.sender, hello.channel, hello.disk_generation)
+        return Dialler(
+            hello.sender, hello.channel, hello.disk_generation, (self._endpoint.version.current, hello.version)
+        )
 
     async def _open_once_confirmed(
         self, dialler: Dialler, confirming: "_Confirming", transport: asyncio.Transport
@@ -159,6 +169,10 @@ class PeerListener:
             if self._disk_generations.must_record(dialler.node, dialler.disk_generation):
                 transport.pause_reading()
                 await self._disk_generations.learn(dialler.node, dialler.disk_generation)
+                transport.resume_reading()
+            if dialler.versions[1] > self._endpoint.version.current:
+                transport.pause_reading()
+                await self._endpoint.version.admit(dialler.versions[1])
                 transport.resume_reading()
             self._disk_generations.admit(dialler.node, dialler.disk_generation)
         except TimeoutError:
@@ -181,7 +195,7 @@ class PeerListener:
 
     def _open(self, dialler: Dialler, confirming: "_Confirming", transport: asyncio.Transport) -> None:
         on_frame = self._on_frame if dialler.disk_generation else self.respond_uninitialised
-        link = Link(self._endpoint, on_frame, self._lost, confirming.seals)
+        link = Link(self._endpoint, on_frame, self._lost, confirming.seals, dialler.versions)
         # a node keeps one connection for each channel, so an earlier one is half open, and nothing else would close it
         for earlier, kept in tuple(self._links.items()):
             if (kept.node, kept.channel) == (dialler.node, dialler.channel):

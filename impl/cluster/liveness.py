@@ -16,6 +16,7 @@ from impl.cluster.clocks import Clocks
 from impl.cluster.watermarks import Watermarks
 from impl.environment import Clock
 from impl.protocol.liveness import Health, IndirectProbe, LivenessView
+from impl.protocol.upgrade import OLDEST, VERSIONS, Feature
 
 Status = Literal["healthy", "draining", "suspect", "down"]
 
@@ -37,7 +38,11 @@ class Liveness:
         clock: Clock,
         watermarks: Watermarks | None = None,
         has_failed_disk: Callable[[], bool] = bool,
+        own_facts: Callable[[], wire.NodeFacts] = wire.NodeFacts,
     ) -> None:
+        self.facts: dict[str, wire.NodeFacts] = {}
+        """What each other node last reported of itself; nothing before cluster version 2."""
+        self._own_facts = own_facts
         self._subscribers: list[Callable[[], None]] = []
         self._has_failed_disk = has_failed_disk
         self._watermarks = watermarks
@@ -107,10 +112,11 @@ class Liveness:
         for on_news in self._subscribers:
             on_news()
 
-    def pulse(self) -> bytes:
-        """The payload of a ping or of its response."""
+    def pulse(self, version: int = OLDEST) -> bytes:
+        """The payload of a ping or of its response, in a cluster version."""
         watermarks = self._watermarks.all() if self._watermarks is not None else {}
-        return wire.encode(wire.Pulse(self._hello, self._view.rumours(), watermarks, self._clock.now_ms()))
+        fields = self._hello, self._view.rumours(), watermarks, self._clock.now_ms()
+        return wire.encode(wire.NamedPulse(*fields, self._own_facts()) if _is_named(version) else wire.Pulse(*fields))
 
     def own_watermarks(self) -> bytes:
         """The payload of a report that a watermark of this node has risen."""
@@ -125,15 +131,17 @@ class Liveness:
         """The known watermarks of another node's disks."""
         return self._watermarks.of(node_id) if self._watermarks is not None else {}
 
-    def receive(self, payload: bytes) -> None:
+    def receive(self, payload: bytes, version: int = OLDEST) -> None:
         """Process a ping from another node, or the response to one. Raises msgspec.DecodeError."""
-        pulse = wire.decode_pulse(payload)
+        pulse = wire.decode_named_pulse(payload) if _is_named(version) else wire.decode_pulse(payload)
         if self._watermarks is not None:
             self._watermarks.merge(pulse.hello.node, pulse.watermarks)
         self.clocks.received(pulse.hello.node, pulse.time_ms)
         now_s = self._clock.monotonic_s()
         if pulse.hello.node in self._others:
             self._incarnations[pulse.hello.node] = pulse.hello.incarnation
+            if isinstance(pulse, wire.NamedPulse):
+                self.facts[pulse.hello.node] = pulse.facts
         self._view.reached(pulse.hello.node, now_s)
         if self._view.merge(pulse.rumours, now_s):
             self._announce()
@@ -151,3 +159,7 @@ class Liveness:
         if self._has_failed_disk() and not self._view.is_degraded(self._hello.node):
             self._view.announce_degraded()
         return self._view.tick(self._clock.monotonic_s())
+
+
+def _is_named(version: int) -> bool:
+    return Feature.NAMED_PULSES in VERSIONS[version].features

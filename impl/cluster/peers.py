@@ -59,6 +59,8 @@ class Peers:
         self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
         self._liveness.subscribe(self._ping_all)
+        self._pulse = endpoint.pulse
+        endpoint.version.follow(lambda _: self._ping_all())
         self._control, self._bulk = _Channels("control", endpoint), _Channels("bulk", endpoint)
         self._addresses: Mapping[str, tuple[str, int]] = {}
         self._dialling: dict[Channel, asyncio.Task[None]] = {}
@@ -220,6 +222,18 @@ class Peers:
             FrameKind.ASK_DISK_GENERATION, self._identity.node_id, wire.DiskGeneration, timeout_s
         )
 
+    def newest_version(self, node: str) -> int | None:
+        """The newest cluster version that a node's release supports; None if it cannot be reached."""
+        channel = self._control[node]
+        return channel.newest_version if channel.is_connected else None
+
+    async def prepare_version(self, node: str, version: int, timeout_s: float) -> None:
+        """Have a node prepare a cluster version, and enter that of this node; raises PeerError, DiskFull."""
+        channel = self._control[node]
+        if channel.newest_version < version:
+            raise PeerError(f"{node} has gone back to an earlier release")
+        await channel.converse(FrameKind.PREPARE_VERSION, wire.encode(version), timeout_s)
+
     def link_to(self, node: str) -> object:
         """An object that stays the same until the control link to a node ends; None if there is no link."""
         return self._control[node].link
@@ -260,7 +274,7 @@ class Peers:
         if node not in self._control:
             return False
         try:
-            await self._control[node].converse(FrameKind.PING, self._liveness.pulse(), VOUCH_S)
+            await self._control[node].converse(FrameKind.PING, self._pulse(), VOUCH_S)
         except AmberioError:
             return False
         return True

@@ -3,9 +3,10 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple, Protocol
+from typing import Annotated, Any, NamedTuple, Protocol
 
 import structlog
+from msgspec import Meta
 
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
@@ -15,6 +16,7 @@ from impl.cluster.wire import Frame, FrameKind
 from impl.errors import AmberioError, DigestMismatch, as_ours
 from impl.model import AcceptedPage, Ballot, Rows
 from impl.protocol.messages import Archived, Failure, Refused, Reply, Request
+from impl.protocol.upgrade import NEWEST
 
 log = structlog.get_logger(__name__)
 
@@ -83,12 +85,15 @@ class PeerServer:
         self._node = node
         self._disk_generations = endpoint.disk_generations
         self._liveness = endpoint.liveness
+        self._pulse = endpoint.pulse
+        self._version = endpoint.version
         self._peers = peers
         self._registers = registers
         self._parts = parts
         self._listener = PeerListener(endpoint, peers.nodes, self._received, peers.dialled_by)
         self._calls: dict[FrameKind, tuple[Any, Callable[[Any], Awaitable[object]]]] = {
             FrameKind.PROBE: (str, peers.probe),
+            FrameKind.PREPARE_VERSION: (Annotated[int, Meta(le=NEWEST)], self._prepare_version),
             FrameKind.CALL: (bytes, node.on_call),
             FrameKind.SHARDS: (bytes, node.shards.serve),
             FrameKind.SCAN: (wire.Scan, registers.scan),
@@ -131,8 +136,8 @@ class PeerServer:
         elif kind is FrameKind.ASK:
             self._ask(wire.decode_ask(payload), partial(self._respond, link, request_id))
         elif kind is FrameKind.PING:
-            self._liveness.receive(payload)
-            link.send(FrameKind.PONG, request_id, self._liveness.pulse())
+            self._liveness.receive(payload, link.version)
+            link.send(FrameKind.PONG, request_id, self._pulse())
         elif kind is FrameKind.ARCHIVED:
             self._registers.archived(wire.decode(payload, type=Archived))
         elif kind is FrameKind.REFUSED:
@@ -198,6 +203,10 @@ class PeerServer:
         await link.send_part(
             FrameKind.PART_FOLLOWS, request_id, wire.encode(header), wire.pieces(pages, self._advanced.piece_bytes)
         )
+
+    async def _prepare_version(self, version: int) -> None:
+        await self._version.prepare(version)
+        await self._version.enter(self._version.heard)
 
     async def _digests(self, _: None) -> dict[int, int]:
         return dict(self._registers.digests())

@@ -67,10 +67,12 @@ class FrameKind(IntEnum):
     RESPONSE = 2
     FAILED = 3  # Failure, in place of the RESPONSE to anything but ASK
     # liveness and membership
-    PING = 4  # Pulse; PONG is the response
-    PONG = 5  # Pulse
+    PING = 4  # Pulse, or NamedPulse from cluster version 2 on; PONG is the response
+    PONG = 5  # the same
     PROBE = 6  # the node to ping for the sender -> whether it responds
     EPOCH = 7  # Membership
+    VERSION = 28  # the cluster version of the frames that follow (version.py)
+    PREPARE_VERSION = 29  # a cluster version -> None, once the receiver's disks have its format
     CALL = 8  # see impl/node/membership/calls.py -> bytes
     # bodies
     PUT_PART = 9  # PartHeader, then the part's bytes -> for a shard, the holder's trace event
@@ -172,6 +174,24 @@ class Pulse(msgspec.Struct, frozen=True, array_like=True):
     time_ms: int = 0
 
 
+class NodeFacts(msgspec.Struct, frozen=True):
+    """What a node tells the others about itself, so that operators can still see it when the node is down."""
+
+    release: str = ""
+    disks: int = 0
+    failed_disks: int = 0
+
+
+class NamedPulse(msgspec.Struct, frozen=True):
+    """A `Pulse` with the sender's `facts`. Its fields are encoded with their names, so a release may add others."""
+
+    hello: Sender
+    rumours: list[Rumour]
+    watermarks: dict[str, int]
+    time_ms: int
+    facts: NodeFacts
+
+
 class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
     """The latest known disk generation, 0 if there is none; and the watermarks of the node's disks (watermarks.py)."""
 
@@ -179,6 +199,8 @@ class DiskGeneration(msgspec.Struct, frozen=True, array_like=True):
     watermarks: dict[str, int] = {}
     is_serving: bool = False
     """Whether the node that answers has finished its start, so that its settings are the cluster's."""
+    version: int = 1
+    """The cluster version of that node, or UNDECIDED. Release 0.1 neither sends nor reads it."""
 
 
 class FenceDisk(msgspec.Struct, frozen=True, array_like=True):
@@ -221,6 +243,7 @@ encode: Final = msgspec.msgpack.Encoder().encode
 decode_ask: Final = msgspec.msgpack.Decoder(Prepare | Accept | Read).decode
 decode_response: Final = msgspec.msgpack.Decoder(State | Refusal | Failure).decode
 decode_pulse: Final = msgspec.msgpack.Decoder(Pulse).decode
+decode_named_pulse: Final = msgspec.msgpack.Decoder(NamedPulse).decode
 decode_watermarks: Final = msgspec.msgpack.Decoder(dict[str, int]).decode
 decode_membership: Final = msgspec.msgpack.Decoder(Membership).decode
 decode: Final = msgspec.msgpack.decode

@@ -34,12 +34,13 @@ from impl.config.monitoring import (
     TraceSettings,
 )
 from impl.config.recovery import RecoverySettings, SiteSettings
-from impl.config.schema import Address, Derived, Key, Section
+from impl.config.schema import Address, Derived, Key, Range, Section
 from impl.config.source import Source, suggest
 from impl.config.storage import BodySettings, EncryptionSettings, ReedSolomon, StorageSettings
 from impl.config.tiers import ArchiveSettings, CacheSettings, LogSettings, ScanSettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.errors import ConfigError
+from impl.protocol.upgrade import NEWEST, OLDEST
 
 
 class JobSettings(Section, frozen=True):
@@ -57,6 +58,8 @@ class Settings(Section, frozen=True):
     nodes: Annotated[tuple[NodeSettings, ...], Key("initial_cluster.nodes")]
     replication: Annotated[Replication, Key("initial_cluster.replication"), Derived("by the number of nodes")]
     auth: AuthSettings
+    initial_cluster_version: Annotated[int, Range(OLDEST, NEWEST)] = NEWEST
+    """The [cluster version](../operate/upgrades.md) with which a new cluster begins. An existing one keeps its own."""
     s3: S3Settings = S3Settings()
     access: AccessSettings = AccessSettings()
     native: NativeSettings = NativeSettings()

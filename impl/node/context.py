@@ -13,10 +13,12 @@ from impl.cluster.handshake import NodeIdentity
 from impl.cluster.liveness import Liveness
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
+from impl.cluster.version import ClusterVersion
 from impl.cluster.watermarks import Watermarks
-from impl.cluster.wire import Sender
+from impl.cluster.wire import NodeFacts, Sender
 from impl.config.settings import Settings
 from impl.environment import Clock, Disk
+from impl.host.release import release
 from impl.node.environment import NodeEnvironment
 from impl.node.limits import Timing
 from impl.node.rounds import Rounds
@@ -64,6 +66,8 @@ class NodeContext:
         self.rounds = rounds
         self.record = record
         self.epochs = record.epochs
+        self.version = ClusterVersion(store.records)
+        self.release = release()
         self.tracer = tracer
         self.locks = locks
         self.topology = topology = topology_of(identity, self.epochs)
@@ -91,7 +95,9 @@ class NodeContext:
             node_id, others, store.watermarks, are_enough, partial(store.disks.fail, reason=ROLLED_BACK)
         )
         hello = Sender(node_id, identity.incarnation)
-        self.liveness = Liveness(hello, others, clock, self.marks, lambda: not all(store.disks.health.values()))
+        self.liveness = Liveness(
+            hello, others, clock, self.marks, lambda: not all(store.disks.health.values()), self.facts
+        )
         self.endpoint = Endpoint(
             identity,
             Secret(*settings.auth.secrets),
@@ -102,9 +108,15 @@ class NodeContext:
             network=environment.network,
             before_bytes=tracer.flush,
             advanced=settings.advanced,
+            version=self.version,
         )
         self.endpoint.carry(self.epochs)
         self.peers = Peers(self.endpoint, others)
+
+    def facts(self) -> NodeFacts:
+        """What this node's pings say about it."""
+        health = list(self.store.disks.health.values())
+        return NodeFacts(self.release, len(health), health.count(False))
 
     def not_ready(self) -> str | None:
         """Why this node must not coordinate yet; None if it may."""

@@ -57,6 +57,7 @@ from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.messages import LEASED
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
+from impl.protocol.upgrade import Feature
 from impl.protocol.write_ids import Attempt
 
 LIST_LIMIT_MAX = 1001
@@ -110,6 +111,10 @@ class Node:
     def members(self) -> Sequence[MemberStatus]:
         """All nodes of the cluster, including this one."""
         return status.members(self._context)
+
+    def has(self, feature: Feature) -> bool:
+        """Does the cluster version allow this feature?"""
+        return self._context.version.has(feature)
 
     def membership(self) -> Membership:
         """The membership in this node's epoch."""

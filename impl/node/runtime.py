@@ -64,6 +64,7 @@ from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.node.site import SiteRegister
 from impl.node.status import slots_without_quorum
+from impl.node.upgrades import Upgrades
 from impl.node.versions.job import VersionFlusher
 from impl.protocol import events
 
@@ -167,6 +168,7 @@ class NodeRuntime(JobGroup):
         gc = GarbageCollector(context, uploads, lister, grace_s=healing.parts_grace_s, end_uploads=end_uploads)
         self._striping = Striping(context, stripes, coordinator, lister, uploads, gc)
         self.moves = Moves(context, self.node, requests, pinning, self._striping, tiering, calls, progress)
+        self.upgrades = Upgrades(context, self.moves.register)
         self.recoverer = Recoverer(context, self.moves.rejoin)
         self.rejoiner = Rejoiner(context, requests, calls, unfinished, self.moves.rejoin)
 
@@ -191,6 +193,7 @@ class NodeRuntime(JobGroup):
             maintenance,
             self._striping,
             self.moves,
+            self.upgrades,
             log_tier,
             tiering.discovery,
             self.import_pass,

@@ -29,10 +29,10 @@ from impl.config.tls import PeerTlsSettings
 from impl.errors import AmberioError
 from impl.host.event_loop import run
 from impl.host.private_files import PRIVATE_UMASK
+from impl.host.release import release
 from impl.node.startup.opening import accept_copies, accept_settings, initialise
 from impl.server.configuration import from_file
 from impl.server.main import node_environment, serve
-from impl.server.process import version
 
 JOIN_WAIT_S: Final = 30.0
 HELP: Final = ("-h", "--help")
@@ -103,7 +103,7 @@ def _command(*examples: str) -> Callable[[Callable[..., None]], Callable[..., No
 
 def _show_version(is_wanted: bool) -> None:
     if is_wanted:
-        print(f"amberio {version()}")
+        print(f"amberio {release()}")
         raise typer.Exit
 
 

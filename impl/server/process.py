@@ -35,6 +35,7 @@ from impl.background import BackgroundTask, Job
 from impl.config.settings import Settings
 from impl.errors import AmberioError
 from impl.host.control_threads import in_control_thread
+from impl.host.release import release
 from impl.server.logging import recent_lines
 
 STANDARD_INPUT: Final = 0
@@ -247,7 +248,7 @@ class ServerProcess:
     def diagnostics(self) -> Diagnostics:
         """What goes into a support bundle."""
         versions = {
-            "amberio": version(),
+            "amberio": release(),
             "python": platform.python_version(),
             "sqlite": apsw.sqlite_lib_version(),
             "system": f"{platform.system()} {platform.release()} {platform.machine()}",
@@ -269,13 +270,3 @@ class ServerProcess:
 def _only_hosts(text: str) -> str:
     """The text with each URL cut down to its host: the rest may be a password, or a webhook's token."""
     return _URL.sub(r"\1\2", text)
-
-
-def version() -> str:
-    """The version of the installed package."""
-    from importlib import metadata  # lazy import: slow to import
-
-    try:
-        return metadata.version("amberio")
-    except metadata.PackageNotFoundError:
-        return "not installed as a package"

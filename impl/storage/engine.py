@@ -26,6 +26,7 @@ import structlog
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import AmberioError, InternalError, NothingWritten
 from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
+from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import DiskEntry
 
 T = TypeVar("T")
@@ -40,6 +41,8 @@ RESTORED: Final = "restored"
 """The disk generation that began when the whole cluster was restored from backups; 0 if it never was."""
 BACKFILLED: Final = "backfilled"
 """1 if the versions of all shipped heads are shipped or queued, too (impl/node/cache/backfill.py)."""
+CLUSTER_VERSION: Final = "cluster_version"
+"""The cluster version that the node has entered, if it is not the first."""
 WATERMARK: Final = "watermark"
 ROUNDS: Final = "rounds"
 """The last ballot round that was reserved."""
@@ -78,6 +81,8 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True):
     """This and the following replace their part of `DiskState` as a whole, unless they are None."""
     behind: frozenset[int] | None = None
     disks: tuple[DiskEntry, ...] | None = None
+    version: int = OLDEST
+    """First take the format of this cluster version, unless the disk has it or a later one."""
 
 
 class DiskState(msgspec.Struct, frozen=True):
@@ -88,6 +93,8 @@ class DiskState(msgspec.Struct, frozen=True):
     disk_generations: Mapping[str, int] = {}
     behind: frozenset[int] = frozenset()
     disks: tuple[DiskEntry, ...] = ()
+    version: int = OLDEST
+    """The cluster version whose format the disk has. A new engine has the oldest."""
 
     def number(self, key: str) -> int:
         """A counter; 0 if it was never set."""
@@ -109,6 +116,7 @@ class DiskState(msgspec.Struct, frozen=True):
             self.disk_generations if batch.disk_generations is None else batch.disk_generations,
             self.behind if batch.behind is None else batch.behind,
             self.disks if batch.disks is None else batch.disks,
+            version=max(self.version, batch.version),
         )
 
 

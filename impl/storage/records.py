@@ -6,6 +6,7 @@
 - The *incarnation* is one more than the highest that any disk has recorded. Each disk's events are those of the last
   start that it recorded. So after a crash before all disks had recorded a start, the events on the others belong to a
   trace that is already complete.
+- The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, and a start gives it to all.
 - *Ballot rounds* are reserved in blocks, above those on any disk. One durable record suffices, as a start reads all
   disks, and `disk_labels.py` detects an empty one, which may have had the only record.
 """
@@ -17,9 +18,20 @@ import msgspec
 import structlog
 
 from impl.errors import AmberioError
+from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import renewed
 from impl.storage.disks import DataDisk, DiskSet
-from impl.storage.engine import BACKFILLED, DISK_GENERATION, INCARNATION, RESTORED, ROUNDS, WATERMARK, Batch, DiskState
+from impl.storage.engine import (
+    BACKFILLED,
+    CLUSTER_VERSION,
+    DISK_GENERATION,
+    INCARNATION,
+    RESTORED,
+    ROUNDS,
+    WATERMARK,
+    Batch,
+    DiskState,
+)
 from impl.storage.watermarks import first_watermark, highest, reset_watermarks
 
 FIRST: Final = 1
@@ -40,6 +52,10 @@ class NodeRecords:
         """The latest known disk generation of each other node."""
         self.last_incarnation = max(disk.state.number(INCARNATION) for disk in disks.all)
         """The highest incarnation that a disk had recorded before this start."""
+        self.version = max(OLDEST, *(disk.state.number(CLUSTER_VERSION) for disk in disks.all))
+        """The cluster version that the node has entered."""
+        self.prepared_version = max(disk.state.version for disk in disks.all)
+        """The cluster version whose format the disks have; never below `version`."""
         self._rounds = max(disk.state.number(ROUNDS) for disk in disks.all)
         for disk in disks.all:
             if 0 < disk.disk_generation < self.disk_generation:  # a crash came before all disks had recorded it
@@ -77,6 +93,11 @@ class NodeRecords:
         self._disks.set_behind(behind, True)
 
     @property
+    def has_served(self) -> bool:
+        """Does a disk with data record a start? Only then do the disks show the cluster version."""
+        return any(disk.disk_generation and disk.state.number(INCARNATION) for disk in self._disks.all)
+
+    @property
     def is_restored(self) -> bool:
         """Did this disk generation begin with a restore of the whole cluster?"""
         return all(disk.state.is_restored for disk in self._disks.all)
@@ -103,10 +124,29 @@ class NodeRecords:
             if disk.state.number(INCARNATION) == self.last_incarnation:
                 yield disk.number, disk.engine.events()
 
-    def begin(self) -> None:
-        """Record this start and, in the same transaction, delete the events of the last, whose trace is complete."""
+    def begin(self, version: int = OLDEST) -> None:
+        """Record this start and, in the same transaction, delete the events of the last, whose trace is complete.
+
+        `version` is the cluster version, as far as the start has found it out.
+        """
+        self.version, self.prepared_version = max(self.version, version), max(self.prepared_version, version)
+        versioned = self.version_batch()
+        numbers = {**versioned.numbers, INCARNATION: self.incarnation}
         for disk in self._disks.all:
-            disk.write_before_start(Batch(prune=ALL_EVENTS, numbers={INCARNATION: self.incarnation}))
+            disk.write_before_start(Batch(prune=ALL_EVENTS, numbers=numbers, version=versioned.version))
+
+    def version_batch(self) -> Batch:
+        """The transaction that gives a disk the node's cluster version, and its format."""
+        return _versioned(self.prepared_version, self.version)
+
+    async def raise_version(self, *, prepared: int, entered: int) -> None:
+        """Give all disks the format of one cluster version, and record that the node has entered it, or an earlier."""
+
+        def change(state: DiskState) -> Batch:
+            return _versioned(prepared, max(entered, state.number(CLUSTER_VERSION)))
+
+        await self._disks.gather(disk.commit(change) for disk in self._disks.serving)
+        self.version, self.prepared_version = max(self.version, entered), max(self.prepared_version, prepared)
 
     async def learn(self, node: str, disk_generation: int) -> None:
         """Record that another node has reached this disk generation, unless a later one is known."""
@@ -148,6 +188,10 @@ def next_incarnation(last: int, disk_generation: int) -> int:
     distinguish old reports about this node from new ones.
     """
     return 1 + max(last, (max(disk_generation, FIRST) - FIRST) * INCARNATIONS)
+
+
+def _versioned(prepared: int, entered: int) -> Batch:
+    return Batch(version=prepared, numbers={CLUSTER_VERSION: entered} if entered > OLDEST else {})
 
 
 async def _record_rounds(disk: DataDisk, last: int) -> AmberioError | None:

@@ -27,6 +27,9 @@ MAY_DIFFER = {
         initial_cluster.replication: factor min_write_replicas total_slots
         auth: cluster_secret other_secret
     """,
+    "read only while a cluster is created; its nodes then follow the highest (impl/protocol/upgrade.py)": """
+        : initial_cluster_version
+    """,
     "master keys change one node at a time, by their own protocol (impl/keys/cluster_keys.py)": """
         encryption.keys[]: name secret
     """,

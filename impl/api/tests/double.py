@@ -29,6 +29,7 @@ from impl.protocol.change import Change, Condition, apply, is_attempt_of
 from impl.protocol.membership import Membership, founded
 from impl.protocol.placement import Site
 from impl.protocol.retention import Clearance, QuorumTime
+from impl.protocol.upgrade import Feature
 from impl.summary import summary_of
 
 NOW_MS = 1_700_000_000_000
@@ -102,6 +103,9 @@ class NodeDouble:
 
     def disks(self) -> Mapping[int, DiskStatus]:
         return {1: "healthy"}
+
+    def has(self, feature: Feature) -> bool:
+        return True
 
     def membership(self) -> Membership:
         return founded([Site("n1", "n1")], (("n1",),), 1)

@@ -65,8 +65,8 @@ def test_the_keys_of_two_sessions_differ_if_either_nonce_does() -> None:
         (hello("n9"), SECRET, "name", "'n9' is not one of the other nodes that n2 knows: n1, n3"),
         (hello("n2"), SECRET, "name", "'n2' is not one of the other nodes"),
         (hello(receiver="n3"), SECRET, "address", "this is n2, and the caller dialled 'n3'"),
-        (hello(nonce=""), SECRET, "version", "one version"),
-        (hello(disk_generation=2**43), SECRET, "version", "one version"),
+        (hello(nonce=""), SECRET, "version", "same release"),
+        (hello(disk_generation=2**43), SECRET, "version", "same release"),
     ],
     ids=["secret", "cluster", "name", "reflected", "address", "nonce", "disk_generation"],
 )

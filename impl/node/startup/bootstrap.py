@@ -31,6 +31,7 @@ from impl.cluster.listener import PeerListener, Upgraded
 from impl.cluster.liveness import Liveness
 from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
+from impl.cluster.version import ClusterVersion, Unrecorded
 from impl.cluster.watermarks import Watermarks, rolled_back_disks
 from impl.cluster.wire import DiskGeneration, Sender
 from impl.config.settings import Settings
@@ -40,6 +41,7 @@ from impl.node.startup.settings_record import Presenting, SettingsRecord
 from impl.node.topology import Topology, addresses, topology_of
 from impl.protocol.membership import Membership
 from impl.protocol.rejoining import may_count, may_decide
+from impl.protocol.upgrade import initial_version
 from impl.storage.records import FIRST
 from impl.storage.store import Store
 
@@ -100,6 +102,7 @@ class Uninitialised:
             node_id, dialled_at, store.watermarks, lambda nodes: False, lambda disks: None
         )  # only reported
         self.liveness = liveness = Liveness(Sender(node_id, identity.incarnation), dialled_at, clock, marks)
+        self._version = ClusterVersion(Unrecorded(store.records.version))
         endpoint = Endpoint(
             identity,
             Secret(*settings.auth.secrets),
@@ -108,9 +111,11 @@ class Uninitialised:
             clock=clock,
             random=random,
             network=network,
+            version=self._version,
         )
         endpoint.carry(self.epochs)
         self._store = store
+        self._has_served = store.records.has_served
         self._agreed = agreed
         self._counters = endpoint.counters
         self._node_id = node_id
@@ -120,7 +125,7 @@ class Uninitialised:
         self._responses: dict[str, DiskGeneration] = {}
         self._presenting = Presenting()
         self._peers = Peers(endpoint, dialled_at)
-        self._listener = PeerListener(endpoint, self._others, None, self._peers.dialled_by)
+        self._listener = PeerListener(endpoint, self._others, None, self._peers.dialled_by, has_served=self._has_served)
         self.epochs.follow(lambda _: self._peers.follow(self._addresses()))
 
     def _addresses(self) -> Mapping[str, tuple[str, int]]:
@@ -199,6 +204,14 @@ class Uninitialised:
             for response in self._responses.values()
         )
         return frozenset[int]().union(*found)
+
+    @property
+    def cluster_version(self) -> int:
+        """The cluster version, as far as this node's disks and the responses so far show."""
+        if self._has_served:
+            return self._version.heard
+        reported = {node: response.version for node, response in self._responses.items()}
+        return max(self._version.heard, initial_version(self._settings.initial_cluster_version, self._others, reported))
 
     @property
     def not_restored(self) -> Sequence[str]:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Collection
 from contextlib import AbstractAsyncContextManager, ExitStack, nullcontext
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
 from typing import Final
@@ -23,6 +23,7 @@ from impl.node.rounds import Rounds
 from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
 from impl.node.startup.settings_record import SettingsRecord
 from impl.node.topology import MembershipRecord
+from impl.protocol.upgrade import OLDEST
 from impl.storage import engines
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.memory import MemoryDisk, MemoryQuota
@@ -50,6 +51,8 @@ class _Startup:
     environment: NodeEnvironment
     may_migrate: bool = True
     receive: Receive = nullcontext
+    versions: list[int] = field(default_factory=lambda: [OLDEST])
+    """The cluster versions that this start has found; the highest counts."""
 
     @property
     def me(self) -> NodeSettings:
@@ -191,6 +194,8 @@ async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
     """The disks of this node whose watermarks are below those that other nodes last saw."""
     node_id = start.node_id
     if start.record.epochs.current.serving == (node_id,):
+        if not store.records.has_served:
+            start.versions.append(start.settings.initial_cluster_version)
         return ()
     uninitialised = _uninitialised(start, store)
     try:
@@ -206,6 +211,7 @@ async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
                 f"{node_id} was started with --restored, but not {others}: restore all nodes; "
                 f"or empty the disks of {node_id}, and it recovers from the other nodes"
             )
+        start.versions.append(uninitialised.cluster_version)
         return uninitialised.rolled_back_disks
     finally:
         await uninitialised.close()
@@ -233,12 +239,14 @@ async def _bootstrap(start: _Startup, store: Store) -> Collection[int]:
     """Begin a disk generation on a node with an empty disk, unless other disks were rolled back; returns those."""
     if start.environment.is_new:
         begin_first_disk_generation(store, start.node_id)
+        start.versions.append(start.settings.initial_cluster_version)
         return ()
     uninitialised = _uninitialised(start, store)
     async with start.receive(uninitialised):
         try:
             uninitialised.open()
             disk_generations = await uninitialised.reported_disk_generations()
+            start.versions.append(uninitialised.cluster_version)
             old = {disk.number for disk in store.disks.all if disk.disk_generation}.intersection(
                 uninitialised.rolled_back_disks
             )
@@ -310,7 +318,7 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     """Complete the last incarnation's trace, then open the one for this incarnation. Raises ConfigError."""
     settings, node_id, environment = start.settings, start.node_id, start.environment
     if not settings.trace.enabled:
-        store.records.begin()
+        store.records.begin(max(start.versions))
         return NoTrace()
     directory = settings.trace.directory
     assert directory is not None  # the configuration refuses tracing without one
@@ -321,7 +329,7 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     )
     if added:
         log.info("completed the trace of the last incarnation", events=added)
-    store.records.begin()
+    store.records.begin(max(start.versions))
     tracer = FileTrace(
         directory,
         node_id,

@@ -8,6 +8,7 @@ import msgspec
 
 from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.model import Ballot, Register
+from impl.protocol.upgrade import NEWEST, OLDEST, VERSIONS
 from impl.storage.engine import Batch, DiskState, Put
 from impl.storage.keyvalue import records
 from impl.storage.keyvalue.backend import Changes, KeyValueBackend
@@ -16,7 +17,6 @@ from impl.storage.keyvalue.records import (
     DIGEST,
     EVENTS,
     FLOORS,
-    FORMAT,
     NODE,
     OLDEST_FORMAT,
     REGISTERS,
@@ -42,7 +42,7 @@ class KeyValueEngine(KeyValueView):
         self.place = backend.place
         self._backend = backend
         self._state = DiskState()
-        self._digest = Digest(FORMAT, 0, 0)
+        self._digest = Digest(VERSIONS[OLDEST].keyvalue_format, 0, 0)
         self._failure: InternalError | None = None
         try:
             self._read_everything()
@@ -75,7 +75,7 @@ class KeyValueEngine(KeyValueView):
         changes |= {REGISTERS + path: None for path in batch.gone}
         for path, (stored, body) in registers.items():
             changes[REGISTERS + path], entries[path] = pack(REGISTERS + path, stored, body), entry_of(stored)
-        digest = self._digest_after(changes)
+        digest = self._digest_after(changes, state.version)
         with_digest = changes | {DIGEST: pack(DIGEST, digest)}
         began_s = time.perf_counter()
         try:
@@ -185,14 +185,14 @@ class KeyValueEngine(KeyValueView):
             put(NODE, NodeRecord(dict(state.numbers), dict(state.disk_generations), sorted(state.behind), state.disks))
         return changes
 
-    def _digest_after(self, changes: Changes) -> Digest:
+    def _digest_after(self, changes: Changes, version: int) -> Digest:
         keys, values = self._digest.keys, self._digest.values
         for key, value in changes.items():
             before = self._contents.checksums.get(key)
             if (before is None) != (value is None):
                 keys ^= records.hash_of(key)
             values ^= (before or 0) ^ (0 if value is None else records.checksum_of(value))
-        return Digest(FORMAT, keys, values)
+        return Digest(VERSIONS[version].keyvalue_format, keys, values)
 
     def _note(self, batch: Batch, changes: Changes, entries: dict[str, IndexEntry | None]) -> None:
         """Apply a commit to the in-memory state."""
@@ -213,9 +213,9 @@ class KeyValueEngine(KeyValueView):
         if not keys:
             return
         recorded, _ = records.unpack(DIGEST, self._backend.get(DIGEST), Digest)
-        if not OLDEST_FORMAT <= recorded.format <= FORMAT:
+        if not OLDEST_FORMAT <= recorded.format <= (newest := VERSIONS[NEWEST].keyvalue_format):
             raise ConfigError(
-                f"{self.place}: has format {recorded.format}, not {FORMAT}; use the version that wrote it"
+                f"{self.place}: has format {recorded.format}, not {newest}; use the version that wrote it"
             )
         checksums, floors = self._contents.checksums, dict[int, Register]()
         hashes = values = 0
@@ -228,8 +228,9 @@ class KeyValueEngine(KeyValueView):
         if values != recorded.values and all(checksums.values()):  # what a corrupt one added is unknown
             raise BadRecord("a record was replaced by an older one")
         self._contents.events.sort()
-        self._state = msgspec.structs.replace(self._state, floors=floors)
-        self._digest = Digest(FORMAT, hashes, values)
+        version = min(number for number, formats in VERSIONS.items() if formats.keyvalue_format >= recorded.format)
+        self._state = msgspec.structs.replace(self._state, floors=floors, version=version)
+        self._digest = Digest(recorded.format, hashes, values)
 
     def _read(self, key: str, floors: dict[int, Register]) -> int:
         """Take in one record; returns its checksum, or 0 if it is corrupt and the disk can do without it."""

@@ -25,9 +25,8 @@ import xxhash
 from impl.model import Register
 from impl.storage.disk_labels import DiskEntry
 
-FORMAT: Final = 3
 OLDEST_FORMAT: Final = 2
-"""It only lacks the index of versions, and becomes the present format with the first commit."""
+"""It only lacks the index of versions, and becomes format 3 with the first commit (see impl/protocol/upgrade.py)."""
 REGISTERS: Final = "registers/"
 NODE: Final = "node"
 FLOORS: Final = "floors/"

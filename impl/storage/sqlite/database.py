@@ -18,12 +18,13 @@ import msgspec
 
 from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
 from impl.model import NO_BALLOT, Ballot, Register, vacant
+from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import DiskEntry
 from impl.storage.engine import Batch, CorruptPages, DiskState
 from impl.storage.layout import replacement
 from impl.storage.listing import TOMBSTONE
 from impl.storage.sqlite import log_end, pages
-from impl.storage.sqlite.migrate import FORMAT, format_of, migrate
+from impl.storage.sqlite.migrate import FORMAT, format_of, migrate, upgrade, version_of
 from impl.storage.sqlite.rows import (
     AGREED,
     FRESH,
@@ -196,6 +197,8 @@ def cut_log(connection: apsw.Connection) -> None:
 
 def write_batch(connection: apsw.Connection, batch: Batch) -> None:
     """Write all of a batch; within the caller's transaction."""
+    if batch.version > OLDEST:
+        upgrade(connection, batch.version)
     if batch.puts:
         connection.executemany(PUT, [row_of(put.path, put.slot, put.register) for put in batch.puts])
     if batch.gone:
@@ -252,6 +255,7 @@ def read_state(connection: apsw.Connection) -> DiskState:
         },
         behind=frozenset(slot for (slot,) in connection.execute("SELECT slot FROM behind")),
         disks=msgspec.convert(disks, tuple[DiskEntry, ...]),
+        version=version_of(connection),
     )
 
 

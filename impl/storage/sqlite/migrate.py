@@ -5,8 +5,12 @@ and a new database goes through all steps, so its schema is identical to that of
 add a step; never edit one that was released. Numbers below OLDEST_FORMAT belong to development versions, and are
 refused.
 
-An older database is first copied to `registers.db.format-<n>.backup`: complete, fsynced, read back and compared. Then
-all steps and the new number are one transaction, so a crash leaves either the old format or the new one.
+A start migrates only to FORMAT, that of the oldest cluster version (impl/protocol/upgrade.py), so that the previous
+release can still open the file. ONLINE_STEPS lead on from there when an upgrade is finalized. They run in one commit
+while the node serves, so they must take no longer than one: they may add tables, but not rewrite rows.
+
+A database below FORMAT is first copied to `registers.db.format-<n>.backup`: complete, fsynced, read back and compared.
+Then all steps and the new number are one transaction, so a crash leaves either the old format or the new one.
 **A backup may be restored only if the node has not served since**: an acceptor that returns to an older state has
 forgotten promises. After that, treat the node as one that has lost its disk.
 """
@@ -22,6 +26,7 @@ import apsw
 import structlog
 
 from impl.errors import ConfigError, DiskFull
+from impl.protocol.upgrade import VERSIONS
 from impl.storage.engine import CorruptRows
 from impl.storage.sqlite import pages, repair, rows
 from impl.storage.sqlite.pages import transaction
@@ -105,6 +110,10 @@ def _allow_version_index(connection: apsw.Connection) -> None:
     """Heads are shortened while the node serves. An earlier version would ignore their index, and lose versions."""
 
 
+def _allow_version_2(connection: apsw.Connection) -> None:
+    """The number keeps release 0.1 out of a cluster in which it could not read the other nodes."""
+
+
 STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
     12: _create,
     13: _add_summaries,
@@ -112,9 +121,11 @@ STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {
     15: _allow_version_index,
 }
 """The step that leads to each format, the first from an empty file; within the caller's transaction."""
+ONLINE_STEPS: Final[Mapping[int, Callable[[apsw.Connection], None]]] = {16: _allow_version_2}
 OLDEST_FORMAT: Final = min(STEPS)
 FORMAT: Final = max(STEPS)
-"""The format that this version reads and writes."""
+"""The format of a new database, and of one that a start has migrated."""
+NEWEST_FORMAT: Final = max(ONLINE_STEPS)
 COPIES: Final = 4
 """How often a migration may write the data: as a backup, as new rows, to the log, and to repair corrupt pages."""
 SPARE_BYTES: Final = 16 * 1024 * 1024
@@ -130,10 +141,10 @@ def format_of(connection: apsw.Connection, file: Path, may_migrate: bool = True)
     database of another program; apsw.Error.
     """
     seen = int(connection.pragma("user_version"))
-    if seen and not OLDEST_FORMAT <= seen <= FORMAT:
+    if seen and not OLDEST_FORMAT <= seen <= NEWEST_FORMAT:
         raise ConfigError(
-            f"{file}: has format {seen}, this version reads formats {OLDEST_FORMAT} to {FORMAT}; nothing was changed; "
-            "start the version that wrote it"
+            f"{file}: has format {seen}, this version reads formats {OLDEST_FORMAT} to {NEWEST_FORMAT}; "
+            "nothing was changed; start the version that wrote it"
         )
     if seen == 0:
         for (name,) in connection.execute("SELECT name FROM sqlite_master LIMIT 1"):
@@ -152,7 +163,7 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
     Raises DiskFull, and ConfigError if the backup cannot be made; then the registers are as they were, except that
     corrupt pages are repaired. Raises apsw.Error if the disk fails.
     """
-    if seen == FORMAT:
+    if seen >= FORMAT:
         return
     if seen:
         backup = backup_of(file, seen)
@@ -179,6 +190,19 @@ def migrate(connection: apsw.Connection, file: Path, seen: int, vfs: str | None 
         connection.pragma("temp_store", "default")
     if seen:
         log.info("migrated the data", file=str(file), format=FORMAT)
+
+
+def version_of(connection: apsw.Connection) -> int:
+    """The cluster version whose format an open database has."""
+    seen = int(connection.pragma("user_version"))
+    return min(version for version, formats in VERSIONS.items() if formats.sqlite_format >= seen)
+
+
+def upgrade(connection: apsw.Connection, version: int) -> None:
+    """Take the format of a cluster version, unless the database has it already; within the caller's transaction."""
+    for number in range(int(connection.pragma("user_version")) + 1, VERSIONS[version].sqlite_format + 1):
+        ONLINE_STEPS[number](connection)
+        connection.pragma("user_version", number)
 
 
 def backup_of(file: Path, number: int) -> Path:

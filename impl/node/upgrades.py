@@ -1,0 +1,110 @@
+"""Finalizes an upgrade: raises the cluster version to the newest of this release. Spec: spec/upgrade/Upgrade.tla."""
+
+import asyncio
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+import structlog
+from prometheus_client import Metric
+
+from impl import metrics
+from impl.background import BackgroundTask, Job
+from impl.errors import AmberioError, UpgradeIncomplete
+from impl.node.context import NodeContext
+from impl.node.membership.register import MembershipRegister
+from impl.protocol.upgrade import NEWEST, obstacles
+
+RESUME_S: Final = 3.0
+"""How long a node that has prepared waits for the version, before it tries to complete the finalization itself."""
+
+log = structlog.get_logger(__name__)
+
+
+class Finalized(msgspec.Struct, frozen=True):
+    """The cluster version `before` the request, and the one that it has now, or would have after a dry run."""
+
+    before: int
+    version: int
+
+
+class Upgrades(Job):
+    """Finalizes on request. In the background, it follows other nodes, and resumes what was interrupted."""
+
+    def __init__(self, context: NodeContext, register: MembershipRegister) -> None:
+        self._context = context
+        self._version = context.version
+        self._register = register
+        self._version.follow(lambda version: log.info("cluster version", version=version))
+        self.tasks = (BackgroundTask("finalizing", self._resume, self._until_due, waits_first=True),)
+
+    async def finalize(self, *, is_dry_run: bool = False) -> Finalized:
+        """Raise the version, unless it is the newest. Raises UpgradeIncomplete, NoQuorum, DiskFull."""
+        before = self._version.current
+        if before < NEWEST:
+            others = await self._capable_nodes()
+            if not is_dry_run:
+                await self._prepare(others)
+                await self._version.enter(NEWEST)
+                await self._ask_all(others)  # so that they have entered it when this returns; the rest follow later
+        return Finalized(before, NEWEST)
+
+    def collect(self) -> Iterator[Metric]:
+        yield metrics.CLUSTER_VERSION.of(self._version.current)
+        yield metrics.CLUSTER_VERSION_SUPPORTED.of(NEWEST)
+
+    async def _capable_nodes(self) -> set[str]:
+        """The other members that are not dead; raises UpgradeIncomplete unless all are up with this release."""
+        context = self._context
+        self._check(context.topology.others)  # names the nodes that are down, even if there is no quorum
+        others = set((await self._register.read()).serving) - {context.topology.node_id}
+        self._check(others)
+        return others
+
+    def _check(self, nodes: Collection[str]) -> None:
+        if found := obstacles(NEWEST, {node: self._context.peers.newest_version(node) for node in nodes}):
+            raise self._incomplete("; ".join(found))
+
+    async def _prepare(self, others: set[str]) -> None:
+        """The first phase. A node that has gone back since the check fails it, and so nobody uses the version."""
+        await self._version.prepare(NEWEST)
+        if failures := await self._ask_all(others):
+            raise self._incomplete("; ".join(failures))
+        if added := sorted(await self._capable_nodes() - others):
+            raise self._incomplete(f"{', '.join(added)} joined meanwhile")
+
+    async def _ask_all(self, nodes: Collection[str]) -> list[str]:
+        """Have these nodes prepare, and enter this node's version; returns the failures."""
+
+        async def ask(node: str) -> str:
+            try:
+                await self._context.peers.prepare_version(node, NEWEST, self._context.timing.request_s)
+            except AmberioError as error:
+                return str(error)
+            return ""
+
+        return list(filter(None, await asyncio.gather(*map(ask, sorted(nodes)))))
+
+    def _incomplete(self, reason: str) -> UpgradeIncomplete:
+        remedy = "start every node with the new release, or declare it dead (`amberio members dead`)"
+        if self._version.prepared > self._version.current:
+            return UpgradeIncomplete(
+                f"finalizing has begun, so do not roll back, but {reason}; {remedy}, and it completes by itself"
+            )
+        return UpgradeIncomplete(f"cannot finalize: {reason}; nothing was changed; {remedy}")
+
+    async def _until_due(self) -> None:
+        version = self._version
+        while max(version.prepared, version.heard) == version.current:
+            version.has_news.clear()
+            await version.has_news.wait()
+        version.has_news.clear()
+        if version.heard == version.current or self.tasks[0].is_due:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(version.has_news.wait(), RESUME_S)
+
+    async def _resume(self) -> None:
+        await self._version.enter(self._version.heard)
+        if self._version.prepared > self._version.current:
+            await self.finalize()

@@ -1,0 +1,69 @@
+"""Cluster versions: which formats the nodes of a cluster use, and when that changes. Pure; spec/upgrade/Upgrade.tla.
+
+A release supports its own version and the one before. It writes and sends only the formats of the cluster's version,
+so nodes of two releases serve together, and a node can go back. Finalizing raises the version in two phases:
+
+1. Every node *prepares*: its disks take the new format, which the earlier release refuses to open.
+2. Then no node can go back, and one *enters* the version. The others enter it when they hear from one that has.
+
+The version only rises, so it needs no consensus. Any node that has prepared may complete both phases.
+"""
+
+from collections.abc import Collection, Mapping
+from enum import Enum
+from typing import Final, NamedTuple
+
+
+class Feature(Enum):
+    """Something that an earlier release would misread or drop. The value names it in messages."""
+
+    NAMED_PULSES = "pings that carry a node's release and the health of its disks"
+
+
+class Formats(NamedTuple):
+    """What the nodes of a cluster with one version send and write. `release` is the first that supports it."""
+
+    release: str
+    link_protocol: str
+    sqlite_format: int
+    keyvalue_format: int
+    features: frozenset[Feature] = frozenset()
+
+
+VERSIONS: Final[Mapping[int, Formats]] = {
+    1: Formats("0.1.0", "amberio-rpc/8", 15, 3),
+    2: Formats("1.0.0", "amberio-rpc/9", 16, 4, frozenset({Feature.NAMED_PULSES})),
+}
+"""The versions that this release supports. A row never changes once it is released (docs/reference/stability.md)."""
+OLDEST: Final = min(VERSIONS)
+NEWEST: Final = max(VERSIONS)
+UNDECIDED: Final = 0
+"""The version of a node that has never served."""
+
+
+def first_with(feature: Feature) -> int:
+    """The version from which a feature may be used."""
+    return min(version for version, formats in VERSIONS.items() if feature in formats.features)
+
+
+def initial_version(wanted: int, others: Collection[str], reported: Mapping[str, int]) -> int:
+    """The version of a node that has never served, by those that other nodes have `reported` (spec: Start).
+
+    It is the `wanted` one only in a new cluster: a majority of a cluster that is in use has decided. In doubt it is the
+    oldest, which is always safe, as the node follows any peer with a later one.
+    """
+    if decided := [version for version in reported.values() if version != UNDECIDED]:
+        return max(decided)
+    undecided = 1 + sum(node in reported for node in others)
+    return wanted if 2 * undecided > len(others) + 1 else OLDEST
+
+
+def obstacles(target: int, newest: Mapping[str, int | None]) -> list[str]:
+    """Why a version cannot be finalized. `newest` is the latest that each node supports, or None if it is down."""
+    return [
+        f"{node} is down, or cannot be reached"
+        if supported is None
+        else f"{node} runs a release before {VERSIONS[target].release}"
+        for node, supported in sorted(newest.items())
+        if supported is None or supported < target
+    ]
