@@ -1,7 +1,7 @@
 """Certificates, and a node that serves clients over TLS."""
 
 import ipaddress
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -81,23 +81,40 @@ def nodes(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
         yield started
 
 
-def signed(directory: Path, name: str, issuer: tuple[x509.Name, ec.EllipticCurvePrivateKey] | None) -> dict[str, Path]:
-    """Make a certificate and its key, as files, signed by `issuer`; without one, it is self-signed."""
+@dataclass(frozen=True)
+class Authority:
+    """A certificate authority; see `authority`."""
+
+    name: x509.Name
+    key: ec.EllipticCurvePrivateKey
+    certificate_file: Path
+
+
+def signed(
+    directory: Path,
+    name: str,
+    issuer: Authority | None,
+    addresses: Sequence[str] = (),
+    lifetime: timedelta = timedelta(days=365),
+) -> dict[str, Path]:
+    """Make a certificate for these IP addresses and its key, as files. Without an `issuer`, it is self-signed."""
     key, subject, now = ec.generate_private_key(ec.SECP256R1()), _named(name), datetime.now(UTC)
-    issued_by, signed_with = issuer or (subject, key)
     made = (
         x509.CertificateBuilder()
         .subject_name(subject)
-        .issuer_name(issued_by)
+        .issuer_name(issuer.name if issuer else subject)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(days=1))
-        .not_valid_after(now + timedelta(days=1))
+        .not_valid_after(now + lifetime)
         .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
-        .sign(signed_with, hashes.SHA256())
     )
+    if addresses:
+        names = [x509.IPAddress(ipaddress.ip_address(each)) for each in addresses]
+        made = made.add_extension(x509.SubjectAlternativeName(names), critical=False)
+    certificate = made.sign(issuer.key if issuer else key, hashes.SHA256())
     files = {"certificate_file": directory / f"{name}.pem", "key_file": directory / f"{name}.key"}
-    files["certificate_file"].write_bytes(made.public_bytes(serialization.Encoding.PEM))
+    files["certificate_file"].write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     files["key_file"].touch(mode=0o600)
     files["key_file"].write_bytes(
         key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
@@ -109,9 +126,15 @@ def _named(name: str) -> x509.Name:
     return x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
+def authority(directory: Path, name: str) -> Authority:
+    """A new one, with its files in the directory."""
+    files = signed(directory, name, None)
+    key = serialization.load_pem_private_key(files["key_file"].read_bytes(), None)
+    assert isinstance(key, ec.EllipticCurvePrivateKey)
+    return Authority(_named(name), key, files["certificate_file"])
+
+
 def of_an_authority(directory: Path, name: str) -> dict[str, Path]:
     """The three files for `peer_tls`, from a new authority."""
-    authority = signed(directory, f"{name}-ca", None)
-    key = serialization.load_pem_private_key(authority["key_file"].read_bytes(), None)
-    assert isinstance(key, ec.EllipticCurvePrivateKey)
-    return {**signed(directory, name, (_named(f"{name}-ca"), key)), "ca_file": authority["certificate_file"]}
+    issuer = authority(directory, f"{name}-ca")
+    return {**signed(directory, name, issuer), "ca_file": issuer.certificate_file}
