@@ -12,7 +12,7 @@ SHARD ?= 1/1
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image docs reference lock clean
+.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image dist docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -108,11 +108,20 @@ bench-peers: .venv/.ready  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW an
 containers: .venv/.ready  ## fifty runs in containers: check for leftovers; measure runs per hour and startup time
 	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py
 
-image: .venv/.ready  ## build the node's image, amberio, with Docker (a minute or two)
+image: .venv/.ready  ## build the image, amberio and amberio:VERSION, with Docker (a minute or two)
 	$(BIN)/python -m tracegen.backends.docker.images amberio
 
+dist: docs image  ## build a release in build/dist: source archive, wheel, image, manual, and their SHA256SUMS
+	version=$$($(BIN)/amberio --version | cut -d ' ' -f 2)
+	rm -rf build/dist
+	ci/uv build --quiet --no-build-isolation --python $(BIN)/python --out-dir build/dist  # the wheel, from the archive
+	cd build/dist
+	docker save "amberio:$$version" | gzip --fast > "amberio-$$version-image.tar.gz"
+	tar --create --gzip --file "amberio-$$version-manual.tar.gz" --directory .. --transform "s/^docs/amberio-$$version-manual/" docs
+	sha256sum amberio-* | tee SHA256SUMS
+
 docs: .venv/.ready  ## build the manual as a website, in build/docs
-	$(BIN)/pip install --quiet "mkdocs-material>=9.5,<10"
+	ci/uv pip install --quiet --python $(BIN)/python --constraint ci/requirements.lock "mkdocs-material>=9.5,<10"
 	$(BIN)/mkdocs build --strict --config-file ci/mkdocs.yml
 
 reference: .venv/.ready  ## write the reference pages, and the schema of traces, from the tables in the code

@@ -6,6 +6,8 @@ import re
 import shutil
 import subprocess
 import sys
+import tarfile
+import tomllib
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
@@ -76,8 +78,9 @@ def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="module")
 def wheel(source: Path) -> Path:
+    """It is built from the source archive, as by `make dist`."""
     variables = {"uv": ROOT / "ci/uv", "python": sys.executable}
-    bash('"$uv" build --quiet --wheel --no-build-isolation --python "$python"', source, variables)
+    bash('"$uv" build --quiet --no-build-isolation --python "$python"', source, variables)
     (built,) = source.glob("dist/*.whl")
     return built
 
@@ -104,6 +107,20 @@ def test_the_wheel_has_every_file_of_the_packages_and_no_test(wheel: Path) -> No
     expected = {"/".join((packages[top], *rest)) for top, *rest in paths if top in packages}
     with ZipFile(wheel) as archive:
         assert {name for name in archive.namelist() if ".dist-info/" not in name} == expected
+
+
+def test_the_source_archive_has_the_whole_repository(wheel: Path) -> None:
+    (file,) = wheel.parent.glob("*.tar.gz")
+    with tarfile.open(file) as archive:
+        names = {member.name.partition("/")[2] for member in archive if member.isfile()}
+    generated = {name for name in names if name.startswith(("PKG-INFO", "setup.cfg", "amberio.egg-info/"))}
+    assert names - generated == set(map(str, tracked()))
+
+
+@pytest.mark.parametrize("command", ["amberio", "checker", "tracegen"])
+def test_a_command_prints_the_version_of_the_project(command: str, shell: Shell) -> None:
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    assert shell(f"{command} --version") == f"{command} {version}\n"
 
 
 def test_the_demo_is_accepted(shell: Shell) -> None:
