@@ -43,7 +43,7 @@ OVERVIEW = "".join(
 QUICK = ("tracegen scenarios", "python -m impl.server --help")
 ELSEWHERE = {
     "make test": ".ci/run",
-    "make image": "tracegen/systems/amberio/tests/test_docker_run.py",
+    "make image": "integration/deploy/test_image.py",
     "amberio cache": "integration/cache/test_cache_command.py",
     "amberio recover": "integration/recovery/test_recover_command.py",
     "amberio quickstart": "integration/admin/test_quickstart.py",

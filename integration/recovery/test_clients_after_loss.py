@@ -6,22 +6,21 @@ A workload is a generator: it writes to the first site, receives the second one,
 
 import json
 from collections.abc import Generator, Iterator
-from contextlib import closing, suppress
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 import pyarrow as pa
 import pytest
 from pyiceberg.catalog import Catalog, load_catalog
 
+from integration.deploy.containers import Containers
 from integration.support import moto_server
 from integration.support.attached import BucketClient, refusal
 from integration.support.clients import keys_of, plant, run, tree
-from integration.support.cluster import PROGRAM, Nodes, running
+from integration.support.cluster import Nodes, running
 from integration.support.lost_site import ORIGIN_KEY, RECOVERABLE, Successor
 from integration.support.packages import from_conda_forge, need
-from tracegen.backends.docker import engine
-from tracegen.backends.docker.images import node_image
 
 KEY, SECRET = "AKIAROOT", "AKIAROOT-secret"
 ENVIRONMENT = keys_of(AWS_ACCESS_KEY_ID=KEY, AWS_SECRET_ACCESS_KEY=SECRET, RESTIC_PASSWORD="password")
@@ -42,28 +41,6 @@ resource "terraform_data" "counter" { input = var.revision }
 """
 
 Workload = Generator[None, Nodes, None]
-
-
-@dataclass
-class Containers(Nodes):
-    """Each node is a container on this machine's network. Its disk is inside it, and is removed by `close`."""
-
-    image: str = ""
-    label: engine.RunLabel = field(default_factory=engine.RunLabel)
-
-    def disk(self, node: str) -> Path:
-        return Path("/disks", node)
-
-    def command(self, node: str) -> list[str]:
-        options = ["--network=host", "--no-healthcheck", "--user=root", f"--volume={self.root}:{self.root}"]
-        options += [f"--label={name}={value}" for name, value in self.label.labels.items()]
-        options += [f"--env={name}={value}" for name, value in ORIGIN_KEY.items()]
-        return ["docker", "run", *options, self.image, *super().command(node)[len(PROGRAM) :]]
-
-    def close(self) -> None:
-        with closing(engine.connect()) as client:
-            engine.remove(client, self.label.run)
-        super().close()
 
 
 @dataclass
@@ -178,8 +155,7 @@ def test_each_client_finds_its_data_after_all_disks_are_destroyed(
     cloud: BucketClient, tmp_path: Path, is_small: bool
 ) -> None:
     need("restic", "mke2fs=e2fsprogs", "nbdcopy=libnbd-bin")
-    with closing(engine.connect()) as client:
-        common = {"image": node_image(client, lambda _: None, ["iceberg"]), "preset": PRESET, "listeners": ("nbd",)}
+    common = {"environment": ORIGIN_KEY, "preset": PRESET, "listeners": ("nbd",)}
     endpoint = cloud.s3.meta.endpoint_url
     place = {"bucket": "cloud", "endpoint": endpoint, "allow_http": True}
     archive = {"archive_type": "s3", "mode": "write_through", "s3": place}

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 RUN: Final = "org.amberio.run"
 HARNESS: Final = "org.amberio.harness"
 IMAGE: Final = "org.amberio.image"
-"""The label of our images, which Node.Dockerfile sets."""
+"""The label of our images, which Libraries.Dockerfile sets."""
 RESPONSE_S: Final = 120
 """An engine under load can be slow; one that takes longer than this hangs."""
 INSTEAD: Final = "or use --backend process"

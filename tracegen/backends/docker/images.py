@@ -1,22 +1,28 @@
-"""The images of a run: the node's (`Node.Dockerfile`), and the harness's, which extends it (`Rig.Dockerfile`).
-The machines of other systems' nodes have a third (`Machine.Dockerfile`).
+"""The image for users, and those of a run.
+
+A node's image is Amberio's code (`Node.Dockerfile`) on its dependencies (`Libraries.Dockerfile`). The one for users has
+the server's extras and the checker; that of a run is smaller, and the harness's extends it (`Rig.Dockerfile`). The
+machines of other systems' nodes have their own (`Machine.Dockerfile`).
 
 All are tagged with a digest of their sources, and built if they are missing. The base is a slim Python image. If it
 cannot be pulled, `debian-base.sh` makes one from Debian's packages, and the user is informed.
 
-    python -m tracegen.backends.docker.images [TAG [EXTRA...]]    # builds the node's image and tags it as TAG
+    python -m tracegen.backends.docker.images [NAME]    # builds the image for users, as NAME and NAME:VERSION
 """
 
 import fcntl
 import hashlib
+import io
 import os
 import shutil
 import subprocess
 import sys
 import tarfile
 import tempfile
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from importlib import metadata
 from pathlib import Path
 from textwrap import shorten
 from typing import TYPE_CHECKING, Final
@@ -39,6 +45,7 @@ SLIM: Final = "python:3.11-slim"
 FROM_DEBIAN: Final = "amberio-base:bookworm"
 BASE_VARIABLE: Final = "AMBERIO_BASE_IMAGE"
 BUILD_S: Final = 900
+_SCRIPT: Final = "#!/usr/bin/env python3\nfrom {module} import {function}\nraise SystemExit({function}())\n"
 _PLATFORMS: Final = {"amd64": "x86_64", "arm64": "aarch64"}
 _MANYLINUX: Final = "manylinux_2_36"
 """The newest wheels that Debian 12 can use."""
@@ -60,9 +67,11 @@ class _Recipe:
 
     name: str
     base: str
-    files: Mapping[str, Path]
-    packages: Sequence[Requirement]
+    files: Mapping[str, Path | bytes]
+    packages: Sequence[Requirement] = ()
     base_packages: Sequence[Requirement] = ()
+    labels: dict[str, str] = field(default_factory=dict)
+    uses_apt: bool = False
 
     @property
     def pins(self) -> str:
@@ -72,27 +81,62 @@ class _Recipe:
 
 def images(client: "DockerClient", notify: Notify) -> Images:
     """The images of this installation, built if they are missing. Raises HarnessError."""
-    with (FILES / "Node.Dockerfile").open() as lock:
-        notify("waiting for another process that builds the images")
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        notify("looking for the images")
+    with _building(notify):
         node = node_image(client, notify)
         files = {"Dockerfile": FILES / "Rig.Dockerfile"}
-        rig = _built(client, _Recipe("rig", node, files, requirements.of_rig(), requirements.of_node()), notify)
+        recipe = _Recipe("rig", node, files, requirements.of_rig(), requirements.of_node(), uses_apt=True)
+        rig = _built(client, recipe, notify)
     with engine_errors():
         return Images(node, rig, str(client.images.get(node).id))
 
 
-def node_image(client: "DockerClient", notify: Notify, extras: Sequence[str] = ()) -> str:
-    """The name of the node's image with these further extras, built if it is missing. Raises HarnessError."""
-    files = {"Dockerfile": FILES / "Node.Dockerfile", **_files_below(package_directory("impl"))}
-    return _built(client, _Recipe("node", _base(client, notify), files, requirements.of_node(extras)), notify)
+def node_image(client: "DockerClient", notify: Notify) -> str:
+    """The name of the image of a run's nodes, built if it is missing. Raises HarnessError."""
+    return _server_image(client, notify, "node", requirements.of_node(), ("impl",))
+
+
+def release_image(client: "DockerClient", notify: Notify) -> str:
+    """The name of the image for users, built if it is missing. Raises HarnessError."""
+    with _building(notify):
+        return _server_image(client, notify, "release", requirements.of_release(), ("impl", "checker", "amberio_spec"))
 
 
 def machine_image(client: "DockerClient", notify: Notify) -> str:
     """The name of the image for the machines of a plug-in's nodes, built if it is missing. Raises HarnessError."""
     files = {"Dockerfile": FILES / "Machine.Dockerfile"}
-    return _built(client, _Recipe("machine", _base(client, notify), files, ()), notify)
+    return _built(client, _Recipe("machine", _base(client, notify), files, uses_apt=True), notify)
+
+
+@contextmanager
+def _building(notify: Notify) -> Iterator[None]:
+    with (FILES / "Node.Dockerfile").open() as lock:
+        notify("waiting for another process that builds the images")
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        notify("looking for the images")
+        yield
+
+
+def _server_image(
+    client: "DockerClient", notify: Notify, name: str, libraries: Sequence[Requirement], own: Sequence[str]
+) -> str:
+    """An image with these libraries, and with our `own` packages and their commands."""
+    below = _Recipe(
+        f"{name}-libraries", _base(client, notify), {"Dockerfile": FILES / "Libraries.Dockerfile"}, libraries
+    )
+    installed = metadata.distribution("amberio")
+    described = f"Metadata-Version: 2.1\nName: amberio\nVersion: {installed.version}\n"
+    files: dict[str, Path | bytes] = {
+        "Dockerfile": FILES / "Node.Dockerfile",
+        f"root/opt/amberio/amberio-{installed.version}.dist-info/METADATA": described.encode(),
+    }
+    for package in own:
+        files |= _files_below(package_directory(package), f"root/opt/amberio/{package}")
+    for command in installed.entry_points.select(group="console_scripts"):
+        if command.module.partition(".")[0] in own:
+            script = _SCRIPT.format(module=command.module, function=command.attr)
+            files[f"root/usr/local/bin/{command.name}"] = script.encode()
+    labels = {"org.opencontainers.image.version": installed.version}
+    return _built(client, _Recipe(name, _built(client, below, notify), files, labels=labels), notify)
 
 
 def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
@@ -108,18 +152,18 @@ def _built(client: "DockerClient", recipe: _Recipe, notify: Notify) -> str:
         files = dict(recipe.files)
         if recipe.packages:
             step("installing its packages")
-            files |= _files_below(_install(recipe, _target(client, recipe.base), Path(scratch)))
+            files |= _files_below(_install(recipe, _target(client, recipe.base), Path(scratch)), "packages")
         step("sending its files to the engine")
-        with tarfile.open(fileobj=context, mode="w", dereference=True, format=tarfile.GNU_FORMAT) as archive:
+        with tarfile.open(fileobj=context, mode="w", format=tarfile.GNU_FORMAT) as archive:
             for name, file in files.items():
-                archive.add(file, name, filter=_readable)
+                _add(archive, name, file)
         context.seek(0)
         # Debian's packages need the network if the base lacks them; nothing else does
-        network = "none" if recipe.name == "node" or _is_from_debian(client) else None
+        network = None if recipe.uses_apt and not _is_from_debian(client) else "none"
         with engine_errors():
             for line in client.api.build(
                 fileobj=context, custom_context=True, tag=tag, buildargs={"BASE_IMAGE": recipe.base},
-                network_mode=network, rm=True, forcerm=True, decode=True, timeout=BUILD_S,
+                labels=recipe.labels, network_mode=network, rm=True, forcerm=True, decode=True, timeout=BUILD_S,
             ):  # fmt: skip
                 if "error" in line:
                     raise HarnessError(f"the image {recipe.name} cannot be built: {str(line['error']).strip()}")
@@ -158,20 +202,26 @@ def _digest(client: "DockerClient", recipe: _Recipe) -> str:
     with engine_errors():
         digest = hashlib.sha256(f"{client.images.get(recipe.base).id}\0{recipe.pins}".encode())
     for name, file in recipe.files.items():
-        digest.update(name.encode() + b"\0" + file.read_bytes())
+        digest.update(name.encode() + b"\0" + _content(file))
     return digest.hexdigest()[:12]
 
 
-def _files_below(folder: Path) -> dict[str, Path]:
-    """Its files without tests and bytecode, by names that begin with the folder's."""
-    names = (file.relative_to(folder.parent) for file in sorted(folder.rglob("*")) if file.is_file())
-    return {str(name): folder.parent / name for name in names if not {"tests", "__pycache__"} & set(name.parts)}
+def _files_below(folder: Path, prefix: str) -> dict[str, Path]:
+    """Its files without tests and bytecode, by their names below `prefix`."""
+    names = (file.relative_to(folder) for file in sorted(folder.rglob("*")) if file.is_file())
+    return {f"{prefix}/{name}": folder / name for name in names if not {"tests", "__pycache__"} & set(name.parts)}
 
 
-def _readable(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    """The node's user must be able to read the file, whatever the umask was here."""
-    member.mode = 0o644
-    return member
+def _content(file: Path | bytes) -> bytes:
+    return file if isinstance(file, bytes) else file.read_bytes()
+
+
+def _add(archive: tarfile.TarFile, name: str, file: Path | bytes) -> None:
+    """The node's user must be able to read the file, or to run it, whatever the umask was here."""
+    content, member = _content(file), tarfile.TarInfo(name)
+    member.size = len(content)
+    member.mode = 0o755 if content.startswith((b"#!", b"\x7fELF")) else 0o644
+    archive.addfile(member, io.BytesIO(content))
 
 
 # -- base images
@@ -234,17 +284,18 @@ def _is_there(client: "DockerClient", name: str) -> bool:
 
 
 def main() -> int:
-    """Build the node's image and tag it."""
-    tag = sys.argv[1] if len(sys.argv) > 1 else "amberio"
+    """Build the image for users, and tag it."""
+    name, version = sys.argv[1] if len(sys.argv) > 1 else "amberio", metadata.version("amberio")
     try:
         client = connect()
         with Progress() as progress, engine_errors():
-            image = client.images.get(node_image(client, progress.notify, sys.argv[2:]))
-            image.tag(tag)
+            image = client.images.get(release_image(client, progress.notify))
+            for tag in (version, "latest"):
+                image.tag(name, tag)
     except HarnessError as error:
         print(f"images: {error}", file=sys.stderr)
         return 2
-    print(f"{tag}: {image.id}")
+    print(f"{name}:{version}: {image.id}")
     return 0
 
 

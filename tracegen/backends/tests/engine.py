@@ -14,8 +14,15 @@ ROOT = Path(__file__).resolve().parents[3]
 START_S = 120.0
 
 
+def need_docker() -> None:
+    """Skip the test, with the reason, if there is no engine."""
+    if reason := _why_no_engine():
+        pytest.skip(f"no containers: {reason}")
+
+
 def need_engine() -> Images:
-    """The images of this checkout. Without an engine, it skips the test with the reason."""
+    """The same, and the images of a run, built from this checkout."""
+    need_docker()
     found = _images()
     if isinstance(found, Images):
         return found
@@ -23,11 +30,14 @@ def need_engine() -> Images:
 
 
 @cache
+def _why_no_engine() -> str:
+    done = subprocess.run([ROOT / "ci" / "docker-engine"], capture_output=True, text=True, timeout=START_S, check=False)
+    return (done.stdout.strip() or done.stderr.strip()) if done.returncode else ""
+
+
+@cache
 def _images() -> Images | str:
     """The images, or the reason why there are none."""
-    done = subprocess.run([ROOT / "ci" / "docker-engine"], capture_output=True, text=True, timeout=START_S, check=False)
-    if done.returncode:
-        return done.stdout.strip() or done.stderr.strip()
     try:
         return images(connect(), lambda _: None)
     except HarnessError as error:

@@ -48,7 +48,7 @@ _SIMULATED: Final = (
 """There is no real OpenID Connect issuer. A real directory has the nodes' time, and not one of its own.
 Only the simulator tells clients where the log ends, has an origin that the model predicts, and swaps whole sites."""
 _LACKING: Final = {"process": _SIMULATED, "docker": (*_SIMULATED, "tables", "sharing", "select")}
-"""The features that real nodes run without. The image has no extras."""
+"""The features that real nodes run without. The image of a run lacks the large extras."""
 
 
 @dataclass(frozen=True)

@@ -1,0 +1,47 @@
+"""Nodes in containers of the image for users."""
+
+import os
+from contextlib import closing
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+
+from integration.support.cluster import PROGRAM, Nodes
+from tracegen.backends.docker import engine
+from tracegen.backends.docker.images import release_image
+from tracegen.backends.tests.engine import need_docker
+
+IMAGE_USER = 10001
+
+
+@cache
+def need_image() -> str:
+    """The name of the image for users, built from this checkout. Without an engine, it skips the test."""
+    need_docker()
+    with closing(engine.connect()) as client:
+        return release_image(client, lambda _: None)
+
+
+@dataclass
+class Containers(Nodes):
+    """Each node is a container on this machine's network. Its disk is inside it, and is removed by `close`."""
+
+    label: engine.RunLabel = field(default_factory=engine.RunLabel)
+
+    def disk(self, node: str) -> Path:
+        return Path("/disk", node)
+
+    def command(self, node: str) -> list[str]:
+        arguments = super().command(node)[len(PROGRAM) :]
+        for file in (self.root, *self.root.iterdir()):
+            os.chown(file, IMAGE_USER, IMAGE_USER)
+        options = ["--network=host", f"--name={self.label.name(node)}", f"--volume={self.root}:{self.root}"]
+        options += [f"--label={name}={value}" for name, value in self.label.labels.items()]
+        variables = {"AMBERIO_HEALTH_URL": f"{self.url(node)}/_ready", **self.environment}
+        options += [f"--env={name}={value}" for name, value in variables.items()]
+        return ["docker", "run", *options, need_image(), *arguments]
+
+    def close(self) -> None:
+        with closing(engine.connect()) as client:
+            engine.remove(client, self.label.run)
+        super().close()
