@@ -63,7 +63,10 @@ def _exposure_lines(exposure: Exposure) -> Iterator[str]:
 
 @command(app, "cluster reload")
 def reload(session: Session) -> None:
-    """Reload configuration, keys and certificates on all nodes."""
+    """Reload configuration, keys and certificates on all nodes.
+
+    Exits with 1 if a node refuses a part, does not answer, or now lacks a master key that the cluster needs.
+    """
     nodes, is_whole = reports(session)
     responses = {node: session.admin("POST", f"/nodes/{node}/reload") for node in nodes}
     rows = [
@@ -71,7 +74,11 @@ def reload(session: Session) -> None:
         for node, response in responses.items()
     ]
     session.show(responses, table(("node", "result", "needs a restart"), rows))
-    raise typer.Exit(0 if is_whole and not any(response["refused"] for response in responses.values()) else 1)
+    lacking = {node: keys for node, response in responses.items() if (keys := response.get("missing_keys"))}
+    for node, keys in lacking.items():
+        warn(f"{node} lacks the master keys {', '.join(keys)}, which are in use; add them to its encryption.keys again")
+    is_refused = any(response["refused"] for response in responses.values())
+    raise typer.Exit(0 if is_whole and not is_refused and not lacking else 1)
 
 
 @command(app, "cluster restart")

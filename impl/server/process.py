@@ -17,7 +17,7 @@ import platform
 import re
 import signal
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Generic, TypeVar
 
@@ -229,7 +229,9 @@ class ServerProcess:
         metrics: Collector,
         in_flight: Callable[[], int],
         problems: Callable[[], Sequence[str]],
+        missing_keys: Callable[[], Awaitable[list[str]]],
     ) -> None:
+        self._missing_keys = missing_keys
         self._configuration = configuration
         self._reloads = reloads
         self._stop = stop
@@ -260,7 +262,9 @@ class ServerProcess:
     async def reload(self) -> Reloaded:
         """Reload as on SIGHUP."""
         await self._reloads.reload()
-        return Reloaded(list(self._reloads.refusals.values()), self._reloads.restart_needed())
+        return Reloaded(
+            list(self._reloads.refusals.values()), self._reloads.restart_needed(), await self._missing_keys()
+        )
 
     def restart(self) -> None:
         """Stop as on SIGTERM, and start again."""

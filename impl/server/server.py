@@ -277,6 +277,7 @@ class Server(Collector):
             self,
             environment.listeners.in_flight,
             problems,
+            services.rotation.missing_now,
         )
         nodes = NodesAdmin(node, runtime.healer, runtime.liveness, process, settings, clock)
         return (

@@ -220,6 +220,20 @@ def test_vault_wraps_data_keys_and_its_revocations_count_at_once(vault: str, tmp
         assert token.read_text() not in nodes.log("n1")
 
 
+def test_a_reload_that_drops_a_key_in_use_says_so(tmp_path: Path) -> None:
+    with running(nodes := OperatedNodes(tmp_path, 1, more=with_keys(OLD))):
+        nodes.as_root().create_bucket(Bucket="secrets")
+        nodes.as_root().put_object(**at("key"), Body=b"body", ServerSideEncryption="AES256")
+        (used,) = (
+            key["key_id"] for key in nodes.encryption("status", "--json").json["keys"] if key["state"] == "active"
+        )
+        for secrets, code in (((NEW,), 1), ((NEW, OLD), 0)):
+            nodes.more = with_keys(*secrets)
+            nodes.config("n1")
+            reloaded = nodes.amberio("cluster", "reload")
+            assert (reloaded.code, used in reloaded.err) == (code, bool(code)), reloaded
+
+
 def test_the_clusters_secret_is_changed_one_node_at_a_time_even_if_it_is_the_master_key(tmp_path: Path) -> None:
     with running(nodes := OperatedNodes(tmp_path, 2, more={"encryption": {"keys": [], "rotation_grace_s": 0.1}})):
 

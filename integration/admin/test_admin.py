@@ -96,7 +96,7 @@ def test_a_node_with_a_faulty_configuration_says_so_and_is_not_restarted(nodes: 
     assert nodes.amberio("cluster", "reload").code == 1
     assert "n3 would not start again" in nodes.amberio("nodes", "restart", "n3").err
     nodes.config("n3")
-    assert nodes.json("cluster", "reload")["n3"] == {"refused": [], "restart_needed": []}
+    assert nodes.json("cluster", "reload")["n3"] == {"refused": [], "restart_needed": [], "missing_keys": []}
 
 
 def test_each_change_and_denial_is_one_event_and_a_read_is_none(nodes: Nodes) -> None:

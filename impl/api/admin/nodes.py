@@ -19,10 +19,14 @@ from impl.node.interface import HealerOperations, Node
 
 
 class Reloaded(msgspec.Struct, frozen=True):
-    """Why parts of the configuration were `refused`, and the changed settings that only a restart applies."""
+    """Why parts of the configuration were `refused`, and the changed settings that only a restart applies.
+
+    `missing_keys` has the ids of master keys that the cluster needs, and that the node now lacks.
+    """
 
     refused: list[str]
     restart_needed: list[str]
+    missing_keys: list[str] = []
 
 
 class Diagnostics(msgspec.Struct, frozen=True):

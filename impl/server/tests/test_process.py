@@ -7,5 +7,9 @@ from impl.server.process import ServerProcess
 
 def test_urls_are_cut_down_to_their_hosts() -> None:
     urls = ["redis://user:p@ss@db:6379/0", "https://hooks.example/T0/token?key=1", "http://[::1]:80?token=1"]
-    found = ServerProcess({"urls": urls}, MagicMock(), MagicMock(), MagicMock(), int, list).diagnostics().configuration
+    found = (
+        ServerProcess({"urls": urls}, MagicMock(), MagicMock(), MagicMock(), int, list, MagicMock())
+        .diagnostics()
+        .configuration
+    )
     assert found == {"urls": ["redis://db:6379", "https://hooks.example", "http://[::1]:80"]}

@@ -97,7 +97,7 @@ class Rotation(Job):
         self._grace_s = grace_s
         self._requested = asyncio.Event()
         self._is_done = False
-        self._missing = 0
+        self._missing: list[str] = []
         self._pass: _Pass | None = None
         self._failures = 0
         self._obstacles: list[str] = []
@@ -110,7 +110,7 @@ class Rotation(Job):
     def problems(self) -> Iterator[str]:
         """What is wrong with this node's keys, for the health of the cluster."""
         if self._missing:
-            yield f"{self._missing} master keys are missing; see `amberio encryption status`"
+            yield f"master keys are missing: {', '.join(self._missing)}; add them to its encryption.keys, and reload"
         if self.obstacles:
             yield "a rotation of master keys cannot finish; see `amberio encryption status`"
 
@@ -118,6 +118,13 @@ class Rotation(Job):
         """Use the keys of a reloaded configuration, and check them."""
         self.keys.keys = keys
         self._requested.set()
+
+    async def missing_now(self) -> list[str]:
+        """The ids of the keys that the cluster needs and this node lacks; none if the canary cannot be read."""
+        if self._node.no_quorum() is None:
+            with suppress(AmberioError):  # the task reports them later
+                return self.keys.missing(await self.keys.canary())
+        return []
 
     async def begin(self) -> None:
         """Start to retire all but the first version of each key (spec: Begin). Raises KeyUnavailable."""
@@ -158,7 +165,7 @@ class Rotation(Job):
         try:
             is_import_recorded = await self._record_imported()
             canary = await self.keys.canary()
-            self._missing = len(self.keys.missing(canary))
+            self._missing = self.keys.missing(canary)
             self.keys.require(canary)
         except (NoQuorum, NotReady):
             return  # the usual state of a cluster that is starting
@@ -170,7 +177,7 @@ class Rotation(Job):
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the master keys."""
-        yield metrics.MASTER_KEYS_MISSING.of(self._missing)
+        yield metrics.MASTER_KEYS_MISSING.of(len(self._missing))
         yield metrics.RESEALED.of(self.resealed)
 
     async def _wait(self) -> None:

@@ -26,7 +26,7 @@ RESPONSES: Final[Mapping[str, object]] = {
     **dict.fromkeys(("GetExposure", "SaveCheckpoint"), Including({"summary": PRESENT})),
     "VerifyRecovery": Including({"problems": ANY}),
     "HealNode": Including({"is_running": True}),
-    "ReloadNode": {"refused": [], "restart_needed": ANY},
+    "ReloadNode": {"refused": [], "restart_needed": ANY, "missing_keys": ANY},
     "ReadDiagnostics": _NO_SECRETS,
     **dict.fromkeys(("CountDurability", "GetDurability"), Including({"objects": PRESENT})),
     **dict.fromkeys(("ListMasterKeys", "RotateMasterKeys"), _KEYS),
