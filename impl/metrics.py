@@ -167,6 +167,11 @@ LOOP_DELAY_SECONDS: Final = Histogram(
     bounds=(0.002, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0),
 )
 CHECK_FAILING: Final = Gauge("amberio_check_failing", "1 if this check of `/_ready` fails, else 0.", ("check",))
+CERTIFICATE_EXPIRY: Final = Gauge(
+    "amberio_certificate_expiry_time_seconds",
+    "When a certificate in use, its chain or its authority expires, since 1970.",
+    ("section",),
+)
 RELOADS: Final = Counter("amberio_reloads", "Reloads of a part of the configuration.", ("part", "result"))
 BACKGROUND_PASSES: Final = Counter("amberio_background_passes", "Finished passes of each background task.", ("task",))
 BACKGROUND_ERRORS: Final = Counter("amberio_background_errors", "Failed passes of each background task.", ("task",))

@@ -84,6 +84,23 @@ class Note(msgspec.Struct, frozen=True):
     token: str
 
 
+def check_root(root: Path, *, was_there: bool) -> None:
+    """Raises ArchiveUnavailable or ArchiveRefused unless the directory is an archive, or may become one."""
+    if not root.is_dir():
+        raise ArchiveUnavailable(f"there is no directory {root} for the archive; make it, or mount it")
+    ours = {"format", "objects", "notes", "locks"}
+    names = _names(root)
+    if was_there and "format" not in names:
+        raise ArchiveUnavailable(f"the archive that was in {root} is not there; mount it again")
+    strange = sorted(name for name in names if name.partition(".")[0] not in ours)
+    if strange:
+        raise ArchiveRefused(f"{root} is not an archive: it contains {strange[0]!r}; give it an empty directory")
+    with contextlib.suppress(FileNotFoundError):
+        found = (root / "format").read_bytes()
+        if found != FORMAT:
+            raise ArchiveRefused(f"{root} is an archive of another format, {found[:40]!r}")
+
+
 class ArchiveTree:
     """An archive's files under `root`. Its methods may also raise OSError."""
 
@@ -104,7 +121,7 @@ class ArchiveTree:
 
     def open(self) -> None:
         """Create the archive if the directory is empty, and clean up after dead processes."""
-        self._check_root()
+        check_root(self._root, was_there=self._was_there)
         for directory in (self._objects, self._notes, self._locks):
             directory.mkdir(exist_ok=True)
         self._disk.write_durably(self._root / "format", (FORMAT,))
@@ -127,23 +144,6 @@ class ArchiveTree:
         if self._alive is not None:
             os.close(self._alive)
             self._alive = None
-
-    def _check_root(self) -> None:
-        if not self._root.is_dir():
-            raise ArchiveUnavailable(f"there is no directory {self._root} for the archive; make it, or mount it")
-        ours = {"format", "objects", "notes", "locks"}
-        names = _names(self._root)
-        if self._was_there and "format" not in names:
-            raise ArchiveUnavailable(f"the archive that was in {self._root} is not there; mount it again")
-        strange = sorted(name for name in names if name.partition(".")[0] not in ours)
-        if strange:
-            raise ArchiveRefused(
-                f"{self._root} is not an archive: it contains {strange[0]!r}; give it an empty directory"
-            )
-        with contextlib.suppress(FileNotFoundError):
-            found = (self._root / "format").read_bytes()
-            if found != FORMAT:
-                raise ArchiveRefused(f"{self._root} is an archive of another format, {found[:40]!r}")
 
     def _hold_liveness_lock(self, file: Path) -> int | None:
         """Create and lock the file; None if another process took this one for dead before the lock was held."""

@@ -26,6 +26,8 @@ Function = TypeVar("Function", bound=Callable[..., None])
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON, for programs.")]
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _VARIABLES: Final = ["AMBERIO_ENDPOINT", "AWS_ENDPOINT_URL"]
+Endpoint = Annotated[str | None, typer.Option(metavar="URL", envvar=_VARIABLES, help="Any node.")]
+Profile = Annotated[str | None, typer.Option(metavar="NAME", help="A profile of the AWS CLI.")]
 
 
 def group(about: str | None = None) -> typer.Typer:
@@ -64,8 +66,8 @@ def command(app: typer.Typer, *examples: str, name: str | None = None) -> Callab
 def _with_session(function: Callable[..., None]) -> Callable[..., None]:
     def run(
         *,
-        endpoint: Annotated[str | None, typer.Option(metavar="URL", envvar=_VARIABLES, help="Any node.")] = None,
-        profile: Annotated[str | None, typer.Option(metavar="NAME", help="A profile of the AWS CLI.")] = None,
+        endpoint: Endpoint = None,
+        profile: Profile = None,
         as_json: AsJson = False,
         **given: object,
     ) -> None:

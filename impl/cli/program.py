@@ -17,7 +17,12 @@ PROGRAM: Final = "python -m impl.server"
 RUN: Final = "Run a node"
 COMMANDS: Final = {
     RUN: {"cache": "server.cache_command:app", "drain": "cli.drain:drain_app", "undrain": "cli.drain:undrain_app"},
-    "Cluster": {"cluster": "cli.cluster:app", "nodes": "cli.nodes:app", "members": "cli.members:app"},
+    "Cluster": {
+        "cluster": "cli.cluster:app",
+        "nodes": "cli.nodes:app",
+        "members": "cli.members:app",
+        "doctor": "server.doctor.command:app",
+    },
     "Data": {
         "buckets": "cli.buckets:app",
         "origin": "cli.origins:app",

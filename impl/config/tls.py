@@ -26,21 +26,28 @@ class PeerTlsSettings(TlsSettings, frozen=True):
     """PEM: the authority that signs the certificates of the other side."""
 
 
+class TlsContext(ssl.SSLContext):
+    """A context that knows for how long its certificate is good."""
+
+    expires_at_s: float | None = None
+    """When the certificate, one in its chain or its authority expires; None if their dates cannot be read."""
+
+
 class Certificate:
     """The certificate of a listening socket, replaceable while it is open. Listen with `context`."""
 
-    def __init__(self, context: ssl.SSLContext) -> None:
+    def __init__(self, context: TlsContext) -> None:
         self.context = context
-        self._current = context
+        self.current = context
         context.sni_callback = self._choose
 
-    def replace(self, context: ssl.SSLContext) -> None:
+    def replace(self, context: TlsContext) -> None:
         """Present the certificate of another context in all handshakes from now on."""
-        self._current = context
+        self.current = context
 
     def _choose(self, handshake: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
         """OpenSSL calls this in every handshake, whether the client has named a server or not."""
-        handshake.context = self._current
+        handshake.context = self.current
 
 
 class PeerTls:
@@ -54,13 +61,13 @@ class PeerTls:
         self.dialling = peer_context(settings, is_server=False)
         self._certificate = Certificate(self.listening)
 
-    def replace(self, contexts: tuple[ssl.SSLContext, ssl.SSLContext]) -> None:
+    def replace(self, contexts: tuple[TlsContext, TlsContext]) -> None:
         """Use the result of `tested_peer_contexts` for all new connections."""
         self._certificate.replace(contexts[0])
         self.dialling = contexts[1]
 
 
-def tested_peer_contexts(settings: PeerTlsSettings | None) -> tuple[ssl.SSLContext, ssl.SSLContext]:
+def tested_peer_contexts(settings: PeerTlsSettings | None) -> tuple[TlsContext, TlsContext]:
     """The contexts for listening and for dialling, once they have accepted each other. Raises ConfigError.
 
     Open links outlast a reload, so a wrong certificate would otherwise show only when they are next broken.
@@ -68,12 +75,8 @@ def tested_peer_contexts(settings: PeerTlsSettings | None) -> tuple[ssl.SSLConte
     if settings is None:
         raise ConfigError("peer_tls is missing, but this node uses it; restart all nodes together to end that")
     listening, dialling = peer_context(settings, is_server=True), peer_context(settings, is_server=False)
-    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
-    ends = dialling.wrap_bio(back, there), listening.wrap_bio(there, back, server_side=True)
     try:
-        for end in (*ends, *ends):  # a handshake of TLS 1.3 has three flights
-            with suppress(ssl.SSLWantReadError):
-                end.do_handshake()
+        shake_hands(dialling, listening)
     except ssl.SSLError as error:
         raise ConfigError(
             f"peer_tls.certificate_file is {settings.certificate_file}: nodes would refuse it "
@@ -83,28 +86,37 @@ def tested_peer_contexts(settings: PeerTlsSettings | None) -> tuple[ssl.SSLConte
     return listening, dialling
 
 
-def server_context(settings: TlsSettings) -> ssl.SSLContext:
+def shake_hands(client: ssl.SSLContext, server: ssl.SSLContext, host: str | None = None) -> None:
+    """Run a handshake in memory. Raises ssl.SSLError if either end refuses the other."""
+    there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = client.wrap_bio(back, there, server_hostname=host), server.wrap_bio(there, back, server_side=True)
+    for end in (*ends, *ends):  # a handshake of TLS 1.3 has three flights
+        with suppress(ssl.SSLWantReadError):
+            end.do_handshake()
+
+
+def server_context(settings: TlsSettings) -> TlsContext:
     """TLS 1.2 or above with this certificate. Raises ConfigError, which names the file and its error."""
     context = empty_server_context()
     _refuse(_load(context, settings, "tls"))
     return context
 
 
-def empty_server_context() -> ssl.SSLContext:
+def empty_server_context() -> TlsContext:
     """The same, still without a certificate."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context = TlsContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.set_alpn_protocols(["http/1.1", "h2"])  # in this order: only gRPC clients, which offer no other, get h2
     return context
 
 
-def peer_context(settings: PeerTlsSettings, *, is_server: bool, section: str = "peer_tls") -> ssl.SSLContext:
+def peer_context(settings: PeerTlsSettings, *, is_server: bool, section: str = "peer_tls") -> TlsContext:
     """TLS 1.3 between nodes, for either end; both must present a certificate of the cluster's own authority.
 
     Host names are not compared: the handshake of the link proves which node is at the other end. NBD's clients are
     checked in the same way, with another `section` of the configuration. Raises ConfigError.
     """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
+    context = TlsContext(ssl.PROTOCOL_TLS_SERVER if is_server else ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
@@ -128,7 +140,7 @@ def _load_authority(context: ssl.SSLContext, file: Path, section: str) -> Sequen
     return []
 
 
-def _load(context: ssl.SSLContext, settings: TlsSettings, section: str) -> Sequence[str]:
+def _load(context: TlsContext, settings: TlsSettings, section: str) -> Sequence[str]:
     """Load certificate and key, and return the errors that prevent it."""
     certificate, key = settings.certificate_file, settings.key_file
     errors = [
@@ -143,7 +155,22 @@ def _load(context: ssl.SSLContext, settings: TlsSettings, section: str) -> Seque
         context.load_cert_chain(certificate, key, password=lambda: b"")  # else an encrypted key asks at the terminal
     except ssl.SSLError as error:
         return [_explain(settings, section, error)]
+    with suppress(ValueError, OSError):  # OpenSSL accepts certificates that cryptography does not
+        context.expires_at_s = _expiry_s(settings)
     return []
+
+
+def _expiry_s(settings: TlsSettings) -> float:
+    from cryptography.x509 import load_pem_x509_certificates  # lazy import: slow, and a node may have no TLS
+
+    chain = load_pem_x509_certificates(settings.certificate_file.read_bytes())
+    ends = [each.not_valid_after_utc for each in chain]
+    if isinstance(settings, PeerTlsSettings):
+        # while an authority is replaced, the file also has one that no longer matters
+        authorities = load_pem_x509_certificates(settings.ca_file.read_bytes())
+        own = [each for each in authorities if each.subject == chain[-1].issuer]
+        ends.append(max(each.not_valid_after_utc for each in own or authorities))
+    return min(ends).timestamp()
 
 
 def _check(file: Path, name: str, marker: bytes, kind: str) -> Iterator[str]:

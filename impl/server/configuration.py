@@ -1,7 +1,6 @@
 """What a server starts from: its checked settings, the record of its cluster, and what it sends to joining nodes."""
 
 import os
-import ssl
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -21,7 +20,7 @@ from impl.config.file import Tree, examine, load, read_tree
 from impl.config.secret_values import without_secrets
 from impl.config.settings import Settings
 from impl.config.source import Errors
-from impl.config.tls import peer_context, server_context
+from impl.config.tls import TlsContext, peer_context, server_context
 from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.node.cache.tier import default_id
@@ -100,7 +99,7 @@ def check_files(settings: Settings, errors: Errors) -> None:
     errors.raise_any()
 
 
-def tls_context(settings: Settings) -> ssl.SSLContext:
+def tls_context(settings: Settings) -> TlsContext:
     """The context for clients; raises ConfigError."""
     if settings.tls is None:
         raise ConfigError("tls is missing, but this node serves TLS; restart it to end that")

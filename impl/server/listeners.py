@@ -8,7 +8,6 @@ The libraries of gRPC and OpenTelemetry are imported only if those are configure
 """
 
 import asyncio
-import ssl
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
@@ -44,9 +43,10 @@ from impl.config.limits import HttpLimits
 from impl.config.monitoring import HEALTH as HEALTH_OPERATION
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.config.tls import Certificate, PeerTls, peer_context
+from impl.config.tls import Certificate, PeerTls, TlsContext, peer_context
 from impl.environment import Clock, Random
 from impl.errors import NotReady
+from impl.metrics import CERTIFICATE_EXPIRY
 from impl.node.startup.bootstrap import Uninitialised
 from impl.request_scope import DocumentBudget
 from impl.s3_errors import S3Error
@@ -88,13 +88,15 @@ class SocketListeners(Job):
         self._for_clients: Listener
         self._draining: list[Callable[[float], Awaitable[None]]] = []
         self._closing = AsyncExitStack()
-        self._tls: ssl.SSLContext | None = None
+        self._tls: TlsContext | None = None
+        self._certificate: Certificate | None = None
+        self._volumes_tls: TlsContext | None = None
         self._pem = b""
         if settings.tls is not None and config.me.tls_bind_addr is not None:
             self._tls, self._pem = _load_certificate(settings)
-            certificate = Certificate(self._tls)
+            self._certificate = certificate = Certificate(self._tls)
 
-            def use(loaded: tuple[ssl.SSLContext, bytes]) -> None:
+            def use(loaded: tuple[TlsContext, bytes]) -> None:
                 certificate.replace(loaded[0])
                 self._pem = loaded[1]
 
@@ -175,6 +177,16 @@ class SocketListeners(Job):
         yield from frontend_metrics(self._frontends[-1])  # that of the clients
         yield from self._grpc_metrics.collect()
         yield from self._workers.collect() if self._workers else worker_metrics()
+        yield CERTIFICATE_EXPIRY.by({(section,): at_s for section, at_s in self.expiries_s().items()})
+
+    def expiries_s(self) -> dict[str, float]:
+        """When the certificates in use expire, by their section of the configuration."""
+        in_use = {
+            "tls": self._certificate.current if self._certificate else None,
+            "peer_tls": self._peer_tls.dialling if self._peer_tls else None,
+            "volumes.tls": self._volumes_tls,
+        }
+        return {section: each.expires_at_s for section, each in in_use.items() if each and each.expires_at_s}
 
     def totals(self, families: Iterable[Metric]) -> Iterator[Metric]:
         """See `Environment`."""
@@ -320,6 +332,7 @@ class SocketListeners(Job):
         volumes = self._settings.volumes
         if protocol == "nbd":
             tls = None if volumes.tls is None else peer_context(volumes.tls, is_server=True, section="volumes.tls")
+            self._volumes_tls = tls
             return NbdServer(gateway, tls, "nbd" in volumes.anonymous).serve
         portals = {
             node.node_id: Address(node.advertise_addr.host, address.port) if address.host in WILDCARDS else address
@@ -340,7 +353,7 @@ def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]
     return tuple(route for route in routes if route not in for_nodes), (*for_nodes, *of_both, *aliases)
 
 
-def _load_certificate(settings: Settings) -> tuple[ssl.SSLContext, bytes]:
+def _load_certificate(settings: Settings) -> tuple[TlsContext, bytes]:
     """The context for clients, and its key and certificates for HTTP workers, which may start when the files are gone.
 
     Raises ConfigError.

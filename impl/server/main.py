@@ -20,6 +20,7 @@ import structlog
 
 from impl.access.keys_file import POLL_EVERY_S, KeysFile
 from impl.access.keys_file import read as read_keys
+from impl.api.admin.examination import Finding
 from impl.api.admin.relay import RELAY
 from impl.api.http.listener import ServerName
 from impl.api.iam.issuer_client import fetch_from_issuer
@@ -38,6 +39,7 @@ from impl.host.event_loop import tune_garbage_collector
 from impl.host.freed_memory import FreedMemory
 from impl.host.progress import TICK_S, progress
 from impl.node.environment import NodeEnvironment
+from impl.node.runtime import NodeRuntime
 from impl.origin.transport import Transport
 from impl.server import logging as logs
 from impl.server.configuration import ArchiveMarker, NodeConfig
@@ -168,6 +170,12 @@ def _environment(
     listeners = SocketListeners(config, reloads, node.clock, node.random, http_server, http_workers, peer_tls)
     workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
     relay = _RelayClient(settings, peer_tls)
+
+    async def examine(runtime: NodeRuntime) -> list[Finding]:
+        from impl.server.doctor.examination import while_running  # lazy import: a start does not need it
+
+        return await while_running(runtime, reloads.settings, config.reread, listeners.expiries_s())
+
     return Environment(
         node=node,
         listeners=listeners,
@@ -180,6 +188,7 @@ def _environment(
         spool_directory=directory,
         reloads=reloads,
         stop=stop,
+        examine=examine,
         host=JobGroup(
             ArchiveMarker(settings, config.me),
             relay,

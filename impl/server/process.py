@@ -255,8 +255,8 @@ class ServerProcess:
             "sqlite": apsw.sqlite_lib_version(),
             "system": f"{platform.system()} {platform.release()} {platform.machine()}",
         }
-        configuration = msgspec.json.decode(_only_hosts(msgspec.json.encode(self._configuration).decode()))
-        log = [_only_hosts(line) for line in recent_lines()]
+        configuration = msgspec.json.decode(only_hosts(msgspec.json.encode(self._configuration).decode()))
+        log = [only_hosts(line) for line in recent_lines()]
         return Diagnostics(versions, configuration, generate_latest(self._metrics).decode(), log)
 
     async def reload(self) -> Reloaded:
@@ -271,6 +271,6 @@ class ServerProcess:
         self._stop.restart()
 
 
-def _only_hosts(text: str) -> str:
+def only_hosts(text: str) -> str:
     """The text with each URL cut down to its host: the rest may be a password, or a webhook's token."""
     return _URL.sub(r"\1\2", text)

@@ -27,6 +27,7 @@ from impl.api.admin.cluster import ClusterAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
+from impl.api.admin.examination import ExaminationAdmin, Finding
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.log import LogAdmin
@@ -118,6 +119,8 @@ class Environment:
     """For temporary files; None is the system's default."""
     reloads: Reloads
     stop: StopSignals
+    examine: Callable[[NodeRuntime], Awaitable[list[Finding]]]
+    """Runs the checks of `amberio doctor`."""
     host: Job
     """The background work and the metrics of all the above. It starts last, and closes first."""
     totals: Callable[[Iterable[Metric]], Iterator[Metric]] = iter
@@ -286,6 +289,7 @@ class Server(Collector):
             ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress),
             MembershipAdmin(node.node_id, runtime.moves),
             nodes,
+            ExaminationAdmin(partial(environment.examine, runtime)),
             self.rate_limits,
             AuditAdmin(self.audit_log, relay),
             traces,

@@ -254,3 +254,10 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioVerificationBeganAgain"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_certificate_expiry_time_seconds', values: 1215000x120}  # two weeks and 90 minutes
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioCertificateExpiring"}', value: 1}]}

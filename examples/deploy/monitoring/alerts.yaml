@@ -58,6 +58,14 @@ groups:
           description: Its /_ready says why. If it was drained for maintenance, undrain it.
           runbook_url: docs/operate/runbooks.md#amberionodenotserving
 
+      - alert: AmberioCertificateExpiring
+        expr: amberio_certificate_expiry_time_seconds - time() < 14 * 24 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.section }} at {{ $labels.instance }} expires within two weeks, or has expired."
+          description: Renew it, and reload the node.
+          runbook_url: docs/operate/runbooks.md#amberiocertificateexpiring
+
       - alert: AmberioNodeRestarting
         expr: changes(process_start_time_seconds{job="amberio"}[30m]) > 3
         labels: {severity: warning}

@@ -15,6 +15,7 @@ from impl.api.admin.configuration import ConfigurationAdmin
 from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
+from impl.api.admin.examination import ExaminationAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.log import LogAdmin
@@ -79,6 +80,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     IdentityAdmin,
     ClusterAdmin,
     NodesAdmin,
+    ExaminationAdmin,
     MembershipAdmin,
     DurabilityAdmin,
     RecoveryAdmin,

@@ -6,7 +6,16 @@ the record never changes.
 
 import msgspec
 
-from impl.cluster.registry.embedded import Cluster, ClusterFile, Registry, Wanted, open_cluster, record_of, understood
+from impl.cluster.registry.embedded import (
+    Cluster,
+    ClusterFile,
+    ExternalRegistry,
+    Registry,
+    Wanted,
+    open_cluster,
+    record_of,
+    understood,
+)
 from impl.config.cluster import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
 
@@ -19,7 +28,7 @@ class AgreedCluster(msgspec.Struct, frozen=True):
     notice: str = ""
 
 
-def registry_of(settings: RegistrySettings) -> Registry | None:
+def registry_of(settings: RegistrySettings) -> ExternalRegistry | None:
     """The external registry; None for the embedded one, which is the node's own disk."""
     if settings.backend == "redis":
         from impl.cluster.registry.redis import RedisRegistry  # loaded only if it is used

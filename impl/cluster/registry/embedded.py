@@ -30,6 +30,13 @@ class Registry(Protocol):
         """
 
 
+class ExternalRegistry(Registry, Protocol):
+    """A registry in a server."""
+
+    def read(self) -> bytes | None:
+        """The record, if there is one. Raises as `create`."""
+
+
 class ClusterFile(Registry, Protocol):
     """A registry in a file, durable when `create` returns."""
 

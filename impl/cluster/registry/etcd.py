@@ -37,6 +37,14 @@ class EtcdRegistry:
             "success": [{"request_put": {"key": key, "value": _text(record)}}],
             "failure": [{"request_range": {"key": key}}],
         }
+        return self._decided(self._call("/v3/kv/txn", transaction), record)
+
+    def read(self) -> bytes | None:
+        """See `embedded.ExternalRegistry`."""
+        found = self._call("/v3/kv/range", {"key": _text(self._key.encode())}).get("kvs")
+        return base64.b64decode(found[0]["value"]) if found else None
+
+    def _call(self, target: str, asked: object) -> Mapping[str, Any]:
         ca_file = self._settings.ca_file
         with urllib3.PoolManager(
             timeout=urllib3.Timeout(total=self._timeout_s),
@@ -47,7 +55,7 @@ class EtcdRegistry:
             failures = []
             for endpoint in self._settings.endpoints:
                 try:
-                    return self._decided(self._ask(http, endpoint, "/v3/kv/txn", transaction), record)
+                    return self._ask(http, endpoint, target, asked)
                 except (urllib3.exceptions.HTTPError, OSError) as error:
                     failures.append(f"{urlsplit(endpoint).netloc}: {_brief(error)}")
         raise RegistryUnavailable(

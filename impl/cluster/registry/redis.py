@@ -1,6 +1,8 @@
 """The registry in Redis: one key, created with SET NX. It is as durable as Redis is configured to be (appendonly)."""
 
-from typing import Final
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final, cast
 from urllib.parse import urlsplit
 
 import redis
@@ -27,6 +29,20 @@ class RedisRegistry:
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
         """See `agreement.Registry`."""
+        with self._connected() as client:
+            is_ours = client.set(self._key, record, nx=True) is not None
+            kept = client.get(self._key)
+        if not isinstance(kept, bytes):
+            raise RegistryUnavailable(f"registry: {self.name} has lost {self._key} again; check what removes its keys")
+        return kept, is_ours
+
+    def read(self) -> bytes | None:
+        """See `embedded.ExternalRegistry`."""
+        with self._connected() as client:
+            return cast(bytes | None, client.get(self._key))
+
+    @contextmanager
+    def _connected(self) -> Iterator[redis.Redis]:
         try:
             client = redis.Redis.from_url(
                 self._url,
@@ -36,8 +52,7 @@ class RedisRegistry:
                 **self._given,
             )
             try:
-                is_ours = client.set(self._key, record, nx=True) is not None
-                kept = client.get(self._key)
+                yield client
             finally:
                 client.close()
         except redis.AuthenticationError as error:
@@ -50,6 +65,3 @@ class RedisRegistry:
         except (redis.RedisError, OSError) as error:
             text = f"registry: {self.name} does not answer: {error}; check registry.redis.url, or start it"
             raise RegistryUnavailable(text) from None
-        if not isinstance(kept, bytes):
-            raise RegistryUnavailable(f"registry: {self.name} has lost {self._key} again; check what removes its keys")
-        return kept, is_ours

@@ -12,6 +12,7 @@ import msgspec
 import structlog
 
 from impl.access.credentials import KeyRing
+from impl.api.admin.examination import Finding
 from impl.api.http.frontend import Frontend
 from impl.api.http.router import Router
 from impl.api.monitoring.metrics import HttpMetrics
@@ -56,6 +57,10 @@ ENDLESS: Final = ("BackgroundTask._repeat", "Channel.keep", "Peers._watch")
 """The tasks that run as long as their node does."""
 
 Result = TypeVar("Result")
+
+
+async def _examine(_: object) -> list[Finding]:
+    return [Finding("node", "skipped", "a simulated node has no machine")]
 
 
 class _Incarnation:
@@ -301,6 +306,7 @@ class SimNode:
             spool_directory=None,
             reloads=Reloads(settings, self.reread, structlog.get_logger("amberio")),
             stop=_StopSignals(lambda: self._loop.create_task(self._restart(now), context=contextvars.Context())),
+            examine=_examine,
             host=Job(),
         )
         return await start_server(config, environment)

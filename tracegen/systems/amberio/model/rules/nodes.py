@@ -26,6 +26,8 @@ RESPONSES: Final[Mapping[str, object]] = {
     **dict.fromkeys(("GetExposure", "SaveCheckpoint"), Including({"summary": PRESENT})),
     "VerifyRecovery": Including({"problems": ANY}),
     "HealNode": Including({"is_running": True}),
+    "ExamineNode": {"is_running": True, "findings": []},
+    "GetExamination": {"is_running": ANY, "findings": ANY},
     "ReloadNode": {"refused": [], "restart_needed": ANY, "missing_keys": ANY},
     "ReadDiagnostics": _NO_SECRETS,
     **dict.fromkeys(("CountDurability", "GetDurability"), Including({"objects": PRESENT})),
@@ -40,6 +42,7 @@ RESPONSES: Final[Mapping[str, object]] = {
 _RIGHTS: Final = {
     "GetExposure": "admin:GetCluster",
     "WatchCluster": "admin:GetCluster",
+    "GetExamination": "admin:ExamineNode",
     "ListNodeTraces": "admin:ListTraces",
     "ListNodeMasterKeys": "admin:ListMasterKeys",
     "GetVerificationReport": "admin:GetVerification",

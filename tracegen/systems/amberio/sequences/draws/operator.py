@@ -86,6 +86,7 @@ _ENDPOINTS: Final[Mapping[str, Callable[[Draw], Document]]] = {
     **dict.fromkeys(("GetNode", "HealNode", "ReloadNode", "ReadDiagnostics", "GetDurability"), _node),
     **dict.fromkeys(("ListNodeMasterKeys", "ListNodeTraces", "GetVerification", "GetVerificationReport"), _node),
     **dict.fromkeys(("GetExposure", "SaveCheckpoint", "VerifyRecovery"), nothing),
+    **dict.fromkeys(("ExamineNode", "GetExamination"), _node),
     "GetIdentity": lambda draw: {"actions": "admin:GetCluster,admin:RestartNode"},
     "DrainNode": lambda draw: _node(draw, draining=False),
     "RestartNode": lambda draw: _node(draw, incarnation=-1),

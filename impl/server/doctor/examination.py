@@ -1,0 +1,196 @@
+"""All checks of one node: before its start, from its configuration file, or in the running node."""
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from functools import partial
+from itertools import chain
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.access.keys_file import read as read_keys
+from impl.api.admin.examination import Finding
+from impl.bodies.codec import check_codes
+from impl.cluster.registry.agreement import registry_of
+from impl.cluster.registry.embedded import record_of, understood
+from impl.cluster.registry.file import DirectoryFile
+from impl.config.file import load
+from impl.config.schema import Address
+from impl.config.settings import Settings
+from impl.config.tls import peer_context
+from impl.errors import AmberioError, ConfigError
+from impl.node.runtime import NodeRuntime
+from impl.node.topology import addresses
+from impl.origin.definition import Origin, origin_of
+from impl.origin.transport import Transport, TransportError
+from impl.server.configuration import wanted_cluster
+from impl.server.doctor import machine, origins
+from impl.server.doctor.certificates import CERTIFICATES, check_certificates
+from impl.server.doctor.findings import CLOCKS, Check
+from impl.server.doctor.machine import DISKS, FSYNC
+from impl.server.doctor.origins import LOG, ORIGINS, REGISTRY
+from impl.server.doctor.peers import PEERS, Dialler
+from impl.server.process import only_hosts
+from impl.services.registers import walk
+from impl.services.rules.bucket import START
+
+CONFIGURATION: Final = Check("configuration")
+ORIGINS_CONCURRENCY: Final = 4
+_FIX: Final = "correct it; docs/reference/configuration.md describes each setting"
+
+Checking = Awaitable[Sequence[Finding]]
+
+
+async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]]:
+    """The id of a node with this configuration, and what it would find on this machine. It may be running."""
+    try:
+        settings = load(file, os.environ)
+        me = settings.node(node)
+    except ConfigError as error:
+        rest = CONFIGURATION("unchecked", "nothing else was checked", "correct the configuration first")
+        return node or "", _finished([*CONFIGURATION.of_error(error, _FIX), rest])
+    wanted = wanted_cluster(settings)
+    dialled = {each.node_id: each.peer_addr for each in settings.nodes} | dict(settings.routes)
+    del dialled[me.node_id]
+    cluster_id = understood(record_of(wanted), wanted).cluster_id
+    return me.node_id, await _gathered(
+        CONFIGURATION.in_thread(str(file), partial(_check_configuration, lambda: settings, me.node_id)),
+        *_of_any_node(settings, me.node_id, {}),
+        _check_peers(settings, me.node_id, cluster_id, dialled, None),
+    )
+
+
+async def while_running(
+    runtime: NodeRuntime, reloaded: Settings, reread: Callable[[], Settings] | None, expiries_s: Mapping[str, float]
+) -> list[Finding]:
+    """The findings of this process. `expiries_s` are those of the certificates that it uses.
+
+    Most of the `reloaded` settings take effect only after a restart, so those of the start are checked.
+    """
+    node, context = runtime.node, runtime.context
+    others = [member.node_id for member in node.members() if member.node_id != node.node_id]
+    dialled = {name: Address(*at) for name, at in addresses(context.settings, node.membership(), others).items()}
+    settings = replace(context.settings, tls=reloaded.tls, peer_tls=reloaded.peer_tls, limits=reloaded.limits)
+    return await _gathered(
+        CONFIGURATION.in_thread("the file", partial(_check_configuration, reread or (lambda: settings), node.node_id)),
+        *_of_any_node(settings, node.node_id, expiries_s),
+        _check_peers(settings, node.node_id, node.cluster_id, dialled, context.peers.unreachable()),
+        _check_buckets(runtime),
+    )
+
+
+def _of_any_node(settings: Settings, node_id: str, expiries_s: Mapping[str, float]) -> Iterator[Checking]:
+    me = settings.node(node_id)
+    disks = [disk.path for disk in me.disks]
+    log_directory = settings.log.directory if settings.log.backend == "file" else None
+    trace_directory = settings.trace.directory if settings.trace.enabled else None
+    for directory in filter(None, (*disks, log_directory, trace_directory)):
+        yield DISKS.in_thread(str(directory), partial(machine.check_directory, directory))
+    yield DISKS.in_thread("devices", partial(machine.check_devices, disks))
+    yield machine.FILES.in_thread("limit", lambda: [machine.check_file_limit(settings.limits.connections_max)])
+    yield CERTIFICATES.in_thread("files", partial(check_certificates, settings, me, expiries_s))
+    if (archive := settings.archive.directory) is not None:
+        yield ORIGINS.in_thread("the archive", partial(origins.check_directory_archive, archive))
+    if settings.archive.s3 is not None:
+        check = partial(origins.check_s3_archive, settings.archive, is_read_only=node_id in settings.log.followers)
+        yield ORIGINS.bounded("the archive", _with_transport(check))
+    if (registry := registry_of(settings.registry)) is not None:
+        yield REGISTRY.in_thread(registry.name, partial(origins.check_registry, registry, wanted_cluster(settings)))
+    if settings.log.backend not in ("none", "file"):
+        yield LOG.bounded(settings.log.backend, origins.check_log(settings))
+
+
+def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator[Finding]:
+    """What else a start checks. Certificates have their own findings."""
+    try:
+        settings = read()
+        read_keys(settings.s3.credentials_file)
+        check_codes(settings.bodies)
+        for disk in settings.node(node_id).disks:
+            if (record := DirectoryFile(disk.path).read()) is not None:
+                understood(record, wanted_cluster(settings))
+    except ConfigError as error:
+        yield from CONFIGURATION.of_error(error, _FIX)
+        return
+    yield CONFIGURATION("ok", "it is valid")
+    if settings.storage.engine == "memory":
+        yield FSYNC("warning", "storage.engine is memory, so a restart loses this node's data", "use sqlite")
+
+
+async def _check_peers(
+    settings: Settings, node_id: str, cluster_id: str, dialled: Mapping[str, Address], errors: Mapping[str, str] | None
+) -> list[Finding]:
+    """`errors` are those of a running node's links."""
+    if not dialled:
+        return [PEERS("skipped", "the cluster has no other node")]
+    try:
+        files = settings.peer_tls
+        tls = None if files is None else await asyncio.to_thread(peer_context, files, is_server=False)
+    except ConfigError:
+        return [PEERS("unchecked", "no node can be dialled with these certificates", "correct peer_tls first")]
+    dialler = Dialler(settings, node_id, cluster_id, tls)
+
+    async def check(node: str, address: Address) -> list[Finding]:
+        found = (
+            dialler.check_new(node, address)
+            if errors is None
+            else dialler.check_member(node, address, errors.get(node))
+        )
+        return await PEERS.bounded(node, found)
+
+    return list(chain(*await asyncio.gather(*map(check, dialled, dialled.values()))))
+
+
+async def _check_buckets(runtime: NodeRuntime) -> list[Finding]:
+    """The origins of all buckets, with this node's credentials and network."""
+    turn = asyncio.Semaphore(ORIGINS_CONCURRENCY)
+
+    async def test(name: str, origin: Origin, transport: Transport) -> list[Finding]:
+        try:
+            key = await runtime.cache.origins.credentials(origin)
+        except AmberioError as error:
+            return list(ORIGINS.of_error(f"{name}: {error}", "set its credentials again"))
+        return await origins.check_origin(name, origin, key, transport)
+
+    async def check(path: str, origin: Origin) -> list[Finding]:
+        name = f"the origin of {path.removeprefix(START)}"
+        async with turn:
+            return await ORIGINS.bounded(name, _with_transport(partial(test, name, origin)))
+
+    try:
+        attached = {path: origin async for path, head in walk(runtime.node, START) if (origin := origin_of(head))}
+    except AmberioError as error:
+        return [ORIGINS("unchecked", f"the buckets cannot be listed: {error}", "bring back the nodes that are down")]
+    return list(chain(*await asyncio.gather(*map(check, attached, attached.values()))))
+
+
+async def _with_transport(check: Callable[[Transport], Checking]) -> Sequence[Finding]:
+    def open_transport() -> Transport:
+        from impl.origin.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
+
+        return HttpTransport()
+
+    try:
+        transport = await asyncio.to_thread(open_transport)
+    except TransportError as error:
+        return [ORIGINS("error", str(error), "name a PEM file with authorities")]
+    try:
+        return await check(transport)
+    finally:
+        await transport.close()
+
+
+async def _gathered(*checks: Checking) -> list[Finding]:
+    found = list(chain(*await asyncio.gather(*checks)))
+    if all(each.check != CLOCKS.name for each in found):
+        found.append(CLOCKS("skipped", "no other node or origin answers, to compare this clock with"))
+    return _finished(found)
+
+
+def _finished(found: Sequence[Finding]) -> list[Finding]:
+    """In the order of their checks. A URL may have a password or a token."""
+    checks = list(dict.fromkeys(each.check for each in found))
+    hidden = (replace(each, text=only_hosts(each.text), remedy=only_hosts(each.remedy)) for each in found)
+    return sorted(hidden, key=lambda each: checks.index(each.check))
