@@ -77,6 +77,8 @@ COPIED_FROM: Final = STATE_START + "copied-from"
 """The attribute of a copy with the generation and the path of its source, so that their origin can copy it."""
 REPLACED: Final = STATE_START + "replaced"
 """The attribute of a pending copy with what undoing it brings back (impl/protocol/change.py)."""
+ORIGINAL_MS: Final = STATE_START + "original-ms"
+"""The attribute of a replica with the time at which its source was written; `updated_at_ms` is that of its arrival."""
 PART_SIZES: Final = "part-sizes"
 """The attribute with the sizes of the parts of a multipart upload, run-length encoded."""
 PART_CHECKSUMS: Final = STATE_START + "part-checksums"
@@ -212,6 +214,11 @@ class Version(msgspec.Struct, frozen=True, array_like=True, gc=False):
     is_imported: bool = False
     is_indexed: bool = False
 
+    @property
+    def modified_ms(self) -> int:
+        """Its time as clients see it."""
+        return int(attribute(self.attributes, ORIGINAL_MS) or self.updated_at_ms)
+
 
 class Pending(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A version whose register may lack the change with this stamp. If the head does not have it, it is removed."""
@@ -322,6 +329,11 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """The versions in the head, oldest first; the last one is the current one."""
         current = self.current
         return self.older if current is None else (*self.older, current)
+
+    @property
+    def modified_ms(self) -> int:
+        """The time of the current version as clients see it."""
+        return int((self.version and attribute(self.attributes, ORIGINAL_MS)) or self.updated_at_ms)
 
     @property
     def stored_bytes(self) -> int:

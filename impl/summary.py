@@ -33,7 +33,7 @@ class Summary(msgspec.Struct, frozen=True, array_like=True, gc=False):
 def summary_of(path: str, head: Head) -> Summary:
     """The summary of a head that is not deleted."""
     labels = _labels(head.attributes)
-    return Summary(path, head.generation, head.version, head.etag or "", head.size_bytes, head.updated_at_ms, labels)
+    return Summary(path, head.generation, head.version, head.etag or "", head.size_bytes, head.modified_ms, labels)
 
 
 def abridged_head(summary: Summary) -> Head:

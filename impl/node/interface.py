@@ -45,6 +45,7 @@ class Written(msgspec.Struct, frozen=True):
     `is_id_taken`, another write already used the write id: all fields describe that write, and nothing was done.
     `updated_at_ms` is that of the version that was created, for a retry too.
     `applied_at_ms` is the write's own `Applied.at_ms`.
+    `global_id` is added above the node (impl/services/objects/versions.py).
     """
 
     outcome: Outcome
@@ -59,6 +60,7 @@ class Written(msgspec.Struct, frozen=True):
     is_id_taken: bool = False
     updated_at_ms: int = 0
     applied_at_ms: int = 0
+    global_id: str = ""
 
 
 class Listing(msgspec.Struct, frozen=True):

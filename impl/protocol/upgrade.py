@@ -18,6 +18,7 @@ class Feature(Enum):
     """Something that an earlier release would misread or drop. The value names it in messages."""
 
     NAMED_PULSES = "pings that carry a node's release and the health of its disks"
+    GLOBAL_VERSION_IDS = "version ids that replicas keep"
 
 
 class Formats(NamedTuple):
@@ -32,7 +33,7 @@ class Formats(NamedTuple):
 
 VERSIONS: Final[Mapping[int, Formats]] = {
     1: Formats("0.1.0", "amberio-rpc/8", 15, 3),
-    2: Formats("1.0.0", "amberio-rpc/9", 16, 4, frozenset({Feature.NAMED_PULSES})),
+    2: Formats("1.0.0", "amberio-rpc/9", 16, 4, frozenset({Feature.NAMED_PULSES, Feature.GLOBAL_VERSION_IDS})),
 }
 """The versions that this release supports. A row never changes once it is released (docs/reference/stability.md)."""
 OLDEST: Final = min(VERSIONS)

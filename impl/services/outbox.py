@@ -64,6 +64,8 @@ class OutboxEntry(msgspec.Struct, frozen=True, array_like=True):
     creation_id: str = ""
     """That of its bucket."""
     applied: Applied | None = None
+    global_id: str = ""
+    """That attribute of its version (objects/versions.py)."""
 
     @property
     def generation(self) -> int:

@@ -63,25 +63,21 @@ def until_status(s3: Any, status: str, **named: str) -> None:
     wait_until(lambda: s3.head_object(**named).get("ReplicationStatus") == status)
 
 
-def history(s3: Any, bucket: str) -> list[tuple[str, str | None]]:
-    """Each key with the ETag of each of its versions, oldest first; None for a delete marker."""
-    listed = s3.list_object_versions(Bucket=bucket)
-    versions = [*listed.get("Versions", ()), *listed.get("DeleteMarkers", ())]
-    versions.sort(key=lambda each: (each["Key"], int(each["VersionId"])))
-    return [(each["Key"], each.get("ETag")) for each in versions]
+def history(s3: Any, bucket: str) -> list[tuple[str, str, datetime, str | None]]:
+    """The key, id, time and ETag of each version and delete marker, newest first. Each is a page, for its order."""
+    pages = s3.get_paginator("list_object_versions").paginate(Bucket=bucket, MaxKeys=1)
+    versions = [each for page in pages for kind in ("Versions", "DeleteMarkers") for each in page.get(kind, ())]
+    return [(each["Key"], each["VersionId"], each["LastModified"], each.get("ETag")) for each in versions]
 
 
 def described(s3: Any, **named: str) -> dict[str, Any]:
     found = s3.get_object(**named, ChecksumMode="ENABLED")
     found |= {"Body": found["Body"].read(), "Tags": s3.get_object_tagging(**named)["TagSet"]}
-    return {
-        name: found[name]
-        for name in found.keys() - {"ResponseMetadata", "LastModified", "ReplicationStatus", "VersionId"}
-    }
+    return {name: found[name] for name in found.keys() - {"ResponseMetadata", "ReplicationStatus"}}
 
 
 @pytest.mark.parametrize("more", [{}, {"ServerSideEncryption": "AES256"}], ids=["plain", "encrypted"])
-def test_a_replica_has_the_bytes_metadata_and_lock_of_its_source(sites: Sites, bucket: str, more: Any) -> None:
+def test_a_replica_has_the_id_time_bytes_metadata_and_lock_of_its_source(sites: Sites, bucket: str, more: Any) -> None:
     here, named = sites.here, {"Bucket": bucket, "Key": "größe/../a b+c?"}
     about = {"Metadata": {"a": "b  c"}, "ContentType": "image/png", "CacheControl": "no-store", "Tagging": "a=b%20c"}
     lock = {"ObjectLockMode": "COMPLIANCE", "ObjectLockRetainUntilDate": TOMORROW}
@@ -93,6 +89,29 @@ def test_a_replica_has_the_bytes_metadata_and_lock_of_its_source(sites: Sites, b
     here.put_object_legal_hold(**named, LegalHold={"Status": "ON"})
     here.delete_object_tagging(**named)
     wait_until(lambda: described(sites.there, **named) == described(here, **named))
+
+
+@pytest.mark.deep
+def test_both_sides_write_one_key_and_each_id_means_the_same_version_on_both(sites: Sites, bucket: str) -> None:
+    """A9: with more versions than a head holds."""
+    named, sides = {"Bucket": bucket, "Key": "k"}, (sites.here, sites.there)
+    bodies = {}
+    for number in range(40):
+        bodies[sides[number % 2].put_object(**named, Body=b"%d" % number)["VersionId"]] = b"%d" % number
+        if number % 8 == 7:  # an outbox holds only so many changes
+            wait_until(
+                lambda: all(len(s3.list_object_versions(Bucket=bucket)["Versions"]) == len(bodies) for s3 in sides)
+            )
+    assert set(history(sites.here, bucket)) == set(history(sites.there, bucket)) and len(bodies) == 40
+    held, removed, *_ = bodies
+    sites.here.put_object_legal_hold(**named, VersionId=held, LegalHold={"Status": "ON"})
+    wait_until(lambda: "ObjectLockLegalHoldStatus" in sites.there.head_object(**named, VersionId=held))
+    del bodies[removed]
+    for s3 in sides:
+        assert outcome(s3.delete_object, **named, VersionId=held) == "AccessDenied"
+        s3.delete_object(**named, VersionId=removed)
+        ids = [version[1] for version in history(s3, bucket)]
+        assert {each: s3.get_object(**named, VersionId=each)["Body"].read() for each in ids} == bodies
 
 
 @pytest.mark.deep
@@ -124,7 +143,7 @@ def test_only_selected_versions_are_copied_and_no_removal_is(sites: Sites, bucke
     here.put_object(**named, ServerSideEncryption="aws:kms")
     last = here.put_object(**named, Body=b"last")
     until_status(here, "COMPLETED", **named)
-    assert history(sites.there, bucket) == [("k", first["ETag"]), ("k", last["ETag"])]
+    assert [version[1] for version in history(sites.there, bucket)] == [last["VersionId"], first["VersionId"]]
 
 
 @pytest.mark.deep
@@ -155,6 +174,8 @@ def test_a_replica_needs_its_right_and_is_applied_once_and_in_order(sites: Sites
     assert send(["s3:PutObject"], 1) == [403]
     assert send(["s3:PutObject", "s3:ReplicateObject"], 5, 5, 4, 6) == [200, 412, 412, 200]
     assert len(history(sites.there, bucket)) == 2
+    send(["s3:PutObject"])
+    assert sites.far.ask("n1", "PUT", f"/{bucket}/k", b"x", {"x-amberio-original": f"7.{0:016} 1"}).status == 403
 
 
 @pytest.mark.deep

@@ -9,7 +9,7 @@ from impl.api.admin.endpoints import endpoint
 from impl.s3_errors import NoSuchLifecycleConfiguration
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.lifecycle import Lifecycle
-from impl.services.objects.versions import version_text
+from impl.services.objects.versions import global_id_of, version_text
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.lifecycle import Action, LifecycleConfiguration
 
@@ -61,7 +61,8 @@ class LifecycleAdmin:
         page = await lifecycle.page(bucket, params.after)
         for path, head in page.items:
             for step, held_by in reversed([due async for due in lifecycle.due(bucket, path, head, at_ms)]):
-                key, version = path.partition("/")[2], version_text(step.version)
+                global_id = await global_id_of(self._buckets.node, path, step.version)
+                key, version = path.partition("/")[2], version_text(step.version, global_id or "")
                 steps.append(LifecycleStep(key, version, step.action, step.due_ms, step.rule, step.why, held_by))
         return LifecycleSteps(steps, page.next_after)
 

@@ -11,7 +11,8 @@ from urllib.parse import unquote_to_bytes
 import msgspec
 
 from impl.errors import AmberioError, InvalidArgument, InvalidPath, RangeNotSatisfiable
-from impl.model import NULL_VERSION, PATH_BYTES_MAX, SYSTEM_START, PathError, normalise_path
+from impl.model import PATH_BYTES_MAX, SYSTEM_START, PathError, normalise_path
+from impl.services.objects.versions import is_version_id
 
 WRITE_ID: Final = re.compile(r"[\x20-\x7e]{1,128}")
 CONTENT_TYPE: Final = re.compile(r"[\x20-\x7e]{1,256}")
@@ -125,18 +126,14 @@ def flag(name: str, text: str | None) -> bool:
     raise InvalidArgument(f"{name} is {text[:80] if text else text!r}; use true or false")
 
 
-def version_id(text: str | None) -> int | None:
-    """The requested version: the generation that created it, NULL_VERSION for `null`, or None for the current one.
+def version_id(text: str | None) -> str | None:
+    """The id of the requested version, or None for the current one.
 
     Raises InvalidArgument for any other spelling, because bucket policies compare the text.
     """
-    if text is None:
-        return None
-    if text == "null":
-        return NULL_VERSION
-    if not is_number(text) or text.startswith("0"):
-        raise InvalidArgument(f"version is {text[:40]!r}; give the generation that made it, or null")
-    return int(text)
+    if text is not None and not is_version_id(text):
+        raise InvalidArgument(f"version is {text[:40]!r}; give the id that its write returned, or null")
+    return text
 
 
 def span(start: str | None, end: str | None, size_bytes: int) -> tuple[int, int] | None:

@@ -83,14 +83,14 @@ def evaluate_read(
             return "failed"
     elif if_unmodified_since is not None:
         since_s = http_date_s(if_unmodified_since)
-        if since_s is not None and head.updated_at_ms // 1000 > since_s:
+        if since_s is not None and head.modified_ms // 1000 > since_s:
             return "failed"
     if if_none_match is not None:
         if if_none_match.strip() == "*" or head.etag in [etag for _, etag in _etags("If-None-Match", if_none_match)]:
             return "not_modified"
     elif if_modified_since is not None:
         since_s = http_date_s(if_modified_since)
-        if since_s is not None and head.updated_at_ms // 1000 <= since_s:
+        if since_s is not None and head.modified_ms // 1000 <= since_s:
             return "not_modified"
     return "serve"
 
@@ -102,7 +102,7 @@ def range_applies(head: Head, if_range: str | None) -> bool:
     text = if_range.strip()
     if match := ETAG.fullmatch(text):
         return not match[1] and match[2] == head.etag
-    return http_date_s(text) == head.updated_at_ms // 1000
+    return http_date_s(text) == head.modified_ms // 1000
 
 
 def http_date_s(text: str) -> int | None:

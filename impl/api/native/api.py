@@ -37,13 +37,13 @@ from impl.errors import (
 )
 from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head, WholeBody
 from impl.node.interface import BodySource, Written
-from impl.node.versions.reading import head_with, version_of
+from impl.node.versions.reading import version_of
 from impl.protocol.change import Condition
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import default_of
-from impl.services.objects.versions import blob_id, delete_current, version_text
+from impl.services.objects.versions import blob_id, delete_current, find_version, id_of, number_to_delete
 from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1"
@@ -177,7 +177,7 @@ class NativeApi:
             written.size_bytes,
             written.committed_replicas,
             replayed,
-            version_text(written.version) if is_versioned else None,
+            id_of(made or written) if is_versioned else None,
             None if made is None else blob_id(path, made),
         )
         return json_response(200 if replayed else 201, response, _version_headers(etag, written.generation))
@@ -229,7 +229,8 @@ class NativeApi:
         if version is not None:
             if arguments.flag("versioned", query.get("versioned")):
                 raise InvalidArgument("a delete removes a version or adds a delete marker: give version or versioned")
-            written = await node.delete(path, condition=condition, write_id=write_id, version=version)
+            number = await number_to_delete(self._node, path, version, write_id)
+            written = await node.delete(path, condition=condition, write_id=write_id, version=number)
         elif (is_versioned := _is_versioned(request, query)) and request.bucket is None:
             written = await node.mark(path, condition=condition, write_id=write_id, versioned=is_versioned)
         elif request.bucket is None:
@@ -247,7 +248,7 @@ class NativeApi:
             written.generation,
             written.committed_replicas,
             written.outcome == "replayed",
-            version_text(written.version) if has_version else None,
+            (version or id_of(written)) if has_version else None,
             has_version and written.marker,
         )
         return json_response(200, response, _version_headers(None, written.generation))
@@ -267,23 +268,23 @@ class NativeApi:
         query = arguments.query_arguments(request.query)
         named = arguments.version_id(query.get("version"))
         note_object_read(request)
-        head = await head_with(self._node, path, named)
+        head, wanted = await find_version(self._node, path, named)
         if head is None or head.deleted:
             await self._require_not_shared(path)
         if head is not None and request.bucket is not None and request.bucket.inherited(head):
             head = None
         if head is not None and named is not None:
-            head = head.at(named)
+            head = wanted
             if head is None:
-                raise NeverWritten(f"{path!r} has no version {version_text(named)}; it may be deleted")
+                raise NeverWritten(f"{path!r} has no version {named}; it may be deleted")
         if head is None:
             raise NeverWritten(f"{path!r} was never written")
         version = _version_headers(_quoted(head.etag), head.generation)
         if query and head.current is not None:
-            version += (("x-amberio-version", version_text(head.version)), ("x-amberio-blob-id", blob_id(path, head)))
+            version += (("x-amberio-version", id_of(head)), ("x-amberio-blob-id", blob_id(path, head)))
         if head.deleted:
             return error_response(Deleted(f"{path!r} is deleted"), request.request_id, version)
-        version += (("Last-Modified", formatdate(head.updated_at_ms // 1000, usegmt=True)),)
+        version += (("Last-Modified", formatdate(head.modified_ms // 1000, usegmt=True)),)
         headers = request.headers
         verdict = conditions.evaluate_read(
             head,
@@ -444,6 +445,6 @@ def _quoted(etag: str | None) -> str | None:
 
 
 def _item(path: str, head: Head) -> Item:
-    moment = datetime.fromtimestamp(head.updated_at_ms / 1000, UTC)
+    moment = datetime.fromtimestamp(head.modified_ms / 1000, UTC)
     updated_at = moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
     return Item(path, head.generation, _quoted(head.etag), head.size_bytes, head.deleted, updated_at)

@@ -15,7 +15,6 @@ from impl.access.policy_conditions import Context
 from impl.api.http import arguments
 from impl.api.http.exchange import Request, Right, RightOf
 from impl.errors import InvalidArgument, NotYetBuilt
-from impl.services.objects.versions import version_text
 
 BLOBS: Final = "/_/api/v1/blobs/"
 _REVEALING: Final = frozenset({b"if-match", b"x-amberio-if-generation"})
@@ -41,7 +40,7 @@ def on_object(start: str, action: str, parse: Callable[[str], str] = arguments.o
     def right(request: Request) -> Right | None:
         bucket, _, key = parse(request.path.removeprefix(start)).partition("/")
         named = arguments.query_arguments(request.query).get("version") if request.query else None
-        version = None if (number := arguments.version_id(named)) is None else version_text(number)
+        version = arguments.version_id(named)
         actions = [action_on(action, version)]
         if request.method == "PUT" and not _REVEALING.isdisjoint(request.headers):
             actions.append("s3:GetObject")

@@ -21,8 +21,6 @@ from impl.api.s3.wire import acls, control, metadata
 from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, check_tags, tags_of_header
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import SMALL_BYTES_MAX, CreateBucketConfiguration, Tagging, TagResourceRequest
-from impl.model import Head
-from impl.node.versions.reading import head_with
 from impl.s3_errors import (
     AccessDenied,
     InvalidArgument,
@@ -32,8 +30,9 @@ from impl.s3_errors import (
     NoSuchVersion,
     S3Error,
 )
+from impl.services.objects.versions import Found, Original, find_version
 from impl.services.rules.bucket import Bucket, object_path
-from impl.services.rules.replication import STAMP_HEADER, Stamp
+from impl.services.rules.replication import ORIGINAL_HEADER, STAMP_HEADER, Stamp
 
 Selector = tuple[str, str, str]
 """Method, level (service, bucket, object, or control for S3 Control), and sub-resource ("" for none)."""
@@ -83,13 +82,13 @@ class Deferred(msgspec.Struct, frozen=True):
         return object_path(self.authorizer.bucket.name, self.key)
 
     @property
-    def version(self) -> int | None:
+    def version(self) -> str | None:
         """The id of the version that is named. Raises InvalidArgument."""
         return None if self.version_id is None else versions.read(self.version_id)
 
-    def check(self, head: Head | None) -> None:
+    def check(self, found: Found) -> None:
         """Raises AccessDenied unless this head allows it. Only a client that may list can learn that there is none."""
-        seen = head if head is None or self.version is None else head.at(self.version)
+        seen = found.head if self.version is None else found.version
         if seen is not None and not (seen.deleted and self.version_id is None):
             self.authorizer.require(self.action, self.key, self.version_id, stored=metadata.for_access(seen.attributes))
             return
@@ -124,7 +123,7 @@ async def admit(call: S3Call, action: str) -> S3Call:
     for needed, version in _needs(call, action):
         deferred += _check_or_defer(authorizer, needed, call.target.key, version)
     for each in () if action == _READ else deferred:  # other operations may act, or refuse, before they read
-        each.check(await head_with(call.node, each.path, each.version))
+        each.check(await find_version(call.node, each.path, each.version))
     return msgspec.structs.replace(call, deferred=deferred) if deferred else call
 
 
@@ -228,7 +227,7 @@ def charged(call: S3Call) -> HeaderPairs:
 
 
 def stamped(call: S3Call, operation: str) -> S3Call:
-    """Admit a change that another cluster replicates: the call with its header's stamp.
+    """Admit a change that another cluster replicates: the call with the stamp and the original in its headers.
 
     Raises AccessDenied, InvalidArgument, InvalidRequest, InvalidBucketState.
     """
@@ -238,11 +237,13 @@ def stamped(call: S3Call, operation: str) -> S3Call:
     if "X-Amz-Signature" in call.arguments or "Signature" in call.arguments:  # its holder could have added the header
         raise InvalidRequest(f"{STAMP_HEADER} cannot be used with a presigned URL.")
     call.require(_FOR_REPLICAS[operation], call.key)
-    if (stamp := Stamp.of(call.headers[STAMP_HEADER])) is None:
+    if (stamp := Stamp.of(call.headers.get(STAMP_HEADER, ""))) is None:
         raise InvalidArgument(f"{STAMP_HEADER} must be SOURCE:POSITION:VERSION", ArgumentName=STAMP_HEADER)
+    if (original := Original.of(call.headers.get(ORIGINAL_HEADER, ""))) is None and ORIGINAL_HEADER in call.headers:
+        raise InvalidArgument(f"{ORIGINAL_HEADER} must be NUMBER.TOKEN MILLISECONDS", ArgumentName=ORIGINAL_HEADER)
     if not call.found.is_versioned:
         raise InvalidBucketState("Versioning must be Enabled on the destination of replication.")
-    return replace(call, stamp=stamp)
+    return replace(call, stamp=stamp, original=original)
 
 
 def _overrides_headers(call: S3Call) -> bool:

@@ -38,7 +38,7 @@ from impl.s3_errors import AccessDenied, S3Error
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.access_logs import AccessLogs
 from impl.services.jobs.upload_metrics import UploadMeter
-from impl.services.rules.replication import STAMP_HEADER
+from impl.services.rules.replication import ORIGINAL_HEADER, STAMP_HEADER
 from impl.workers.pool import Workers
 
 OTHERS: Final = ("/_", "/internal/", "/iceberg/v1/", "/delta-sharing/v1/")
@@ -184,7 +184,7 @@ class S3Api:
         row.inputs.check(given, arguments, request.method not in ("GET", "HEAD"))
         if lock_headers.are_in(call.headers):
             locks.check_requested(call, self._node.quorum_time().earliest_ms)
-        call = stamped(call, row.name) if STAMP_HEADER in given else call
+        call = stamped(call, row.name) if STAMP_HEADER in given or ORIGINAL_HEADER in given else call
         charge = charged(call)
         self._require_servable(row.name, call)
         if sequences.AT in given:

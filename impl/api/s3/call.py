@@ -31,7 +31,6 @@ from impl.errors import AmberioError, OutcomeUnknown
 from impl.model import Applied, Head
 from impl.node.cache.clean import Cache
 from impl.node.interface import ObjectNode, ObjectWriter
-from impl.node.versions.reading import head_with
 from impl.protocol.change import Condition
 from impl.protocol.write_ids import DERIVED_START
 from impl.request_scope import parsed
@@ -39,6 +38,7 @@ from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingReq
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import DataKey
 from impl.services.jobs.upload_metrics import UploadMeter
+from impl.services.objects.versions import Found, Original, find_version
 from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import Stamp
 from impl.workers.pool import Workers
@@ -55,9 +55,9 @@ class DeferredPermission(Protocol):
     @property
     def path(self) -> str: ...
     @property
-    def version(self) -> int | None: ...
+    def version(self) -> str | None: ...
 
-    def check(self, head: Head | None) -> None:
+    def check(self, found: Found) -> None:
         """Raises AccessDenied unless this head allows it."""
 
 
@@ -103,6 +103,8 @@ class S3Call(msgspec.Struct, frozen=True):
     """Whether access control found no multipart upload. Then the request is not authorised to write to one."""
     stamp: Stamp | None = None
     """Set if another cluster replicates this change."""
+    original: Original | None = None
+    """What its replica keeps."""
     data_key: DataKey | None = None
     """Encrypts what the request writes (`object/object_keys.py`)."""
 
@@ -122,13 +124,18 @@ class S3Call(msgspec.Struct, frozen=True):
         """The cluster's buckets."""
         return self.backend.buckets
 
-    async def head(self, path: str, version: int | None = None) -> Head | None:
-        """An object's head, with this version if it exists. Raises AccessDenied unless it grants what is `deferred`."""
-        head = await (self.node.head(path) if version is None else head_with(self.node, path, version))
+    async def head(self, path: str) -> Head | None:
+        """An object's head. Raises what `find` does."""
+        return (await self.find(path, None)).head
+
+    async def find(self, path: str, version_id: str | None) -> Found:
+        """An object's head and one of its versions. Raises AccessDenied unless it grants what is `deferred`."""
+        found = await find_version(self.node, path, version_id)
         for each in self.deferred:
             if each.path == path:
-                each.check(head if each.version in (None, version) else await head_with(self.node, path, each.version))
-        return head
+                is_same = each.version in (None, version_id)
+                each.check(found if is_same else await find_version(self.node, path, each.version))
+        return found
 
     def require(self, action: str, key: str, version_id: str | None = None, if_match: str | None = None) -> None:
         """Raises AccessDenied unless the requester may do this to an object; for requests with several of them."""
@@ -174,7 +181,7 @@ class S3Call(msgspec.Struct, frozen=True):
     @property
     def writer(self) -> ObjectWriter:
         """What the request changes objects through, so that the rules of its bucket apply."""
-        return self.buckets.writers.into(self.found, self.request.origin(self.stamp))
+        return self.buckets.writers.into(self.found, self.request.origin(self.stamp), self.original)
 
     def write_id(self, *wanted: object) -> str | None:
         """The register's write id for this call, or None if the client sent no invocation id.

@@ -23,11 +23,12 @@ from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.streams import Content
 from impl.services.jobs.delivery import Body, DeliveryClient, Reply
 from impl.services.jobs.replicator import ReplicaOutdated, ReplicaRefused
+from impl.services.objects.versions import original_of
 from impl.services.rules.bucket import OTHER_APIS
 from impl.services.rules.lifecycle import STORAGE_CLASS
 from impl.services.rules.notification import EventName
 from impl.services.rules.object_lock import LegalHold
-from impl.services.rules.replication import LATEST_HEADER, STAMP_HEADER, Destination, Stamp
+from impl.services.rules.replication import LATEST_HEADER, ORIGINAL_HEADER, STAMP_HEADER, Destination, Stamp
 
 PART_BYTES: Final = 1024**3
 """For a body that is too large for one request, and was not uploaded in parts."""
@@ -60,7 +61,7 @@ class S3Remote:
 
     async def put(self, content: Content, lock: ObjectLock) -> str:
         """Write a version, in the parts that it was uploaded in so that it keeps its ETag. Returns its id there."""
-        headers = self._headers(content.head, lock)
+        headers = self._headers(content.head, lock) | _original(content.head)
         content = content._replace(head=revealed(content.head, content.key))
         size_bytes, sizes = content.head.size_bytes, part_sizes(content.head.attributes)
         if sizes:
@@ -72,9 +73,9 @@ class S3Remote:
             reply = await self._send("PUT", "", {**headers, **checksum}, _span(content, 0, size_bytes))
         return reply.headers.get("x-amz-version-id", "null")[:1024]
 
-    async def add_delete_marker(self) -> None:
+    async def add_delete_marker(self, marker: Head) -> None:
         """Add a delete marker."""
-        await self._send("DELETE", "", {})
+        await self._send("DELETE", "", _original(marker))
 
     async def amend(self, copy: str, event: EventName, version: Head, lock: ObjectLock) -> None:
         """Replace the tags, the retention or the legal hold of a version."""
@@ -109,7 +110,8 @@ class S3Remote:
                 part = await self._send("PUT", f"{upload}&partNumber={number}", {}, _span(content, *span))
                 parts.append(CompletePart(number, part.headers.get("etag", "").strip('"')))
             document = xml.write(CompleteMultipartUpload(tuple(parts)))
-            return await self._send("POST", upload, {"content-type": "application/xml"}, Body.of(document))
+            about = {"content-type": "application/xml", **_original(content.head)}
+            return await self._send("POST", upload, about, Body.of(document))
         except AmberioError:
             with suppress(AmberioError):
                 await self._send("DELETE", upload, {})
@@ -125,6 +127,11 @@ class S3Remote:
             raise ReplicaOutdated(text, latest, reply.headers.get("x-amz-version-id", "")[:1024] or None)
         is_locked = code == "AccessDenied" and "protected by object lock" in message
         raise ReplicaRefused(text) if code in _FINAL_CODES or is_locked else TargetUnavailable(text)
+
+
+def _original(version: Head) -> dict[str, str]:
+    """The header by which Amberio keeps the id and the time of a version. Other stores ignore it."""
+    return {ORIGINAL_HEADER: str(original)} if (original := original_of(version)) else {}
 
 
 def _span(content: Content, start: int, end: int) -> Body:

@@ -177,7 +177,7 @@ class SharingApi:
             raise RangeNotSatisfiable(f"the file has {head.size_bytes} bytes")
         start, end = wanted or (0, head.size_bytes)
         headers = {"Content-Type": "application/octet-stream", "Accept-Ranges": "bytes", "ETag": f'"{head.etag}"'}
-        headers["Last-Modified"] = formatdate(head.updated_at_ms // 1000, usegmt=True)
+        headers["Last-Modified"] = formatdate(head.modified_ms // 1000, usegmt=True)
         if wanted:
             headers["Content-Range"] = f"bytes {start}-{end - 1}/{head.size_bytes}"
         is_read = request.method == "GET"

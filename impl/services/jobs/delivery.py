@@ -9,6 +9,7 @@ import msgspec
 
 from impl.config.apis import TargetSettings
 from impl.model import NULL_VERSION
+from impl.services.objects.versions import version_text
 from impl.services.outbox import Delivery, OutboxEntry
 
 
@@ -62,7 +63,7 @@ def message(path: str, entry: OutboxEntry, delivery: Delivery, region: str) -> b
     if not applied.deleted:
         about |= {"size": applied.size_bytes, "eTag": applied.etag}
     if applied.version != NULL_VERSION:
-        about["versionId"] = str(applied.version)
+        about["versionId"] = version_text(applied.version, entry.global_id)
     at = datetime.fromtimestamp(entry.time_ms // 1000, UTC)
     record = {
         "eventVersion": "2.1",

@@ -45,8 +45,8 @@ class RemoteObject(Protocol):
     async def put(self, content: Content, lock: ObjectLock) -> str:
         """Write a version, and return its id there."""
 
-    async def add_delete_marker(self) -> None:
-        """Hide its current version."""
+    async def add_delete_marker(self, marker: Head) -> None:
+        """Hide its current version, as this delete marker does."""
 
     async def amend(self, copy: str, event: EventName, version: Head, lock: ObjectLock) -> None:
         """Give the version with the id `copy` what the event has changed: tags, retention or legal hold."""
@@ -130,7 +130,7 @@ class Replicator:
         remote = self._remote_of(target, destination, path.partition("/")[2], stamp)
         place, copy = _place(target, destination), attribute(version.attributes, _COPY)
         if version.marker:
-            await remote.add_delete_marker()
+            await remote.add_delete_marker(version)
         elif not entry.event.startswith("ObjectCreated"):
             if not copy.startswith(place):
                 raise ReplicaRefused("the version has no known copy in the destination")

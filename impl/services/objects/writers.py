@@ -12,20 +12,39 @@ from msgspec.structs import replace
 
 from impl.config.apis import RuleSettings
 from impl.errors import AmberioError, AttachmentConflict, Locked, NoQuorum, OutcomeUnknown, Overloaded
-from impl.model import NULL_VERSION, WHOLE_OBJECT, Applied, Attributes, Head, Stored, WholeBody, with_attribute
+from impl.model import (
+    NULL_VERSION,
+    WHOLE_OBJECT,
+    Applied,
+    Attributes,
+    Head,
+    Stored,
+    WholeBody,
+    attribute,
+    with_attribute,
+)
 from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
 from impl.node.versions.reading import versions_of
 from impl.protocol.change import NO_CONDITION, Change, Condition, recorded, resolved
 from impl.protocol.events import Operation
 from impl.protocol.retention import ObjectLock, lock_of, with_lock
-from impl.s3_errors import NoSuchVersion, PreconditionFailed
+from impl.protocol.upgrade import Feature
+from impl.s3_errors import InvalidArgument, NoSuchVersion, PreconditionFailed
 from impl.services.objects import events
-from impl.services.objects.versions import version_text
+from impl.services.objects.versions import (
+    GLOBAL_ID,
+    Original,
+    attributes_of_replica,
+    find_version,
+    global_id_of,
+    id_of,
+    new_global_id,
+)
 from impl.services.outbox import Origin, OutboxEntry, Outboxes, announced, finished, withdrawn
 from impl.services.registers import PathQueues
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.elements import Subject
-from impl.services.rules.replication import LATEST_HEADER, STATUS, Stamp
+from impl.services.rules.replication import LATEST_HEADER, ORIGINAL_HEADER, STATUS, Stamp
 
 REPLICAS_MAX: Final = 100
 """Among how many replicas a version that is sent again is recognised. The newest alone refuses a late request."""
@@ -41,8 +60,8 @@ class Writers:
         self.queues = PathQueues()
         self.congested: Collection[str] = ()
 
-    def into(self, bucket: Bucket | None, by: Origin) -> ObjectWriter:
-        """The writer for objects of this bucket. Raises AttachmentConflict if it is shared."""
+    def into(self, bucket: Bucket | None, by: Origin, original: Original | None = None) -> ObjectWriter:
+        """The writer for a bucket; a replica keeps `original`. Raises AttachmentConflict if the bucket is shared."""
         if bucket is None:
             return self.node
         if bucket.is_shared:
@@ -50,26 +69,26 @@ class Writers:
         rules = bucket.documents
         if not (rules.object_lock or rules.notification or rules.replication or by.stamp):
             return self.node
-        return _Writer(self, bucket, by)
+        return _Writer(self, bucket, by, original)
 
 
-async def replicas_of(node: ObjectNode, path: str, head: Head | None, stamp: Stamp) -> dict[int, Stamp]:
+async def replicas_of(node: ObjectNode, path: str, head: Head | None, stamp: Stamp) -> dict[str, Stamp]:
     """The stamps of a path's newest versions from the same source as `stamp`, by version id."""
-    replicas: dict[int, Stamp] = {}
+    replicas: dict[str, Stamp] = {}
     if head is not None:
         async with aclosing(versions_of(node, path, head, wanted=REPLICAS_MAX)) as versions:
             while len(replicas) < REPLICAS_MAX and (version := await anext(versions, None)):
                 if its := stamp.earlier_in(version.attributes):
-                    replicas[version.id] = its
+                    replicas[id_of(version)] = its
     return replicas
 
 
-def require_new(path: str, stamp: Stamp, replicas: dict[int, Stamp], *, amends: bool = False) -> None:
+def require_new(path: str, stamp: Stamp, replicas: dict[str, Stamp], *, amends: bool = False) -> None:
     """Raises PreconditionFailed, which names what the path has, if that is this replicated change or a later one."""
     copies = [version for version, its in replicas.items() if its.identity == stamp.identity and not amends]
     latest = max(replicas.values(), default=None)
     if latest is not None and (copies or latest.position >= stamp.position):
-        held = ((LATEST_HEADER, str(latest)), *(("x-amz-version-id", version_text(version)) for version in copies))
+        held = ((LATEST_HEADER, str(latest)), *(("x-amz-version-id", version) for version in copies))
         raise PreconditionFailed(f"{path!r} has this replicated change already, or a later one", headers=held)
 
 
@@ -88,12 +107,13 @@ _Make = Callable[..., Awaitable[Written]]
 class _Writer:
     """An `ObjectWriter` that applies the rules of one bucket."""
 
-    def __init__(self, writers: Writers, bucket: Bucket, origin: Origin) -> None:
+    def __init__(self, writers: Writers, bucket: Bucket, origin: Origin, original: Original | None) -> None:
         self._writers = writers
         self._node = writers.node
         self._outboxes = writers.outboxes
         self._bucket = bucket
         self._origin = origin
+        self._original = original
 
     async def head(self, path: str) -> Head | None:
         return await self._node.head(path)
@@ -124,7 +144,7 @@ class _Writer:
         change = Change("delete", version=version)
         if version == WHOLE_OBJECT:  # it may add a delete marker, which is another event
             change = resolved(change, await self._node.head(path))
-        return await self._change(change.operation, path, make, terms)
+        return await self._change(change.operation, path, make, terms, change.version)
 
     def _retained(self, attributes: Attributes) -> Attributes:
         """The attributes with the default retention from now on, unless they have a retention. Raises NoQuorum."""
@@ -136,13 +156,15 @@ class _Writer:
             raise NoQuorum("too few nodes have reported their time to start a retention; try again")
         return with_lock(attributes, ObjectLock(default.mode, default.until_ms(time.latest_ms), asked.hold))
 
-    async def _change(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
-        if (stamp := self._origin.stamp) is None:
-            return await self._reported(operation, path, make, terms)
-        written = await self._reported(operation, path, make, await self._fenced(operation, path, stamp, terms))
-        if written.outcome == "refused":
+    async def _change(
+        self, operation: Operation, path: str, make: _Make, terms: _Terms, removes: int = NULL_VERSION
+    ) -> Written:
+        if (stamp := self._origin.stamp) is not None:
+            terms = await self._fenced(operation, path, stamp, terms)
+        written = await self._reported(operation, path, make, terms, removes)
+        if stamp is not None and written.outcome == "refused":
             raise Overloaded(f"{path!r} was changed while its replica arrived; try again")
-        return written
+        return replace(written, global_id=attribute(terms.get("attributes", ()), GLOBAL_ID))
 
     async def _fenced(self, operation: Operation, path: str, stamp: Stamp, terms: _Terms) -> _Terms:
         """The terms on which a replicated change takes effect once, and never after a later one (spec: Arrive)."""
@@ -150,26 +172,47 @@ class _Writer:
             raise NoSuchVersion("The version with this id is not the replica that the change is about.")
         replicas = await replicas_of(self._node, path, head := await self._node.head(path), stamp)
         if operation == "amend" and (own := stamp.earlier_in(terms["attributes"])):
-            replicas[WHOLE_OBJECT] = own  # it may be older than those
+            replicas[""] = own  # it may be older than those
         require_new(path, stamp, replicas, amends=operation == "amend")
         unchanged = Condition("generation_is", generation=head.generation if head else 0)
         condition = unchanged if terms["condition"] == NO_CONDITION else terms["condition"]  # an amend has its own
-        return _Terms(condition=condition, write_id=terms["write_id"], attributes=stamp.on(terms.get("attributes", ())))
+        attributes = stamp.on(terms.get("attributes", ()))
+        if self._original and operation != "amend" and self._node.has(Feature.GLOBAL_VERSION_IDS):
+            await self._require_unused(path, stamp, self._original.id)
+            attributes += await attributes_of_replica(self._node, path, head, self._original)
+        return _Terms(condition=condition, write_id=terms["write_id"], attributes=attributes)
 
-    async def _reported(self, operation: Operation, path: str, make: _Make, terms: _Terms) -> Written:
+    async def _require_unused(self, path: str, stamp: Stamp, version_id: str) -> None:
+        """A replica with the id of another version would hide it, even if it is locked. Raises InvalidArgument."""
+        if (holder := (await find_version(self._node, path, version_id)).version) is None:
+            return
+        if stamp.is_about(holder.attributes) and (its := stamp.earlier_in(holder.attributes)):
+            require_new(path, stamp, {version_id: its})
+        raise InvalidArgument(f"another version of {path!r} has the id {version_id}", ArgumentName=ORIGINAL_HEADER)
+
+    async def _reported(self, operation: Operation, path: str, make: _Make, terms: _Terms, removes: int) -> Written:
+        """Make a change through the outbox. Adds to the `terms` what a version needs to be replicated."""
         if not (self._bucket.documents.notification or self._bucket.documents.replication):
             return await make(**terms)
         async with self._writers.queues.turn(path):
             entry = self._entry(operation, path, terms)
+            if entry is not None and any(delivery.destination for delivery in entry.deliveries):
+                terms["attributes"] = self._replicated(operation, entry.write_id, terms.get("attributes", ()))
             if entry is None or (terms["write_id"] and recorded(await self._node.head(path), entry.write_id)):
                 # nothing new to report; but confirm earlier changes before this one pushes them out of the head
                 await self._outboxes.update(path)
                 return await make(**terms)
             terms["write_id"] = entry.write_id
-            if operation == "put" and any(delivery.destination for delivery in entry.deliveries):
-                terms["attributes"] = with_attribute(terms["attributes"], STATUS, "PENDING")
+            of_removed = await global_id_of(self._node, path, removes)
+            entry = replace(entry, global_id=of_removed or attribute(terms.get("attributes", ()), GLOBAL_ID))
             await self._announce(path, entry)
             return await self._execute(path, entry, partial(make, **terms))
+
+    def _replicated(self, operation: Operation, write_id: str, attributes: Attributes) -> Attributes:
+        """The attributes for a change that is replicated: a new version gets its status and its global id."""
+        if operation != "amend" and self._node.has(Feature.GLOBAL_VERSION_IDS):
+            attributes = with_attribute(attributes, GLOBAL_ID, new_global_id(self._node.cluster_id, write_id))
+        return with_attribute(attributes, STATUS, "PENDING") if operation == "put" else attributes
 
     def _entry(self, operation: Operation, path: str, terms: _Terms) -> OutboxEntry | None:
         """The entry for a change; None if no target must get it."""

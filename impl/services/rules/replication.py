@@ -12,6 +12,8 @@ from impl.services.rules.elements import Element, Rule, Status, Subject
 STATUS: Final = STATE_START + "replication"
 """The attribute with a version's x-amz-replication-status: PENDING, COMPLETED, FAILED or REPLICA."""
 STAMP_HEADER: Final = "x-amberio-replica-of"
+ORIGINAL_HEADER: Final = "x-amberio-original"
+"""Beside a stamp: the version id and the time that the replica is to keep."""
 LATEST_HEADER: Final = "x-amberio-latest-replica"
 """In a destination's 412: the stamp of the last change that it has from the same source."""
 _STAMP_FORMAT: Final = re.compile(r"([!-~]{1,150}):([0-9]{1,20}):([0-9a-f]{1,32})")

@@ -20,6 +20,7 @@ from impl.model import Attributes, version_path, with_attribute
 from impl.protocol.change import Condition
 from impl.protocol.tiering import EVICT_AFTER, evict_after_ms
 from impl.s3_errors import InvalidArgument, InvalidObjectState
+from impl.services.objects.versions import as_first_written, id_of
 from impl.services.rules.lifecycle import end_of_days
 
 RESTORE_DAYS_MAX: Final = 36_500
@@ -113,7 +114,10 @@ async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], A
                 bypass=call.bypasses_governance(call.key),
             )
             if written.outcome in ("applied", "replayed"):
-                return versions.headers_of_write(call.found, written)
+                about = (
+                    head if written.version == head.version else await as_first_written(call.node, call.path, written)
+                )
+                return versions.headers_of_write(call.found, id_of(about), written.generation)
     raise Overloaded(f"{call.path!r} is being written too often; try again")
 
 

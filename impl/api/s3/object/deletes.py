@@ -26,7 +26,7 @@ from impl.model import Head
 from impl.node.interface import Written
 from impl.protocol.change import NO_CONDITION, Condition, recorded
 from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
-from impl.services.objects.versions import delete_current
+from impl.services.objects.versions import delete_current, number_to_delete
 from impl.services.rules.bucket import object_path
 
 CONCURRENCY: Final = 16
@@ -87,12 +87,12 @@ async def _delete_member(call: S3Call, target: DeleteTarget, write_id: str | Non
         if call.authorizer is not None:
             call.authorizer.require_to_see_absence(target.key)
         raise
-    marker = versions.marker_of(written)
+    marker = versions.marker_of(written, version)
     return DeletedEntry(target.key, target.version_id, True if marker else None, marker)
 
 
 async def _delete(
-    call: S3Call, target: DeleteTarget, version: int | None, condition: Condition, write_id: str | None
+    call: S3Call, target: DeleteTarget, version: str | None, condition: Condition, write_id: str | None
 ) -> Written:
     has_more = target.size_bytes is not None or target.modified_at_s is not None
     if version is not None and (has_more or condition != NO_CONDITION):
@@ -114,12 +114,13 @@ async def _delete(
     raise OperationAborted()
 
 
-async def _write(call: S3Call, key: str, version: int | None, condition: Condition, write_id: str | None) -> Written:
+async def _write(call: S3Call, key: str, version: str | None, condition: Condition, write_id: str | None) -> Written:
     path, bucket, node = object_path(call.bucket, key), call.found, call.writer
     if version is not None:
         bypass = call.bypasses_governance(key)
         call.request.bypasses |= bypass
-        return await node.delete(path, condition=condition, write_id=write_id, version=version, bypass=bypass)
+        number = await number_to_delete(call.node, path, version, write_id)
+        return await node.delete(path, condition=condition, write_id=write_id, version=number, bypass=bypass)
     written = await delete_current(node, bucket, path, condition=condition, write_id=write_id)
     if written.marker and written.outcome != "refused":
         await call.buckets.guard.revalidate(bucket, path, written, call.request.request_id)
@@ -180,5 +181,5 @@ def _check(target: DeleteTarget, condition: Condition, head: Head | None) -> Non
         raise PreconditionFailed(Condition="If-Match")
     if target.size_bytes not in (None, head.size_bytes):
         raise PreconditionFailed(Condition=_SIZE)
-    if target.modified_at_s not in (None, head.updated_at_ms // 1000):
+    if target.modified_at_s not in (None, head.modified_ms // 1000):
         raise PreconditionFailed(Condition=_MODIFIED)

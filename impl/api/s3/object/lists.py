@@ -7,7 +7,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.api.http.arguments import is_number
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing
 from impl.api.s3.call import S3Call, owner_of, xml_response
@@ -26,12 +25,12 @@ from impl.api.s3.wire.responses import (
     VersionEntry,
     contents_of,
 )
-from impl.model import NULL_VERSION, VERSION_ID_MAX, Head, Version
+from impl.model import VERSION_ID_MAX, Head, Version
 from impl.node.versions.reading import resuming_position, versions_of
 from impl.request_scope import reserve
 from impl.s3_errors import InvalidArgument
 from impl.services.objects.uploads import start_of
-from impl.services.objects.versions import metadata_bytes, version_text
+from impl.services.objects.versions import find_version, id_of, is_version_id, metadata_bytes, number_in, version_text
 from impl.services.rules.bucket import object_path
 from impl.summary import Summary
 
@@ -214,18 +213,23 @@ def _uploads(call: S3Call) -> listing.PageSource[Uploads]:
 async def _versions(
     call: S3Call, key: str, head: Head, after: str | None, wanted: int
 ) -> AsyncGenerator[tuple[str, tuple[Version, bool]], None]:
-    """A key's versions, each with whether it is the current one."""
+    """A key's versions, each with whether it is the current one.
+
+    Pages end with a version's number, not its id: the place of a replica that is gone cannot be told from its id.
+    """
     path, below = object_path(call.bucket, key), VERSION_ID_MAX
-    marker = int(after) if after and is_number(after) else NULL_VERSION
-    if version_text(marker) == after:
-        below = await resuming_position(call.node, path, head, marker)
+    if after and is_version_id(after):
+        if "." not in after:
+            below = await resuming_position(call.node, path, head, number_in(after))
+        elif (last := (await find_version(call.node, path, after)).version) is not None:
+            below = await resuming_position(call.node, path, head, last.version)
     async with aclosing(versions_of(call.node, path, head, below, wanted)) as found:
         async for version in found:
-            yield version_text(version.id), (version, version.id == head.version)
+            yield version_text(version.id, ""), (version, version.id == head.version)
 
 
 def _version_entry(key: str, version: Version, is_latest: bool, owner: Owner) -> VersionEntry | DeleteMarkerEntry:
-    named = key, version_text(version.id), is_latest, version.updated_at_ms
+    named = key, id_of(version), is_latest, version.modified_ms
     if version.marker:
         return DeleteMarkerEntry(*named, owner)
     storage_class, algorithm, checksum_type = metadata.as_listed(version.attributes)

@@ -51,6 +51,7 @@ from impl.services.objects.uploads import (
     part_path,
     upload_path,
 )
+from impl.services.objects.versions import GLOBAL_ID, as_first_written, version_text
 from impl.services.objects.writers import replicas_of, require_new
 from impl.services.rules.replication import Stamp
 from impl.summary import CHECKSUM_TYPE
@@ -250,10 +251,11 @@ async def complete(call: S3Call) -> Response:
         if call.stamp:
             await _end_outdated(call, call.stamp)
     call.backend.upload_meter.durations.add(max(0, call.buckets.clock.now_ms() - upload.updated_at_ms) / 1000)
-    return _completed(call, written, checksum, kept + metadata.of_part_sizes(sizes))
+    written = await as_first_written(call.node, call.path, written)
+    return _completed(call, written, written.global_id, checksum, kept + metadata.of_part_sizes(sizes))
 
 
-async def _end_outdated(call: S3Call, stamp: Stamp) -> dict[int, Stamp]:
+async def _end_outdated(call: S3Call, stamp: Stamp) -> dict[str, Stamp]:
     """End the uploads of replicas that the key no longer accepts: interrupted senders leave them.
 
     Returns the `replicas_of` the key.
@@ -284,17 +286,20 @@ async def _completed_before(call: S3Call, write_id: str) -> Response:
             await call.buckets.guard.revalidate(call.found, call.path, applied, call.request.request_id)
             made = head.at(applied.version) or await version_of(call.node, call.path, applied.version)
             kept = made.attributes if made is not None and made.etag == applied.etag else ()
-            return _completed(call, applied, _checksum_in(suffix), kept)
+            return _completed(call, applied, attribute(kept, GLOBAL_ID), _checksum_in(suffix), kept)
     raise NoSuchUpload(UploadId=call.arguments["uploadId"][:200])
 
 
-def _completed(call: S3Call, written: WriteResult, checksum: Checksum | None, attributes: Attributes) -> Response:
+def _completed(
+    call: S3Call, written: WriteResult, global_id: str, checksum: Checksum | None, attributes: Attributes
+) -> Response:
     etag = written.etag or ""
     location = call.request.base_url + call.request.path
     completed = CompleteMultipartUploadResult(
         location, call.bucket, call.key, etag, checksum, checksum.type if checksum else None
     )
-    about = versions.headers_of_write(call.found, written) + headers_of_envelope(call, attributes)
+    about = versions.headers_of_write(call.found, version_text(written.version, global_id), written.generation)
+    about += headers_of_envelope(call, attributes)
     about += state_headers.of_write(call, sum(part_sizes(attributes)), attributes)
     return xml_response(completed, about)
 

@@ -34,7 +34,7 @@ async def get(call: S3Call) -> Response:
         storage_class=metadata.storage_class(head.attributes) if "StorageClass" in wanted else None,
         object_size=head.size_bytes if "ObjectSize" in wanted else None,
     )
-    about = (("Last-Modified", http_time(head.updated_at_ms)), *versions.headers_of_head(call.found, head))
+    about = (("Last-Modified", http_time(head.modified_ms)), *versions.headers_of_head(call.found, head))
     return xml_response(attributes, about)
 
 

@@ -34,6 +34,7 @@ from impl.s3_errors import (
 )
 from impl.services.encryption.envelope import DataKey
 from impl.services.encryption.streams import Content
+from impl.services.objects.versions import as_first_written, id_of
 from impl.services.rules.bucket import object_path
 
 PUT_BYTES_MAX: Final = 5 * 1024**3
@@ -66,7 +67,9 @@ async def put(call: S3Call) -> Response:
     checksum = metadata.of_checksum(body.checksum)
     attributes += checksum
     written = await write(call, stored, metadata.content_type(call.headers), attributes, condition)
-    about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
+    about = versions.headers_of_write(call.found, id_of(written), written.generation) + encryption_headers(
+        call, call.data_key
+    )
     about += state_headers.of_write(call, stored.size_bytes, attributes)
     return Response(200, (("ETag", f'"{written.etag}"'), *about, *checksum))
 
@@ -131,7 +134,7 @@ async def write(
     refuse(call.key, condition, written)
     await call.buckets.guard.revalidate(call.found, call.path, written, call.request.request_id)
     call.request.written = written
-    return written
+    return await as_first_written(call.node, call.path, written)
 
 
 # -- reads
@@ -143,7 +146,7 @@ async def get(call: S3Call) -> Response:
         note_object_read(call.request)
     head = await requested_version(call)
     headers = call.headers
-    about: HeaderPairs = (("ETag", f'"{head.etag}"'), ("Last-Modified", http_time(head.updated_at_ms)))
+    about: HeaderPairs = (("ETag", f'"{head.etag}"'), ("Last-Modified", http_time(head.modified_ms)))
     about += versions.headers_of_head(call.found, head)
     if (key := await object_keys.of(call, head)) is not None:
         head, about = revealed(head, key), about + encryption_headers(call, key)
@@ -205,7 +208,7 @@ async def requested_version(call: S3Call) -> Head:
     Raises NoSuchKey, NoSuchVersion, MethodNotAllowed.
     """
     version = versions.requested(call.arguments)
-    return versions.named(call.found, call.key, await call.head(call.path, version), version)
+    return versions.named(call.found, call.key, await call.find(call.path, version), version)
 
 
 async def _content(
@@ -237,7 +240,7 @@ async def source_of(call: S3Call) -> tuple[CopySource, Content]:
     version = None if source.version_id is None else versions.read(source.version_id)
     path = object_path(source.bucket, source.key)
     try:
-        found = await call.head(path, version)
+        found = await call.find(path, version)
         head = versions.named(call.found, source.key, found, version)
     except MethodNotAllowed:
         raise InvalidRequest(
@@ -285,8 +288,7 @@ async def copy(call: S3Call) -> Response:
     write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
     written = await write(call, stored, content_type, attributes, condition, write_id)
     with once_written("copied, but the copy cannot be read"):
-        now = await call.head(call.path, written.version)
-    copy = now.at(written.version) if now is not None else None
+        copy = (await call.find(call.path, id_of(written))).version
     if written.outcome == "replayed":  # the source may have changed since: report the copy as it was made
         is_there = copy is not None and copy.etag == written.etag
         checksum = None
@@ -294,7 +296,7 @@ async def copy(call: S3Call) -> Response:
             checksum = metadata.checksum_in(revealed(copy, await object_keys.of(call, copy)).attributes)
     is_source_known = written.outcome != "replayed" or source.version_id is not None
     about = versions.headers_of_source(head) if is_source_known else ()
-    about += versions.headers_of_write(call.found, written)
+    about += versions.headers_of_write(call.found, id_of(written), written.generation)
     about += encryption_headers(call, call.data_key) + state_headers.of_write(call, stored.size_bytes, attributes)
     return xml_response(
         CopyObjectResult(written.updated_at_ms, written.etag or "", checksum.type if checksum else None, checksum),

@@ -12,6 +12,7 @@ from impl.api.s3.wire import metadata
 from impl.api.s3.wire.checksums import Algorithm, algorithm_named
 from impl.api.s3.wire.responses import PostResponse
 from impl.protocol.change import NO_CONDITION
+from impl.services.objects.versions import id_of
 
 _ALGORITHM: Final = "x-amz-checksum-algorithm"
 _STATUSES: Final = {"200": 200, "201": 201}
@@ -27,7 +28,9 @@ async def post(call: S3Call) -> Response:
     stored = await objects.store(call, body)
     attributes = (*attributes, *metadata.of_checksum(body.checksum))
     written = await objects.write(call, stored, metadata.content_type(call.headers), attributes, NO_CONDITION)
-    about = versions.headers_of_write(call.found, written) + encryption_headers(call, call.data_key)
+    about = versions.headers_of_write(call.found, id_of(written), written.generation) + encryption_headers(
+        call, call.data_key
+    )
     about += state_headers.of_write(call, stored.size_bytes, attributes)
     return response(call, written.etag or "", about + metadata.of_checksum(body.checksum))
 

@@ -2,6 +2,8 @@
 
 import asyncio
 import json
+import random
+import re
 from collections.abc import Mapping
 from functools import partial
 from unittest.mock import Mock
@@ -21,6 +23,7 @@ from impl.node.cache.tier import OriginTier
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message
 from impl.services.jobs.dispatcher import Dispatcher
+from impl.services.rules.replication import ORIGINAL_HEADER, STAMP_HEADER
 
 PATH = f"{BUCKET[1:]}/k"
 VERSIONED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -66,6 +69,80 @@ class Sites:
             self.loses_reply = False
             raise TargetUnavailable()
         return Reply(reply.status, reply.headers, reply.body)
+
+
+async def listed(site: S3Rig, query: str = "") -> list[tuple[str, str]]:
+    """The id and the time of each version and delete marker, newest first."""
+    page = (await site.request("GET", BUCKET, f"versions{query}")).body.decode()
+    return re.findall("<VersionId>(.*?)<.*?<LastModified>(.*?)<", page)
+
+
+@given(st.lists(st.sampled_from(["PUT", "DELETE", "own", "restore"]), min_size=1, max_size=10), st.randoms())
+@example(["own", "PUT", "PUT", "DELETE", "restore", "PUT", "own"], random.Random(1))
+def test_each_id_reaches_its_own_version_among_replicas_and_others(steps: list[str], rng: random.Random) -> None:
+    """A9: the destination writes the key, too, and the source is restored, so that all of them use the same numbers."""
+
+    async def check() -> None:
+        await (sites := Sites()).open()
+        near, far, backup = sites.near, sites.far, dict(sites.near.node.heads)
+        expected: list[tuple[str, str]] = []
+        for step in steps:
+            near.node.now_ms += 1000
+            far.node.now_ms += 5000
+            if step == "restore":
+                near.node.heads = dict(backup)
+                continue
+            site = far if step == "own" else near
+            made = await site.request(step.replace("own", "PUT"), f"/{PATH}")
+            expected.insert(0, (await listed(site))[0])
+            assert made.headers["x-amz-version-id"] == expected[0][0]
+            await sites.deliver()
+        for at, (version_id, _) in enumerate(expected):
+            assert await listed(far, f"&key-marker=k&version-id-marker={version_id}") == expected[at + 1 :]
+        for number in set(map(str, range(1, 11))).difference(dict(expected)):
+            assert (await far.request("GET", f"/{PATH}", f"versionId={number}")).error == "NoSuchVersion"
+            await far.request("DELETE", f"/{PATH}", f"versionId={number}")
+        while expected:
+            assert await listed(far) == expected
+            version_id, _ = expected.pop(rng.randrange(len(expected)))
+            for method in ("HEAD", "DELETE", "DELETE"):
+                reply = await far.request(method, f"/{PATH}", f"versionId={version_id}")
+                assert reply.headers["x-amz-version-id"] == version_id
+        assert await listed(far) == []
+
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize("method", ["PUT", "DELETE"])
+@pytest.mark.parametrize(
+    "original", ["{taken} 1", "null 1", "1 1", "7 1", "0{taken} 1", "7.a 1", "", f"7.{0:016} {10**15}"]
+)
+def test_a_replica_cannot_have_the_id_of_another_version_or_a_malformed_one(method: str, original: str) -> None:
+    async def check() -> None:
+        await (sites := Sites()).open()
+        taken = (await sites.near.request("PUT", f"/{PATH}")).headers["x-amz-version-id"]
+        await sites.near.request("PUT", f"/{PATH}")
+        await sites.deliver()
+        headers = {STAMP_HEADER: "another/bucket:9:a", ORIGINAL_HEADER: original.format(taken=taken)}
+        for site in (sites.near, sites.far):
+            assert (await site.request(method, f"/{PATH}", headers=headers)).error == "InvalidArgument"
+            assert len(await listed(site)) == 2
+
+    asyncio.run(check())
+
+
+@pytest.mark.parametrize("old", ["near", "far"])
+def test_a_replica_has_an_id_of_its_own_until_both_clusters_are_upgraded(old: str) -> None:
+    async def check() -> None:
+        await (sites := Sites()).open()
+        getattr(sites, old).node.has = lambda _: False
+        await sites.far.request("PUT", f"/{PATH}")
+        await sites.near.request("PUT", f"/{PATH}")
+        await sites.near.request("PUT", f"/{PATH}", "tagging", TAGS.format(1).encode())
+        await sites.deliver()
+        assert (await sites.far.request("GET", f"/{PATH}", "tagging&versionId=2")).text("Value") == "1"
+
+    asyncio.run(check())
 
 
 @given(st.lists(st.tuples(st.sampled_from(["put", "delete", "restore"]), st.booleans()), max_size=8))

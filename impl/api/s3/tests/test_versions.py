@@ -27,15 +27,16 @@ PUT = Change("put", etag="e", versioned=True)
 MARK = Change("mark", versioned=True)
 
 
-@given(st.just(NULL_VERSION) | st.integers(1, 10**18 - 1))
-def test_a_version_id_names_the_version_that_it_is_of(version: int) -> None:
-    assert versions.read(shared.version_text(version)) == version
+@given(st.just(NULL_VERSION) | st.integers(1, 10**18 - 1), st.sampled_from(["", shared.new_global_id("c", "w")]))
+def test_a_version_id_names_the_version_that_it_is_of(version: int, global_id: str) -> None:
+    assert shared.number_in(versions.read(shared.version_text(version, global_id))) == version
 
 
 @given(st.text())
 def test_any_text_is_a_version_id_as_we_write_it_or_is_refused(text: str) -> None:
     try:
-        assert shared.version_text(versions.read(text)) == text
+        number, dot, token = versions.read(text).partition(".")
+        assert shared.version_text(shared.number_in(number), dot + token) == text
     except InvalidArgument:
         return
 
@@ -48,14 +49,17 @@ def test_without_versioning_no_response_mentions_versions() -> None:
 
 
 def test_a_read_finds_the_current_version_or_the_one_that_is_named() -> None:
+    def named(head: Head | None, number: int) -> Head:
+        return versions.named(BUCKET, "k", shared.Found(head, head and head.at(number)), str(number))
+
     head = written(PUT, msgspec.structs.replace(PUT, etag="f"), MARK)
     with pytest.raises(NoSuchKey) as current:
-        versions.named(BUCKET, "k", head, None)
+        versions.named(BUCKET, "k", shared.Found(head, head), None)
     assert dict(current.value.headers)["x-amz-delete-marker"] == "true"
-    assert [versions.named(BUCKET, "k", head, version).etag for version in (1, 2)] == ["e", "f"]
+    assert [named(head, version).etag for version in (1, 2)] == ["e", "f"]
     with pytest.raises(MethodNotAllowed) as marker:
-        versions.named(BUCKET, "k", head, 3)
+        named(head, 3)
     assert dict(marker.value.headers).items() >= {"x-amz-delete-marker": "true", "allow": "DELETE"}.items()
     for nowhere in (head, None):
         with pytest.raises(NoSuchVersion):
-            versions.named(BUCKET, "k", nowhere, 4)
+            named(nowhere, 4)

@@ -95,8 +95,15 @@ class Version:
     """The day on which the last RestoreObject ends, or 0. None unless a lifecycle rule has transitioned it."""
     is_imported: bool = False
     replication: str = ""
-    replicas: Mapping[str, str | Chosen] = field(default_factory=dict)
-    """The id of its replica, by the ARN of that bucket."""
+    replicated_to: str = ""
+    """The ARN of the bucket that has got its replica."""
+    arrival_day: int | None = None
+    """When a replica arrived. It has the `id` and `modified` of its source."""
+
+    @property
+    def day(self) -> int:
+        """The day from which lifecycle rules count."""
+        return self.modified.day if self.arrival_day is None else self.arrival_day
 
     @property
     def is_opaque(self) -> bool:

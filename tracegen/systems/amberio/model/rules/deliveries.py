@@ -9,7 +9,7 @@ from typing import Any, Final
 from tracegen.systems.amberio.model.access import S3_ARN, tag_set
 from tracegen.systems.amberio.model.patterns import Unordered
 from tracegen.systems.amberio.model.principals import DENIED, iam_arn, principal_of
-from tracegen.systems.amberio.model.request import Refusal, Request, read, rule
+from tracegen.systems.amberio.model.request import INVALID, Refusal, Request, read, rule
 from tracegen.systems.amberio.model.rules import events, uploads, versions
 from tracegen.systems.amberio.model.rules.buckets import setting
 from tracegen.systems.amberio.model.rules.listing import read_lists
@@ -20,7 +20,7 @@ from tracegen.systems.amberio.model.steps import ROOT, Document, Step
 WEBHOOK, STORE = "webhook", "store"
 """The names of the targets. The store is the cluster itself, with the root key."""
 OTHER_APIS: Final = ("iceberg", "delta-sharing", "internal")
-_FINAL: Final = {"400 InvalidRequest", "404 NoSuchVersion", DENIED}
+_FINAL: Final = {INVALID, "400 InvalidRequest", "404 NoSuchVersion", DENIED}
 """The errors by which the store refuses a change for good. Only object lock denies the root key anything."""
 
 
@@ -113,7 +113,7 @@ def _replicate(request: Request, delivery: Delivery) -> list[Step] | None:
         return []
     is_wanted = arn == S3_ARN + events.destination_of(source)
     is_amendment = delivery.event.startswith(events.AMENDMENTS)
-    if not is_wanted or key == "." or (is_amendment and arn not in version.replicas):
+    if not is_wanted or key == "." or (is_amendment and arn != version.replicated_to):
         return _record(state, source, key, replace(version, replication="FAILED"))
     bucket = state.buckets.get(arn.removeprefix(S3_ARN))
     if not (state.are_targets_up and bucket) or delivery.destination.get("Account", bucket.owner) != bucket.owner:
@@ -132,7 +132,7 @@ def _replicate(request: Request, delivery: Delivery) -> list[Step] | None:
     reads = [*read_lists(bucket), *read_version(state, bucket, key, replica)]
     if is_amendment:
         return reads
-    return reads + _record(state, source, key, replace(version, replication="COMPLETED", replicas={arn: replica.id}))
+    return reads + _record(state, source, key, replace(version, replication="COMPLETED", replicated_to=arn))
 
 
 def _record(state: State, bucket: Bucket, key: str, version: Version) -> list[Step]:
@@ -150,11 +150,12 @@ def _request_for(delivery: Delivery, version: Version, day: int) -> tuple[str, d
         "LegalHold": {"Status": version.legal_hold},
     }
     if (part := kind.removeprefix("Object")) in documents:
-        return f"Put{kind}", {"VersionId": version.replicas[to["Bucket"]], part: documents[part]}
+        return f"Put{kind}", {"VersionId": version.id, part: documents[part]}
     if version.is_marker:
-        return "DeleteObject", {}
+        return "DeleteObject", {"Original": version}
     return "CompleteMultipartUpload" if version.parts else "PutObject", {
         **version.headers,
+        "Original": version,
         "Tagging": documents["Tagging"],
         "StorageClass": to.get("StorageClass", version.storage_class),
         "ChecksumAlgorithm": version.checksum.algorithm if version.checksum and not version.parts else None,

@@ -91,7 +91,7 @@ def _expire(request: Request, bucket: Bucket, key: str) -> None:
 
 def _is_old(today: int, successor: Version, newer_noncurrent: int, action: Document) -> bool:
     is_spared = newer_noncurrent < action.get("NewerNoncurrentVersions", 0)
-    return successor.modified.day + action["NoncurrentDays"] < today and not is_spared
+    return successor.day + action["NoncurrentDays"] < today and not is_spared
 
 
 def _transition(
@@ -113,7 +113,7 @@ def _transition(
 
 
 def _due_day(action: Document, version: Version) -> int:
-    return int(action["Date"].day if "Date" in action else version.modified.day + action["Days"] + 1)
+    return int(action["Date"].day if "Date" in action else version.day + action["Days"] + 1)
 
 
 def _expirations(bucket: Bucket, key: str, version: Version) -> list[tuple[int, str]]:

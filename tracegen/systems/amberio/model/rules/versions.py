@@ -108,9 +108,9 @@ def write(request: Request, bucket: Bucket, key: str, version: Version) -> Versi
     if default and not version.retention:
         until = Moment(request.state.day + default["Days"], request.chosen("RetainUntil"))
         version = replace(version, retention=Retention(default["Mode"], until))
-    version = replace(version, id=_new_id(request, bucket))
     if request.state.forgets_registers:
         version = replace(version, modified=time_of(request))
+    version = _with_id(request, bucket, version)
     event = f"ObjectCreated:{events.CREATIONS.get(request.step.name, 'Put')}"
     bucket.add(key, version := events.report(request, bucket, key, event, version))
     return version
@@ -126,8 +126,12 @@ def amend(request: Request, bucket: Bucket, event: str, version: Version) -> Non
     bucket.update(request["Key"], events.report(request, bucket, request["Key"], event, version))
 
 
-def _new_id(request: Request, bucket: Bucket) -> str | Chosen:
-    return request.chosen("VersionId") if bucket.versioning == "Enabled" else NULL
+def _with_id(request: Request, bucket: Bucket, version: Version) -> Version:
+    """A replica keeps the id and the time of its `Original`, unless that would hide another version."""
+    if original := request["Original"]:
+        request.check(not bucket.find(request["Key"], original.id), INVALID)
+        return replace(version, id=original.id, modified=original.modified, arrival_day=request.state.day)
+    return replace(version, id=request.chosen("VersionId") if bucket.versioning == "Enabled" else NULL)
 
 
 def _owner(request: Request, bucket: Bucket) -> str:
@@ -160,7 +164,7 @@ def delete_current(request: Request, bucket: Bucket, key: str, kind: str = "Obje
     if not bucket.versioning and all(each.id == NULL for each in bucket.objects.get(key, ())):
         remove(request, bucket, key, NULL, kind)
         return None
-    bucket.add(key, marker := Version(id=_new_id(request, bucket), is_marker=True, modified=request.now()))
+    bucket.add(key, marker := _with_id(request, bucket, Version(is_marker=True, modified=request.now())))
     events.report(request, bucket, key, f"{kind}:DeleteMarkerCreated", marker)
     return marker
 

@@ -45,8 +45,10 @@ async def call(sender: Sender, name: str, parameters: dict[str, Any]) -> Reply:
         if (reply := json_reply(response)).error:
             return reply
         bases = (0, sender.deployment.recoveries * IDS_PER_EPOCH)  # a logged bucket has none
-        if "blob_id" in reply.document and int(reply.document["version"]) - reply.document["generation"] not in bases:
-            return Reply(error="a version that is not the generation that made it")
+        if "blob_id" in reply.document:
+            number = int(reply.document["version"].partition(".")[0])
+            if number - reply.document["generation"] not in bases:
+                return Reply(error="a version id that does not begin with the generation that made it")
         if "items" not in reply.document:
             return Reply(reply.document | {"idempotent_replay": None})
         for item in reply.document["items"]:
