@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.support.clients import ROOT, installed
+from integration.support.clients import installed, recipe
 from integration.support.cluster import STOP_S, ServerProcess, server, wait_until
 from tracegen.backends.spawning import free_ports
 
@@ -27,7 +27,7 @@ def quickstart(
 @pytest.fixture
 def shell(tmp_path: Path) -> dict[str, str]:
     """The environment of a user who has the AWS CLI, but no configuration for it."""
-    return {"PATH": f"{installed() / 'tools/bin'}:{os.environ['PATH']}", "HOME": str(tmp_path), "AWS_PAGER": ""}
+    return {"PATH": f"{installed('tools') / 'tools/bin'}:{os.environ['PATH']}", "HOME": str(tmp_path), "AWS_PAGER": ""}
 
 
 @pytest.mark.deep
@@ -131,14 +131,12 @@ def _runs(process: int) -> bool:
 
 @pytest.mark.clients
 def test_the_examples_for_clients_work_as_they_are_written(tmp_path: Path, shell: dict[str, str]) -> None:
-    page = (ROOT / "docs/use/clients.md").read_text(encoding="utf-8")
     port = str(free_ports(1)[0])
     with quickstart(tmp_path / "data", "--port", port) as started:
         started.wait_until_printed("curl")
         shell |= dict(re.findall(r"(AWS_\w+)=(\S+)", started.printed))
         shell |= {"ENDPOINT": f"http://127.0.0.1:{port}", "AWS_DEFAULT_REGION": "us-east-1"}
         for client in ("AWS CLI", "boto3", "rclone"):
-            ((language, code),) = re.findall(rf"## {client}\n.*?```(\w+)\n(.*?)```", page, re.DOTALL)
-            command = [sys.executable, "-c", code] if language == "python" else ["bash", "-ec", code]
+            command = [sys.executable, "-c", recipe(client)] if client == "boto3" else ["bash", "-ec", recipe(client)]
             done = subprocess.run(command, env=shell, capture_output=True, text=True)
             assert done.returncode == 0 and done.stdout.endswith("hello\n"), (client, done.stderr)

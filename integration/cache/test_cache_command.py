@@ -122,7 +122,10 @@ def test_three_nodes_use_a_profile_and_what_is_printed_works_when_pasted(
     monkeypatch.delenv("AWS_ENDPOINT_URL")
     moto.trouble = lambda request: None if "=EDGE/" in request["HTTP_AUTHORIZATION"] else "refuse"
     with cache(tmp_path, cloud, "--nodes 3 --size 3G --profile edge") as (_, printed):
-        shell = os.environ | {"PATH": f"{installed() / 'tools/bin'}:{os.defpath}", "AWS_SESSION_TOKEN": "the origin's"}
+        shell = os.environ | {
+            "PATH": f"{installed('tools') / 'tools/bin'}:{os.defpath}",
+            "AWS_SESSION_TOKEN": "the origin's",
+        }
         script = "\n".join(re.findall("^  (.*)$", printed, re.MULTILINE))
         shown = subprocess.check_output(["bash", "-ec", script], env=shell, text=True)
         assert "PRE 2026/" in shown and shown.count("of 1.0 GiB") == 3

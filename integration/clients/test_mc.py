@@ -1,5 +1,9 @@
-"""MinIO's command `mc` uploads, copies and downloads large encrypted objects under a policy that demands encryption."""
+"""MinIO's command `mc` mirrors trees, and moves large encrypted objects under a policy that demands encryption."""
 
+# ruff: noqa: F811 - fixtures are imported, and asked for by name
+
+import os
+import unicodedata
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -7,7 +11,26 @@ import pytest
 
 from impl.access.tests.policies import S3, deny, document
 from integration.support import presets
-from integration.support.clients import KEY_ID, attempt, large_file, md5_of, run
+from integration.support.clients import (
+    KEY_ID,
+    SIZES,
+    ClusterUnderTest,
+    alter,
+    assert_same,
+    attempt,
+    bucket,  # noqa: F401
+    keys_of,
+    large_file,
+    md5_of,
+    on_one_node,
+    place,  # noqa: F401
+    plant,
+    recipe,
+    run,
+    size_bytes,
+    started,  # noqa: F401
+    tree,
+)
 from integration.support.cluster import Nodes, running
 from integration.support.encrypting import CUSTOMER_KEY, READING, mode_of
 from integration.support.packages import from_conda_forge
@@ -28,11 +51,48 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield started
 
 
+def environment_for(url: str, home: Path) -> dict[str, str]:
+    """The alias `node` for this URL."""
+    return {"HOME": str(home), "MC_HOST_node": url.replace("//", f"//{KEY_ID}:{KEYS[KEY_ID]}@")}
+
+
+def test_a_tree_is_mirrored_up_and_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+    def mc(url: str, *words: str) -> str:
+        return run(from_conda_forge("mc", "minio-client"), *words, env=environment_for(url, tmp_path), cwd=tmp_path)
+
+    planted, there = plant(tmp_path / "up", SIZES.files), f"node/{bucket}"
+    # mc compares names in NFC, but S3 sorts their bytes: after a name in NFD, `--remove` would delete wanted objects.
+    for name in [name for name in planted if not unicodedata.is_normalized("NFC", name)]:
+        (tmp_path / "up" / name).unlink()
+        del planted[name]
+    total = size_bytes(tmp_path / "up")
+    with place.midway(bucket, planted, total // 2) as url, place.figure("mc", "tree up", total, len(planted)):
+        mc(url, "mirror", "up", there)
+    place.holds(bucket, planted)
+    alter(tmp_path / "up", planted)
+    mc(place.urls[0], "mirror", "--overwrite", "--remove", "up", there)
+    place.holds(bucket, planted)
+    with place.midway(bucket, planted, total // 2) as url, place.figure("mc", "tree down", total, len(planted)):
+        mc(url, "mirror", there, "down")
+    assert_same(tree(tmp_path / "down"), planted)
+    mc(place.urls[0], "version", "enable", there)
+    mc(place.urls[0], "rm", "--recursive", "--force", there)
+    place.holds(bucket, {})
+    mc(place.urls[0], "undo", "--recursive", "--force", there)
+    place.holds(bucket, planted)
+
+
+@on_one_node
+def test_the_example_in_the_manual_works(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:
+    path = f"{Path(from_conda_forge('mc', 'minio-client')).parent}:{os.defpath}"
+    environment = keys_of(ENDPOINT=place.urls[0], PATH=path, HOME=str(tmp_path))
+    assert run("bash", "-ec", recipe("mc", bucket=bucket), env=environment).endswith("hello\n")
+
+
 @pytest.mark.parametrize("mode", OPTIONS)
 def test_70_mb_are_encrypted_in_parts(nodes: Nodes, mode: str, tmp_path: Path) -> None:
     mc, s3, md5 = from_conda_forge("mc", "minio-client"), nodes.client(), large_file(tmp_path / "up", 70_000_000)
-    url = s3.meta.endpoint_url.replace("//", f"//{KEY_ID}:{KEYS[KEY_ID]}@")
-    environment = {"HOME": str(tmp_path), "MC_HOST_node": url}
+    environment = environment_for(s3.meta.endpoint_url, tmp_path)
     unencrypted = {"Null": {SSE: True, f"{SSE}-customer-algorithm": True}}
     s3.create_bucket(Bucket=mode)
     policy = document(deny("s3:PutObject", f"{S3}{mode}/*", Principal="*", Condition=unencrypted))

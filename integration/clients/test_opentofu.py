@@ -1,22 +1,72 @@
-"""OpenTofu with Terraform's AWS provider creates, reads, updates and destroys every property of a bucket, and IAM."""
+"""OpenTofu keeps its state in a bucket. With Terraform's AWS provider, it manages a bucket's properties, and IAM."""
 
+# ruff: noqa: F811 - fixtures are imported, and asked for by name
+
+import json
 import shutil
 from pathlib import Path
 
 import pytest
 
 from integration.support.bucket_properties import node_with_targets
-from integration.support.clients import ROOT, keys_of, run
+from integration.support.clients import (
+    ROOT,
+    ClusterUnderTest,
+    bucket,  # noqa: F401
+    keys_of,
+    listed,
+    place,  # noqa: F401
+    recipe,
+    run,
+    started,  # noqa: F401
+)
 from integration.support.cluster import running
 from integration.support.packages import from_conda_forge
 
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 PROVIDER = "terraform-provider-aws"
+RESOURCES = """
+resource "terraform_data" "each" {
+  count = 20
+  input = "resource ${count.index}"
+}
+
+resource "terraform_data" "rival" {
+  depends_on = [terraform_data.each]
+  provisioner "local-exec" {
+    command = "$TOFU plan -no-color 2> rival.log || true"
+  }
+}
+"""
+"""The last one starts a second OpenTofu while the first holds the lock."""
 
 
-@pytest.mark.clients
-@pytest.mark.deep  # the provider has 1.3 GB, and waits minutes
+def test_the_state_is_locked_during_an_apply_and_found_through_every_node(
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
+) -> None:
+    tofu = from_conda_forge("tofu", "opentofu")
+    environment = keys_of(HOME=str(tmp_path), TOFU=tofu)
+
+    def at(url: str, *words: str) -> str:
+        (tmp_path / "main.tf").write_text(recipe("OpenTofu", url, bucket) + RESOURCES)
+        shutil.rmtree(tmp_path / ".terraform", ignore_errors=True)
+        run(tofu, "init", env=environment, cwd=tmp_path)
+        return run(tofu, *words, env=environment, cwd=tmp_path)
+
+    with place.midway(bucket, ["terraform.tfstate.tflock"], 12_000) as url:
+        at(url, "apply", "-auto-approve")
+    assert "Error acquiring the state lock" in (tmp_path / "rival.log").read_text()
+    assert listed(place.client(), bucket) == {"terraform.tfstate"}
+    place.revive()
+    for url in place.urls:
+        at(url, "plan", "-detailed-exitcode")
+    at(place.urls[-1], "destroy", "-auto-approve")
+    assert json.loads(at(place.urls[0], "state", "pull"))["resources"] == []
+
+
 @pytest.mark.parametrize("job", ["bucket", "iam"])
 def test_no_plan_finds_anything_to_change_after_it_was_applied(job: str, tmp_path: Path) -> None:
+    """The provider has 1.3 GB, and waits minutes."""
     tofu, provider = (
         from_conda_forge("tofu", "opentofu"),
         from_conda_forge(PROVIDER, pattern=f"plugins/**/{PROVIDER}_*"),

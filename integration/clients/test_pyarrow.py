@@ -74,7 +74,7 @@ def test_a_job_commits_as_with_hadoops_s3a_and_every_node_sees_each_step(place: 
 
 
 def test_a_node_that_has_pyarrow_runs_queries_of_parquet(tmp_path: Path) -> None:
-    (tmp_path / "pyarrow").symlink_to(next(installed().glob("libraries/lib/*/site-packages/pyarrow")))
+    (tmp_path / "pyarrow").symlink_to(next(installed("libraries").glob("libraries/lib/*/site-packages/pyarrow")))
     nodes = Nodes(tmp_path / "node", 1, preset=presets.S3, environment={"PYTHONPATH": str(tmp_path)})
     with running(nodes):
         s3, sql = nodes.client(), "SELECT COUNT(*), MAX(s.square) FROM S3Object s WHERE s.number < 20000"

@@ -3,10 +3,6 @@
 # ruff: noqa: F811 - fixtures are imported, and asked for by name
 
 import http.client
-import os
-import socket
-import subprocess
-import time
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,6 +16,7 @@ from integration.support.clients import (
     alter,
     assert_same,
     bucket,  # noqa: F401
+    in_background,
     large_file,
     md5_of,
     on_one_node,
@@ -36,8 +33,6 @@ from integration.support.clients import (
 from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.clients
-
-START_S = 60.0
 
 
 def rclone(url: str, *words: str, cwd: Path) -> str:
@@ -152,17 +147,5 @@ def serving(url: str, bucket: str) -> Iterator[int]:
         "off",
         f"s3:{bucket}",
     )
-    process = subprocess.Popen(served, env={"PATH": os.environ["PATH"], **rclone_environment(url)})
-    try:
-        end_s = time.monotonic() + START_S
-        while True:
-            try:
-                socket.create_connection(("127.0.0.1", port)).close()
-                break
-            except OSError:
-                assert process.poll() is None and time.monotonic() < end_s, "rclone does not serve"
-                time.sleep(0.05)
+    with in_background(*served, env=rclone_environment(url), port=port):
         yield port
-    finally:
-        process.terminate()
-        process.wait(START_S)

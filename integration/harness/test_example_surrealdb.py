@@ -23,7 +23,7 @@ pytestmark = pytest.mark.deep
 
 @pytest.fixture
 def system() -> System:
-    return load("surrealdb", {"venv": str(installed() / "surrealdb")})
+    return load("surrealdb", {"venv": str(installed("surrealdb") / "surrealdb")})
 
 
 def test_two_commits_on_the_same_state_are_refused(system: System, tmp_path: Path) -> None:

@@ -13,6 +13,8 @@ import itertools
 import json
 import os
 import random
+import re
+import socket
 import subprocess
 import tempfile
 import time
@@ -29,7 +31,7 @@ import botocore.config
 import pytest
 
 from integration.support import presets
-from integration.support.cluster import Nodes, running
+from integration.support.cluster import STOP_S, Nodes, running, wait_until
 from integration.support.presets import KEYS
 from integration.support.tripwire import Tripwire
 
@@ -101,15 +103,17 @@ class ClusterUnderTest:
         return boto3_at(self.url(node or self.living[0]))
 
     @contextmanager
-    def midway(self, bucket: str, keys: Iterable[str], after_bytes: int) -> Iterator[str]:
+    def midway(self, bucket: str, keys: Iterable[str], after_bytes: int, *, tls: bool = False) -> Iterator[str]:
         """Yield the URL to run a job at. If this place kills nodes, the node that most of the keys prefer gets SIGKILL
         once `after_bytes` have passed; the URL is that of another node, the only one that the client knows. The victim
-        is dead until `revive`.
+        is dead until `revive`. `tls` is for nodes that have such a listener.
         """
+        scheme = "https" if tls else "http"
+        ports = {name: self.nodes.listener_ports[name, "tls"] for name in self.nodes.names} if tls else self.nodes.ports
         if SIZES.every_job:
             self.revive()
         if not self.kills or self.dead:
-            yield self.urls[0]
+            yield f"{scheme}://127.0.0.1:{ports[self.living[0]]}"
             return
         sample = list(keys)[:: max(1, len(list(keys)) // 50)]
         preferred = Counter(self.nodes.replicas(f"{bucket}/{key}")[0] for key in sample)
@@ -117,9 +121,9 @@ class ClusterUnderTest:
         survivor, *others = [name for name in self.nodes.names if name != victim]
         self.spared = [self.url(name) for name in others]
 
-        tripwire = Tripwire(self.nodes.ports[survivor], after_bytes, lambda: self.kill(victim))
+        tripwire = Tripwire(ports[survivor], after_bytes, lambda: self.kill(victim))
         try:
-            yield f"http://127.0.0.1:{tripwire.port}"
+            yield f"{scheme}://127.0.0.1:{tripwire.port}"
             assert self.dead == [victim], f"the job ended before {after_bytes} bytes had passed: nothing was killed"
             assert tripwire.beyond_bytes > 0, "nothing was left to do when the node was killed"
         finally:
@@ -304,7 +308,7 @@ def some(names: Iterable[str]) -> str:
 
 @cache
 def installed(*names: str) -> Path:
-    """The directory of the clients' environments; missing ones are created, or only those named."""
+    """The directory of the clients' environments. Those that are named are created if they are missing."""
     done = subprocess.run(
         [ROOT / "ci/clients/install", *names], stdout=subprocess.PIPE, text=True, timeout=JOB_S, check=True
     )
@@ -313,7 +317,7 @@ def installed(*names: str) -> Path:
 
 def tool(name: str) -> str:
     """The path of a client's command."""
-    return str(installed() / "tools/bin" / name)
+    return str(installed("tools") / "tools/bin" / name)
 
 
 def run(*command: str | Path, env: Mapping[str, str] | None = None, cwd: Path | None = None) -> str:
@@ -329,10 +333,41 @@ def attempt(
     *command: str | Path, env: Mapping[str, str] | None = None, cwd: Path | None = None
 ) -> subprocess.CompletedProcess[str]:
     """Run a command, whatever its exit code. From this process's environment, it gets only PATH."""
-    whole = {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"} | dict(env or {})
     return subprocess.run(
-        [str(word) for word in command], env=whole, cwd=cwd, capture_output=True, text=True, timeout=JOB_S
+        [str(word) for word in command], env=_environment(env), cwd=cwd, capture_output=True, text=True, timeout=JOB_S
     )
+
+
+@contextmanager
+def in_background(
+    *command: str | Path, env: Mapping[str, str], port: int | None = None, cwd: Path | None = None
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Run a command until the block ends; then it gets SIGTERM. The block begins once it listens on `port`."""
+
+    def is_listening() -> bool:
+        assert process.poll() is None, f"{command} ended with {process.returncode}"
+        with socket.socket() as probe:
+            return port is None or probe.connect_ex(("127.0.0.1", port)) == 0
+
+    with subprocess.Popen([str(word) for word in command], env=_environment(env), cwd=cwd) as process:
+        try:
+            wait_until(is_listening, f"{command} does not listen", timeout_s=JOB_S)
+            yield process
+            process.terminate()
+            process.wait(STOP_S)
+        finally:
+            process.kill()
+
+
+def _environment(own: Mapping[str, str] | None) -> dict[str, str]:
+    return {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8", **(own or {})}
+
+
+def recipe(client: str, url: str = "http://127.0.0.1:8080", bucket: str = "photos") -> str:
+    """The example in the manual's section about a client, for this node and bucket."""
+    page = (ROOT / "docs/use/clients.md").read_text(encoding="utf-8")
+    (code,) = re.findall(rf"## {client}\n.*?```\w+\n(.*?)```", page, re.DOTALL)
+    return str(code).replace("http://127.0.0.1:8080", url).replace("photos", bucket)
 
 
 def library(job: str, **arguments: Any) -> Any:
@@ -341,7 +376,7 @@ def library(job: str, **arguments: Any) -> Any:
     Arguments and result are JSON, so a client that needs another version of botocore never shares a process with ours.
     """
     client, function = job.split(".")
-    python = installed() / "libraries/bin/python"
+    python = installed("libraries") / "libraries/bin/python"
     script = ROOT / "integration/clients/jobs" / f"{client}_jobs.py"
     with tempfile.TemporaryDirectory() as home:
         output = run(python, script, function, json.dumps(arguments), env={"HOME": home, "POLARS_TEMP_DIR": home})

@@ -1,5 +1,6 @@
-"""Programs from Debian and conda-forge that tests need: real servers, and clients that pip does not have."""
+"""Programs from Debian, conda-forge and crates.io that tests need: real servers, and clients that pip does not have."""
 
+import os
 import shutil
 import subprocess
 import tempfile
@@ -10,6 +11,7 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 INSTALL_S = 300.0
+BUILD_S = 3600.0
 
 
 @cache
@@ -86,3 +88,16 @@ def from_conda_forge(command: str, package: str = "", pattern: str = "") -> str:
     if found is None:
         pytest.skip(f"{command} is not installed, and micromamba is missing or cannot install it")
     return str(found)
+
+
+def from_crate(crate: str, version: str) -> str:
+    """The path of the program in a Rust crate. Builds it, without optimisation as that is faster, or skips the test."""
+    need("cargo", "cc=build-essential")
+    place = ROOT / ".venv-clients" / f"{crate}-{version}"
+    if not (place / "bin" / crate).exists():
+        install = ["cargo", "install", f"{crate}@{version}", "--locked", "--debug", "--root", str(place)]
+        environment = os.environ | {"CARGO_PROFILE_DEV_DEBUG": "0"}
+        done = subprocess.run(install, env=environment, capture_output=True, text=True, timeout=BUILD_S, check=False)
+        if done.returncode != 0:
+            pytest.skip(f"{crate} cannot be built, perhaps as Rust is too old: {done.stderr.strip()[-1000:]}")
+    return str(place / "bin" / crate)

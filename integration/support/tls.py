@@ -25,7 +25,7 @@ OPTIONS = {"httptools": (), "tornado": ("--http-server=tornado",)}
 
 @dataclass
 class TlsNodes(Nodes):
-    """One node, with TLS on a second port; `files` are its certificate and key."""
+    """Nodes with TLS on a second port; `files` are their certificate and key."""
 
     preset: Preset = presets.S3
 
@@ -46,10 +46,11 @@ class TlsNodes(Nodes):
 
 
 def certificate(directory: Path, name: str, password: bytes | None = None) -> dict[str, str]:
-    """Make a self-signed certificate for 127.0.0.1 and its key, as files."""
+    """Make a self-signed certificate for 127.0.0.1 and localhost, and its key, as files."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     now = datetime.now(UTC)
+    hosts = [x509.IPAddress(ipaddress.ip_address("127.0.0.1")), x509.DNSName("localhost")]
     made = (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -58,7 +59,7 @@ def certificate(directory: Path, name: str, password: bytes | None = None) -> di
         .serial_number(x509.random_serial_number())
         .not_valid_before(now - timedelta(hours=1))
         .not_valid_after(now + timedelta(hours=1))
-        .add_extension(x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]), False)
+        .add_extension(x509.SubjectAlternativeName(hosts), False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=None), True)
         .sign(key, hashes.SHA256())
     )
