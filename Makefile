@@ -79,7 +79,7 @@ weaken: .venv/.ready  ## weaken each condition of the spec in turn: a trace or a
 clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; one node, and three with one killed
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/clients/test_$(CLIENT).py
 
-engines: .venv/.ready  ## engines that store their data in S3 (SlateDB, Icechunk, delta-rs, Lance, Databend), with large jobs
+engines: .venv/.ready  ## engines that store their data in S3 (SlateDB, ZeroFS, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/lakehouse/test_engines.py
 
 volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)

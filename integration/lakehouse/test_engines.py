@@ -10,8 +10,12 @@ back.
 # ruff: noqa: F811 - fixtures are imported, and asked for by name
 
 import hashlib
+import tempfile
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from itertools import groupby
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -23,12 +27,19 @@ from integration.support.clients import (
     assert_same,
     bucket,  # noqa: F401
     engine,
+    in_background,
+    keys_of,
+    large_file,
     listed,
+    md5_of,
     on_one_node,
     on_three_nodes,
     place,  # noqa: F401
+    run,
     started,  # noqa: F401
 )
+from integration.support.packages import from_crate, need
+from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.clients
 
@@ -111,6 +122,51 @@ def test_of_slatedb_writers_only_the_one_that_opened_last_can_write(place: Clust
     assert seen["found"] == seen["acknowledged"]
     assert (seen["last"], seen["stale"]) == (1, 0), seen
     assert set(seen["refused"]) == {"FENCED"} and len(seen["refused"]) == WRITERS, seen
+
+
+# -- ZeroFS: a file system and block devices, on SlateDB
+
+ZEROFS = """
+cache = {{dir = "{cache}", disk_size_gb = 1.0, memory_size_gb = 0.25}}
+storage = {{url = "s3://{bucket}/zerofs", encryption_password = "password"}}
+servers.nfs.addresses = ["127.0.0.1:{nfs}"]
+servers.nbd.addresses = ["127.0.0.1:{nbd}"]
+aws.endpoint = "{url}"
+aws.allow_http = "true"
+aws.access_key_id = "$AWS_ACCESS_KEY_ID"
+aws.secret_access_key = "$AWS_SECRET_ACCESS_KEY"
+"""
+
+
+@contextmanager
+def zerofs(url: str, bucket: str) -> Iterator[tuple[str, str]]:
+    """Run ZeroFS with an empty cache, and end it by SIGKILL. Yields the URLs of one file, by NFS and as a device."""
+    program, (nfs, nbd) = from_crate("zerofs", "0.19.1"), free_ports(2)
+    with tempfile.TemporaryDirectory() as cache:
+        configuration = Path(cache, "zerofs.toml")
+        configuration.write_text(ZEROFS.format(cache=cache, bucket=bucket, nfs=nfs, nbd=nbd, url=url))
+        with in_background(program, "run", "-c", configuration, env=keys_of(RUST_LOG="error"), port=nbd) as process:
+            yield f"nfs://127.0.0.1/.nbd/disk?nfsport={nfs}&mountport={nfs}", f"nbd://127.0.0.1:{nbd}/disk"
+            process.kill()
+
+
+@pytest.mark.deep
+def test_zerofs_finds_what_was_flushed_before_it_was_killed(
+    place: ClusterUnderTest, bucket: str, tmp_path: Path
+) -> None:
+    """R4: a file is created by NFS and overwritten as a block device. It is small, as this build is slow."""
+    need("nfs-cp=libnfs-utils", "nbdcopy=libnbd-bin")
+    size_bytes = 8 * MIB
+    large_file(tmp_path / "first", size_bytes)
+    md5 = large_file(tmp_path / "second", size_bytes, seed=2)
+    with place.midway(bucket, slatedb_commits("zerofs"), size_bytes // 2) as url, zerofs(url, bucket) as (file, device):
+        run("nfs-cp", tmp_path / "first", file)
+        run("nbdcopy", "--flush", tmp_path / "second", device)
+    with zerofs(revived(place), bucket) as (file, device):
+        run("nfs-cp", file, tmp_path / "by-nfs")
+        run("nbdcopy", device, tmp_path / "by-nbd")
+    assert [md5_of(tmp_path / name) for name in ("by-nfs", "by-nbd")] == [md5, md5]
+    nodes_agree(place, bucket)
 
 
 # -- Icechunk: arrays with commits
