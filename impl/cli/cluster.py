@@ -10,6 +10,7 @@ import msgspec
 import typer
 from rich.text import Text
 
+from impl.api.admin.reports import ClusterStatus
 from impl.cli.declarations import command, group
 from impl.cli.durability import count_copies, exit_code, notes
 from impl.cli.http import CommandError, Unavailable
@@ -21,7 +22,7 @@ from impl.host.progress import progress
 from impl.services.admin.node_backup import new_file
 from impl.services.recovery.losses import Exposure
 
-app = group("Check, heal, reload or restart the cluster.")
+app = group("Check, heal, reload or restart the cluster, and finalize upgrades.")
 
 
 @command(app, "cluster status", "cluster status --json | jq .health")
@@ -32,7 +33,10 @@ def status(session: Session) -> None:
     session.show(
         msgspec.structs.asdict(found) | {"exposure": exposure},
         Text.assemble(f"cluster {found.cluster_id} is ", state(found.health), f", as seen from {found.seen_from}"),
-        f"slots: {slots.complete} with all replicas, {slots.degraded} degraded, {slots.unavailable} without a quorum\n",
+        f"slots: {slots.complete} with all replicas, {slots.degraded} degraded, {slots.unavailable} without a quorum",
+        f"version: {found.version}{_upgrade_note(found)}",
+        *_node_lines(found),
+        "",
         nodes_table(found.nodes),
         *(f"problem: {problem}" for problem in found.problems),
         "",
@@ -41,6 +45,51 @@ def status(session: Session) -> None:
     if any(each.report and each.report.archive and each.report.archive.quarantined for each in found.nodes):
         warn("some objects cannot be shipped to their origin; see `amberio origin conflicts` and `amberio origin lag`")
     raise typer.Exit(0 if found.health == "healthy" else 1)
+
+
+def _upgrade_note(found: ClusterStatus) -> str:
+    behind = [each.node for each in found.nodes if each.report and each.report.supported_version == found.version]
+    if found.is_finalizing:
+        return "; finalizing has begun, and completes when all nodes run the new release"
+    if not any(each.report and each.report.supported_version > found.version for each in found.nodes):
+        return ""
+    return f"; not upgraded yet: {', '.join(behind)}" if behind else "; to end the upgrade: `amberio cluster finalize`"
+
+
+def _node_lines(found: ClusterStatus) -> Iterator[str]:
+    reports = {each.node: each.report for each in found.nodes if each.report}
+    if workers := [f"{report.http_workers} on {node}" for node, report in reports.items() if report.http_workers]:
+        yield f"HTTP workers: {', '.join(workers)}"
+    for node, report in reports.items():
+        if verified := report.verification:
+            so_far = f"{verified.events:,} events checked, the last pass {verified.age_s} s ago"
+            yield f"continuous verification on {node}: {so_far if verified.events else 'no events checked yet'}"
+    for each in found.nodes:
+        if each.report is None and each.failed_disks:
+            yield f"failed disks on {each.node} when it was last reached: {each.failed_disks}"
+
+
+@command(app, "cluster finalize --dry-run", "cluster finalize")
+def finalize(
+    session: Session,
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only check that all nodes are ready.")] = False,
+) -> None:
+    """End an upgrade: use the formats and features of the new release. No node can go back afterwards.
+
+    It is refused while a node is down or runs an earlier release. It is safe to repeat.
+    """
+    found = cluster_status(session)
+    if all(each.release is None for each in found.nodes):  # that release does not know the request
+        raise CommandError(f"cannot finalize: {found.seen_from} runs release 0.1; upgrade all nodes first")
+    with progress("finalizing"):
+        result = session.admin("POST", "/cluster/finalize", dry_run=dry_run)
+    before, version = result["before"], result["version"]
+    if before == version:
+        session.show(result, f"the cluster has version {version} already")
+    elif dry_run:
+        session.show(result, f"all nodes are ready for version {version}; the cluster still has version {before}")
+    else:
+        session.show(result, f"the cluster version has risen from {before} to {version}")
 
 
 @command(app, "cluster checkpoint")

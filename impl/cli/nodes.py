@@ -68,8 +68,11 @@ def restart_and_wait(session: Session, node: str, wait_s: float) -> None:
 
 def nodes_table(nodes: Sequence[NodeStatus]) -> Table:
     """A row for each node."""
-    rows = [(each.node, state(each.status), each.rack, each.address, each.slots, *_own(each.report)) for each in nodes]
-    return table(("node", "status", "rack", "address", "slots", "free", "memory", "uptime"), rows)
+    rows = [
+        (each.node, state(each.status), each.release, each.rack, each.address, each.slots, *_own(each.report))
+        for each in nodes
+    ]
+    return table(("node", "status", "release", "rack", "address", "slots", "free", "memory", "uptime"), rows)
 
 
 def _own(report: NodeReport | None) -> tuple[object, ...]:

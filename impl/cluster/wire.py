@@ -178,7 +178,6 @@ class NodeFacts(msgspec.Struct, frozen=True):
     """What a node tells the others about itself, so that operators can still see it when the node is down."""
 
     release: str = ""
-    disks: int = 0
     failed_disks: int = 0
 
 

@@ -115,8 +115,7 @@ class NodeContext:
 
     def facts(self) -> NodeFacts:
         """What this node's pings say about it."""
-        health = list(self.store.disks.health.values())
-        return NodeFacts(self.release, len(health), health.count(False))
+        return NodeFacts(self.release, list(self.store.disks.health.values()).count(False))
 
     def not_ready(self) -> str | None:
         """Why this node must not coordinate yet; None if it may."""

@@ -11,6 +11,7 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.background import BackgroundTask, Job
+from impl.cluster.wire import NodeFacts
 from impl.errors import AmberioError, UpgradeIncomplete
 from impl.node.context import NodeContext
 from impl.node.membership.register import MembershipRegister
@@ -38,6 +39,20 @@ class Upgrades(Job):
         self._register = register
         self._version.follow(lambda version: log.info("cluster version", version=version))
         self.tasks = (BackgroundTask("finalizing", self._resume, self._until_due, waits_first=True),)
+
+    @property
+    def version(self) -> int:
+        """The cluster version."""
+        return self._version.current
+
+    @property
+    def is_finalizing(self) -> bool:
+        """Has this node prepared a version that it has not entered yet?"""
+        return self._version.prepared > self._version.current
+
+    def facts_of(self, node: str) -> NodeFacts | None:
+        """What the last ping of another node said about it."""
+        return self._context.liveness.facts.get(node)
 
     async def finalize(self, *, is_dry_run: bool = False) -> Finalized:
         """Raise the version, unless it is the newest. Raises UpgradeIncomplete, NoQuorum, DiskFull."""
@@ -88,7 +103,7 @@ class Upgrades(Job):
 
     def _incomplete(self, reason: str) -> UpgradeIncomplete:
         remedy = "start every node with the new release, or declare it dead (`amberio members dead`)"
-        if self._version.prepared > self._version.current:
+        if self.is_finalizing:
             return UpgradeIncomplete(
                 f"finalizing has begun, so do not roll back, but {reason}; {remedy}, and it completes by itself"
             )
@@ -106,5 +121,5 @@ class Upgrades(Job):
 
     async def _resume(self) -> None:
         await self._version.enter(self._version.heard)
-        if self._version.prepared > self._version.current:
+        if self.is_finalizing:
             await self.finalize()

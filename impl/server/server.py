@@ -286,7 +286,7 @@ class Server(Collector):
         return (
             DescriptionAdmin(),
             IdentityAdmin(node.node_id, settings.s3.region, clock),
-            ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress),
+            ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress, runtime.upgrades),
             MembershipAdmin(node.node_id, runtime.moves),
             nodes,
             ExaminationAdmin(partial(environment.examine, runtime)),

@@ -261,3 +261,12 @@ tests:
     promql_expr_test:
       - *quiet
       - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioCertificateExpiring"}', value: 1}]}
+
+  - interval: 1m
+    input_series:
+      - {series: 'amberio_cluster_version', values: 1x10200}
+      - {series: 'amberio_cluster_version_supported', values: 1x59 2x10140}
+    promql_expr_test:
+      - *quiet
+      - {expr: *firing, eval_time: 6d, exp_samples: []}
+      - {expr: *firing, eval_time: 7d2h, exp_samples: [{labels: '{alertname="AmberioUpgradeUnfinished"}', value: 1}]}

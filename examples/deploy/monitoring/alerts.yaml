@@ -305,6 +305,15 @@ groups:
           description: Expect it after a change of members or disks. Otherwise, see its log.
           runbook_url: docs/operate/runbooks.md#amberioverificationbeganagain
 
+      - alert: AmberioUpgradeUnfinished
+        expr: amberio_cluster_version_supported > amberio_cluster_version
+        for: 7d
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was upgraded a week ago, and the upgrade is not finalized."
+          description: Run amberio cluster finalize, or go back to the previous release.
+          runbook_url: docs/operate/runbooks.md#amberioupgradeunfinished
+
       - alert: AmberioSoakFailed
         expr: tracegen_runs_total{result="failed"} > 0
         labels: {severity: warning}

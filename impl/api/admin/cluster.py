@@ -1,4 +1,4 @@
-"""The status of the whole cluster, once or as a stream. It needs no quorum: it is most needed when there is none."""
+"""The whole cluster: its version, and its status. That needs no quorum, as it is most needed when there is none."""
 
 import asyncio
 from collections import Counter
@@ -17,10 +17,17 @@ from impl.environment import Clock
 from impl.model import ReplicaSet
 from impl.node.interface import Node
 from impl.node.membership.calls import MoveProgress
+from impl.node.upgrades import Finalized, Upgrades
 
 EVERY_S: Final = 2.0
 EVENTS_MAX: Final = 15
 """A stream then ends, so that its client must prove its permission again."""
+
+
+class Finalization(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """With `dry_run`, only check that all nodes are ready."""
+
+    dry_run: bool = False
 
 
 class ClusterAdmin:
@@ -33,7 +40,9 @@ class ClusterAdmin:
         relay: Relay,
         clock: Clock,
         ask_progress: Callable[[], Awaitable[Mapping[str, MoveProgress]]],
+        upgrades: Upgrades,
     ) -> None:
+        self._upgrades = upgrades
         self._ask_progress = ask_progress
         self._node = node
         self._nodes = nodes
@@ -57,6 +66,8 @@ class ClusterAdmin:
             time_ms=self._clock.now_ms(),
             health="unavailable" if slots.unavailable else "degraded" if problems else "healthy",
             problems=[text if text.startswith(f"{node} ") else f"{node}: {text}" for node, text in sorted(problems)],
+            version=self._upgrades.version,
+            is_finalizing=self._upgrades.is_finalizing,
             epoch=membership.epoch,
             slots_moving=membership.slots_moving,
             are_moves_paused=membership.pace.is_paused,
@@ -72,6 +83,11 @@ class ClusterAdmin:
         """The status of the cluster every two seconds, for half a minute, as server-sent events."""
         headers = (("Content-Type", "text/event-stream"), NO_STORE, ("x-accel-buffering", "no"))
         return Response(200, headers, self._events(), UNKNOWN_LENGTH)
+
+    @endpoint("POST", "/cluster/finalize", "FinalizeUpgrade")
+    async def finalize(self, params: Finalization) -> Finalized:
+        """Raise the cluster version to that of this release. No node can then go back to an earlier one."""
+        return await self._upgrades.finalize(is_dry_run=params.dry_run)
 
     async def _events(self) -> AsyncIterator[bytes]:
         for _ in range(EVENTS_MAX):
@@ -107,5 +123,13 @@ class ClusterAdmin:
             node, report = member.node_id, reports.get(member.node_id)
             slots = sum(count for group, count in groups.items() if node in group.nodes)
             status = status_of(report)
-            found.append(NodeStatus(node, racks[node], member.address, slots, status, report, moving.get(node)))
+            last = self._last_reported(node, report)
+            found.append(NodeStatus(node, racks[node], member.address, slots, status, report, moving.get(node), *last))
         return found
+
+    def _last_reported(self, node: str, report: NodeReport | None) -> tuple[str | None, int | None]:
+        """A node's release, and the number of its failed disks."""
+        if report is not None:
+            return report.release, sum(disk.status == "failed" for disk in report.disks)
+        facts = self._upgrades.facts_of(node)
+        return (facts.release, facts.failed_disks) if facts else (None, None)

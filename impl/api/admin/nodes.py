@@ -9,13 +9,15 @@ import msgspec
 from impl import metrics
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
-from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport
+from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport, Verified
 from impl.api.internal.membership import Drainable
 from impl.background import Job
 from impl.config.settings import Settings
 from impl.environment import Clock
 from impl.errors import AmberioError, InvalidArgument
+from impl.host.release import release
 from impl.node.interface import HealerOperations, Node
+from impl.protocol.upgrade import NEWEST
 
 
 class Reloaded(msgspec.Struct, frozen=True):
@@ -102,6 +104,10 @@ class NodesAdmin(Job):
             archive=lag,
             healing=self._healing,
             problems=[*filter(None, problems), *self._process.problems()],
+            release=release(),
+            supported_version=NEWEST,
+            http_workers=figures.total(metrics.HTTP_WORKERS),
+            verification=self._verified(figures),
         )
 
     @endpoint("PUT", "/nodes/{node}/drain", "DrainNode")
@@ -151,6 +157,13 @@ class NodesAdmin(Job):
             )
             for disk, status in self._node.disks().items()
         ]
+
+    def _verified(self, figures: Figures) -> Verified | None:
+        is_first = self._node.node_id == min(member.node_id for member in self._node.members())
+        if not (is_first and self._settings.trace.is_continuous):
+            return None
+        checked = figures.total(metrics.VERIFICATION_EVENTS, outcome="checked")
+        return Verified(checked, figures.total(metrics.UNVERIFIED_SECONDS))
 
     async def _heal(self, healing: Healing) -> None:
         others = [member.node_id for member in self._node.members() if member.node_id != self._node.node_id]

@@ -54,8 +54,19 @@ class Healing(msgspec.Struct):
     failures: list[str] = []
 
 
+class Verified(msgspec.Struct, frozen=True):
+    """How many events continuous verification has checked since its node started, and how long ago it last did."""
+
+    events: int
+    age_s: int
+
+
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
-    """A node's report on itself. `requests` are those in progress, and `problems` is empty if all is well."""
+    """A node's report on itself. `requests` are those in progress, and `problems` is empty if all is well.
+
+    The defaults describe release 0.1, which lacks these fields. `verification` is null unless this node is the one that
+    verifies the cluster continuously.
+    """
 
     incarnation: int
     uptime_s: float
@@ -68,6 +79,10 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     archive: ArchiveLag | None
     healing: Healing
     problems: list[str]
+    release: str = "0.1.0"
+    supported_version: int = 1
+    http_workers: int | None = None
+    verification: Verified | None = None
 
 
 class Moving(msgspec.Struct, frozen=True):
@@ -83,7 +98,8 @@ class Moving(msgspec.Struct, frozen=True):
 class NodeStatus(msgspec.Struct, frozen=True):
     """A node of the cluster. `status` is healthy, degraded, draining or unreachable; then it has no `report`.
 
-    `moving` is null while all slots are where they belong.
+    `moving` is null while all slots are where they belong. `release` and `failed_disks` are the last that the node
+    reported, even if it is unreachable now; null if they are unknown.
     """
 
     node: str
@@ -93,6 +109,8 @@ class NodeStatus(msgspec.Struct, frozen=True):
     status: str
     report: NodeReport | None
     moving: Moving | None = None
+    release: str | None = None
+    failed_disks: int | None = None
 
 
 class Slots(msgspec.Struct, frozen=True):
@@ -104,13 +122,18 @@ class Slots(msgspec.Struct, frozen=True):
 
 
 class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster as the node `seen_from` finds it. `can_spare_a_node`: a quorum is less than all replicas."""
+    """The cluster as the node `seen_from` finds it. `can_spare_a_node`: a quorum is less than all replicas.
+
+    `version` is the cluster version. While it `is_finalizing`, it is about to rise, and nodes must not be rolled back.
+    """
 
     cluster_id: str
     seen_from: str
     time_ms: int
     health: Health
     problems: list[str]
+    version: int = 1
+    is_finalizing: bool = False
     epoch: int = 0
     slots_moving: int = 0
     are_moves_paused: bool = False

@@ -88,6 +88,7 @@ _ENDPOINTS: Final[Mapping[str, Callable[[Draw], Document]]] = {
     **dict.fromkeys(("GetExposure", "SaveCheckpoint", "VerifyRecovery"), nothing),
     **dict.fromkeys(("ExamineNode", "GetExamination"), _node),
     "GetIdentity": lambda draw: {"actions": "admin:GetCluster,admin:RestartNode"},
+    "FinalizeUpgrade": lambda draw: {"dry_run": draw.maybe()},
     "DrainNode": lambda draw: _node(draw, draining=False),
     "RestartNode": lambda draw: _node(draw, incarnation=-1),
     "CountDurability": lambda draw: _node(draw, repairs=draw.maybe()),
