@@ -12,7 +12,7 @@ SHARD ?= 1/1
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite volumes log-tier guest bench bench-peers containers image dist docs reference lock clean
+.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers image dist docs reference lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -81,6 +81,9 @@ clients: .venv/.ready  ## S3 clients (CLIENT=boto3: one): 2,000 files, 1 GiB; on
 
 engines: .venv/.ready  ## engines that store their data in S3 (SlateDB, ZeroFS, Icechunk, delta-rs, Lance, Databend), with large jobs
 	CLIENT_JOBS=full $(BIN)/pytest -m clients -s integration/lakehouse/test_engines.py
+
+upgrade-test: .venv/.ready  ## upgrade, roll back and finalize three containers under faults; FROM=a revision, directory or wheel
+	$(BIN)/tracegen run integration/upgrade/rolling.toml --backend docker $(if $(FROM),--set "previous=$(FROM)")
 
 volumes: .venv/.ready  ## block volumes: 1,000 simulated clusters, every mutant, all of iscsi-test-cu (30 minutes)
 	$(BIN)/tracegen sim --target volumes --seeds 1..1000

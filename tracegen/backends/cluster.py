@@ -26,7 +26,16 @@ from tracegen.backends.network import ProxyNetwork
 from tracegen.backends.proxy import HOST
 from tracegen.clients.http import HttpConnection
 from tracegen.core.calling import call, together
-from tracegen.core.cluster import ControlledArchive, ExistingObject, Link, NodeState, PluginCluster, ProbeResult, Wire
+from tracegen.core.cluster import (
+    ControlledArchive,
+    ExistingObject,
+    Link,
+    NodeState,
+    PluginCluster,
+    ProbeResult,
+    Upgrades,
+    Wire,
+)
 from tracegen.core.errors import HarnessError, HitByAnotherFault, NoEffect
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths, last_lines
@@ -105,6 +114,10 @@ class RealCluster(PluginCluster):
     @property
     def archive(self) -> ControlledArchive | None:
         return self._archive
+
+    @property
+    def upgrades(self) -> Upgrades:
+        return self.system.upgrades(self)
 
     async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
         paths, system = self._paths, self.system

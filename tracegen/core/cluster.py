@@ -207,6 +207,29 @@ class ArchiveWithOtherWriters(Protocol):
         """Put back what those objects have replaced."""
 
 
+class Upgrades(Protocol):
+    """The releases that a cluster's nodes run, and the version of the formats that they use."""
+
+    def install(self, node: str, *, is_previous: bool) -> None:
+        """From its next start on, the node runs the previous release, or the current one."""
+
+    async def release(self, node: str) -> str:
+        """What a node reports of its release, once it serves; it differs between the two. Raises HarnessError."""
+        ...
+
+    async def version(self, node: str) -> int:
+        """The version of the formats that a running node uses. Raises HarnessError."""
+        ...
+
+    async def finalize(self, node: str) -> int:
+        """Ask a node to raise that version; returns the new one. Raises HarnessError with the reason of a refusal."""
+        ...
+
+    def refuses_formats(self, output: str) -> bool:
+        """Does this output of the previous release say that its data is too new?"""
+        ...
+
+
 class Cluster(Protocol):
     """One cluster for one run."""
 

@@ -93,6 +93,8 @@ class Capability(enum.Enum):
     SLOW_DISK = "disks that can be slowed down"
     FILES = "data directories with real files"
     MEMBERSHIP = "a plug-in that removes and adds nodes"
+    RELEASES = "nodes that can run the previous release"
+    VERSIONS = "a cluster whose upgrade can be finalized"
     CLOCK = "wall clocks that can be set"
     MEMORY = "memory limits"
     ARCHIVE = "proxies in front of an S3 archive"

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from checker.history import Operation
 from checker.progress import Notify
 from tracegen.core.calling import call
-from tracegen.core.cluster import Cluster, ControlledArchive, ExistingObject, PluginCluster
+from tracegen.core.cluster import Cluster, ControlledArchive, ExistingObject, PluginCluster, Upgrades
 from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.reading import TableReader
@@ -338,6 +338,14 @@ class System:
     ) -> AbstractAsyncContextManager[ControlledArchive | None]:
         """The S3 archive behind its nodes, if any, with these objects. It outlives the nodes."""
         return nullcontext()
+
+    def upgrades(self, cluster: Cluster) -> Upgrades:
+        """What the faults `upgrade`, `downgrade`, `late_downgrade` and `finalize` act on."""
+        raise NotImplementedError
+
+    @property
+    def has_upgrades(self) -> bool:
+        return type(self).upgrades is not System.upgrades
 
     async def coordinator(self, scenario: Scenario, cluster: Cluster, timeout_s: float) -> str:
         """The node that a fault with the target "coordinator" hits: by default, the leader. Raises HarnessError."""

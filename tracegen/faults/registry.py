@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from tracegen.core.nemesis import GLOB_REMEDY, NODES_FOR, SYMBOLIC_TARGETS, Capability, FaultSpec, Nemesis, is_data_glob
 from tracegen.core.reading import TableReader
 from tracegen.core.scenario import DURATION_S_MAX, Scenario
-from tracegen.faults import archive, clock, disk, files, membership, network, process
+from tracegen.faults import archive, clock, disk, files, membership, network, process, upgrade
 
 _ALL: Final[tuple[type[Nemesis[Any]], ...]] = (
     *network.NEMESES,
@@ -15,6 +15,7 @@ _ALL: Final[tuple[type[Nemesis[Any]], ...]] = (
     *disk.NEMESES,
     *files.NEMESES,
     *membership.NEMESES,
+    *upgrade.NEMESES,
     *clock.NEMESES,
     *archive.NEMESES,
 )
@@ -23,6 +24,8 @@ ARCHIVE_NEMESES: Final = tuple(each.name for each in _ALL if each.needs is Capab
 OF_LINKS: Final = tuple(each.name for each in _ALL if each.breaks_links)
 FOR_PLUGINS: Final = tuple(each.name for each in _ALL if each.needs in (Capability.FILES, Capability.MEMBERSHIP))
 """Those that act through a plug-in's attributes and methods. Amberio's scenarios have more specific means."""
+OF_RELEASES: Final = tuple(each.name for each in _ALL if each.needs is Capability.RELEASES)
+"""Those that need the previous release of the system."""
 LOSES_COPIES: Final = frozenset(each.name for each in _ALL if each.loses_copies)
 _PARAMETERS: Final = tuple(each for each in fields(FaultSpec) if each.metadata)
 
@@ -35,7 +38,13 @@ class Preset(NamedTuple):
     shape: str = "split"
 
 
-_SPECIAL: Final = (Capability.ARCHIVE, Capability.SIMULATION, Capability.MEMORY)
+_SPECIAL: Final = (
+    Capability.ARCHIVE,
+    Capability.SIMULATION,
+    Capability.MEMORY,
+    Capability.RELEASES,
+    Capability.VERSIONS,
+)
 PRESETS: Final = {
     each.name: Preset(each.name) for each in _ALL if each.needs not in _SPECIAL and not each.needs_layout
 } | {

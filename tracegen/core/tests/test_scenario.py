@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tracegen.core.errors import ScenarioError
-from tracegen.faults.registry import FOR_PLUGINS, NEMESES
+from tracegen.faults.registry import FOR_PLUGINS, NEMESES, OF_RELEASES
 from tracegen.search.mutants import on_real_nodes
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario
@@ -32,9 +32,9 @@ def test_a_scenario_that_comes_with_the_harness_has_the_name_of_its_file_and_loa
     assert all(fault.ends_s <= found.duration_s for fault in found.faults)
 
 
-def test_the_scenarios_together_use_every_nemesis_but_those_for_plugins() -> None:
+def test_the_scenarios_together_use_every_nemesis_but_those_for_plugins_and_releases() -> None:
     used = {fault.nemesis for name in scenarios.names() for fault in scenarios.find(name).faults}
-    assert used == set(NEMESES) - set(FOR_PLUGINS)
+    assert used == set(NEMESES) - {*FOR_PLUGINS, *OF_RELEASES}
 
 
 def test_every_scenario_that_a_mutant_names_for_real_nodes_exists() -> None:

@@ -86,13 +86,15 @@ def node_config(
         "trace": {"enabled": True, "directory": own.traces},
         "logging": {"format": "json", "level": "info"},
         "s3": {"anonymous": True, "part_bytes_min": 1}
-        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" or "cache" in archive else {}),
+        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" or shape.version or "cache" in archive else {}),
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
         "healing": healing,
         "storage": {"engine": shape.engine},
         "routes": dict(routes),
     }
+    if shape.version:
+        config["initial_cluster_version"] = shape.version
     if shape.code != "none":
         config["bodies"] = codes.node_config(shape.code)
     return config | dict(archive)

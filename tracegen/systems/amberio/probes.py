@@ -34,12 +34,13 @@ async def until_connected(cluster: Cluster) -> None:
     with suppress(TimeoutError):
         async with asyncio.timeout(CONNECTED_S):
             while all(cluster.state(node) == "running" for node in cluster.nodes):
-                if all(await asyncio.gather(*(_is_connected(cluster, node) for node in cluster.nodes))):
+                if all(await asyncio.gather(*(is_connected(cluster, node) for node in cluster.nodes))):
                     return
                 await asyncio.sleep(5 * POLL_S)
 
 
-async def _is_connected(cluster: Cluster, node: str) -> bool:
+async def is_connected(cluster: Cluster, node: str) -> bool:
+    """Does the node respond, and reach a quorum?"""
     response = await send_once(cluster, node, "GET", HEALTH, None, {}, CONNECTED_S)
     return response is not None and NO_QUORUM not in response.body
 

@@ -231,6 +231,7 @@ class ClusterShape:
       are not members at first.
     - `code`: how bodies above 64 KiB are stored, such as "rs 4+2" (`codes.py`). A node that restarts takes
       `later_code`, so that bodies are converted; that only in the simulator.
+    - `version`: the cluster version at the start, for the faults of `tracegen/faults/upgrade.py`; 0: the newest.
     """
 
     nodes: int = 3
@@ -249,6 +250,7 @@ class ClusterShape:
     engine: str = "sqlite"
     code: str = "none"
     later_code: str = "same"
+    version: int = 0
 
     def rack_of(self, node: str) -> str:
         """A rack has the name of its first node."""
@@ -442,6 +444,8 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
     if workload.api == "s3" and not _BUCKET.fullmatch(scenario.bucket):
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
+    if not cluster.version and {Capability.RELEASES, Capability.VERSIONS} & {*needs_of(scenario).values()}:
+        reader.error("cluster.version", "is missing", "give the cluster version of the previous release")
     if archive.holds and (wrong := _no_import(scenario)):
         reader.error("archive.holds", f"is {archive.holds}", wrong)
     return scenario
@@ -479,6 +483,7 @@ def _cluster(reader: TableReader) -> ClusterShape:
         engine=reader.choice("engine", "sqlite", ("sqlite", "memory", "files")),
         code=read_code(reader, "code", "none"),
         later_code=read_code(reader, "later_code", "same"),
+        version=reader.integer("version", 0, 0, 1000),
     )
     reader.finish()
     return shape

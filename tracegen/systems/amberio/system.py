@@ -58,6 +58,7 @@ from tracegen.systems.amberio.scenario import (
     read_tables,
 )
 from tracegen.systems.amberio.suite import workloads_of
+from tracegen.systems.amberio.upgrades import PREVIOUS, AmberioUpgrades, running_from, unpacked
 from tracegen.systems.amberio.workload.exchange import refused
 from tracegen.systems.amberio.workload.native import BLOBS
 
@@ -69,12 +70,14 @@ IMAGE_FAKETIME: Final = "/opt/rig/libfaketime.so"
 class Amberio(System):
     """`--set mutant=NAME` plants a bug, and `--set workers=2` gives real nodes HTTP workers.
 
+    `--set previous=REVISION`, or a directory or a wheel, is the release with which a scenario of upgrades begins.
+
     As a black box, `--set nodes=5` changes the number of nodes and replicas.
     """
 
     workloads = ("cas-register", "register")
     faults = ("kill", "kill_all", "restart", "pause", "partition", "partition_bridge", "one_way", "delay")
-    options: Mapping[str, str] = {"nodes": "3", "mutant": "", "workers": ""}
+    options: Mapping[str, str] = {"nodes": "3", "mutant": "", "workers": "", "previous": PREVIOUS}
     sizes: Sequence[str] = ("3", "5", "7")
     access_keys: Sequence[Mapping[str, object]] = (KEY, OPERATOR)
     manifest = spec_file(MANIFEST_NAME)
@@ -93,6 +96,8 @@ class Amberio(System):
         self._archive = NO_ARCHIVE
         self._origin: OriginShape | None = None
         self._s3: ProxiedArchive | None = None
+        self._previous: Path | None = None
+        self._on_previous: set[str] = set()
         self._secret = secrets.token_hex(16)
         self.nodes = self._shape.node_ids
         self.mutants = tuple(self.options["mutant"].splitlines())
@@ -123,6 +128,9 @@ class Amberio(System):
             write_changes(self.mutants, self._paths.changes)
         if self._archive.kind == "directory":
             self._paths.archive.mkdir(exist_ok=True)
+        if Capability.RELEASES in needs_of(scenario).values():
+            notify("unpacking the previous release")
+            self._previous, self._on_previous = unpacked(self.options["previous"]), set(self.nodes)
         if backend == "docker":
             self._use_containers(Capability.CLOCK in needs_of(scenario).values(), notify)
 
@@ -155,7 +163,13 @@ class Amberio(System):
         own, every = sites[node.name], list(sites.values())
         if self._origin:
             archive = {"cache": {"size_bytes": self._origin.cache_bytes, "trace_file": str(self._paths.cache_trace)}}
-        return node_config(own, every, self._shape, self._secret, routes=routes, archive=archive)
+        config = node_config(own, every, self._shape, self._secret, routes=routes, archive=archive)
+        if node.name in self._on_previous:
+            del config["initial_cluster_version"]  # it is the newest of that release, which may not know the setting
+        return config
+
+    def upgrades(self, cluster: Cluster) -> AmberioUpgrades:
+        return AmberioUpgrades(cluster, self._on_previous)
 
     def environment(self, node: Node) -> Mapping[str, str]:
         return self._s3.environment(node.name) if self._s3 and self._origin else {}
@@ -169,6 +183,8 @@ class Amberio(System):
 
     def command(self, node: Node) -> list[object]:
         program = with_changes(self.program, self._paths.changes) if self.mutants else self.program
+        if self._previous and node.name in self._on_previous:
+            program = running_from(self._previous, self.program)
         workers = ("--workers", self.options["workers"]) if self.options["workers"] else ()
         return [*program, "--config", node.home / "config.yaml", "--node", node.name, *workers]
 
@@ -208,7 +224,7 @@ class Amberio(System):
             replaces_entry_point=True,
             capabilities=(),
             faketime=IMAGE_FAKETIME,
-            read_only=(PROGRAM, self._paths.changes) if self.mutants else (),
+            read_only=(*((PROGRAM, self._paths.changes) if self.mutants else ()), *filter(None, [self._previous])),
             writable=tuple(filter(Path.exists, (self._paths.archive, self._paths.cache_trace))),
         )
 

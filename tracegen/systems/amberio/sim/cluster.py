@@ -39,6 +39,7 @@ from tracegen.systems.amberio.sim.audits.failure_detector import DetectorAudit
 from tracegen.systems.amberio.sim.audits.queries import audit_queries
 from tracegen.systems.amberio.sim.audits.quiescence import Quiescence
 from tracegen.systems.amberio.sim.audits.stripes import untraced
+from tracegen.systems.amberio.sim.audits.upgrades import VersionAudit
 from tracegen.systems.amberio.sim.corruption import corrupt_database, corrupt_log, corrupt_table, detectable_rollbacks
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
@@ -57,6 +58,7 @@ from tracegen.systems.amberio.sim.settings import (
     settings_of,
 )
 from tracegen.systems.amberio.sim.simulation import quiet_logs
+from tracegen.systems.amberio.upgrades import AmberioUpgrades
 from tracegen.systems.amberio.workload.native import BLOBS
 
 FSYNC_S: Final = (0.0003, 0.003)
@@ -154,6 +156,8 @@ class SimCluster:
         self._audits_detector = shape.feature == "failure_detector"
         self._is_grace_short = 0 < shape.parts_grace_s < SHORT_GRACE_S
         self._stable_epoch = 0
+        self.upgrades = AmberioUpgrades(self, set())
+        self._version_audit = VersionAudit(shape.version, self.upgrades)
         self._problems: list[str] = []
         self._paths: dict[str, None] = {}
         self._removed_files: dict[str, list[str]] = {name: [] for name in self._names}
@@ -195,7 +199,7 @@ class SimCluster:
         }
         for node in self._nodes.values():
             node.on_removed = functools.partial(self._removed, node)
-            if origin:
+            if origin or shape.version:
                 node.access_keys = OPERATOR_KEYS
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape.nodes)
@@ -321,6 +325,8 @@ class SimCluster:
                     self._problems.append(f"{node.name} says that it is ready, and has not caught up")
                 if inside.is_ready_too_long:
                     node.violations[f"{node.name} says that it is ready, and is not an active member"] = None
+        if self.operators.shape.version:
+            self._problems += self._version_audit.check(self._nodes.values())
         if self._settings.bodies.codes:
             self._watch_removals()
         self.loop.call_later(WATCH_EVERY_S, self._keep_watch, context=contextvars.Context())

@@ -27,6 +27,7 @@ from impl.config.storage import BodySettings, EngineName, StorageSettings
 from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
 from impl.errors import ConfigError
 from impl.protocol.placement import Site, place
+from impl.protocol.upgrade import NEWEST
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
 from tracegen.systems.amberio.node_config import GUEST_KEY, KEY, OPERATOR_TOKEN
@@ -74,6 +75,7 @@ def settings_of(
         nodes=nodes,
         replication=Replication(shape.factor, shape.min_write_replicas, shape.slots or SLOTS),
         auth=AuthSettings(SECRET),
+        initial_cluster_version=shape.version or NEWEST,
         limits=msgspec.structs.replace(limits, lame_duck_s=0.0, drain_s=DRAIN_S),
         storage=StorageSettings(cast(EngineName, shape.engine)),
         healing=_healing(shape),

@@ -11,7 +11,7 @@ from checker.tests.support import read_fields
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.faults.registry import ARCHIVE_NEMESES, FOR_PLUGINS, NEMESES
+from tracegen.faults.registry import ARCHIVE_NEMESES, FOR_PLUGINS, NEMESES, OF_RELEASES
 from tracegen.mutants import catalogue
 from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
@@ -39,6 +39,7 @@ ONE_FAULT = {
 
 
 CONTAINER_NEMESES = ("memory_limit", "packet_loss")
+NEED_MORE = ("foreign_writer", "finalize", *OF_RELEASES)
 SIMULATOR_NEMESES = ("disk_error", "bit_rot", "mangle", "half_open", "glitches", "foreign_writer")
 
 
@@ -54,7 +55,7 @@ def simulated(root: Path, *faults: FaultSpec, seed: int = 1) -> RunReport:
 
 @pytest.mark.parametrize(
     "nemesis",
-    [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES, *FOR_PLUGINS, "foreign_writer")],
+    [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES, *FOR_PLUGINS, *NEED_MORE)],
 )
 def test_each_fault_takes_effect_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path, is_small: bool) -> None:
     fault = ONE_FAULT.get(nemesis, FaultSpec(nemesis, at_s=0.4, for_s=1.0, target="n2"))

@@ -1,0 +1,73 @@
+"""This release beside the real previous one, which is taken from the git history."""
+
+import subprocess
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.packages import ROOT
+from integration.support.presets import ADMINISTERED
+from tracegen.systems.amberio.upgrades import running_from, unpacked
+
+pytestmark = pytest.mark.deep
+
+
+@dataclass
+class Mixed(Nodes):
+    """The nodes in `previous` run the previous release."""
+
+    previous: set[str] = field(default_factory=set)
+
+    def command(self, node: str) -> list[str]:
+        command = super().command(node)
+        return list(running_from(unpacked(), command)) if node in self.previous else command
+
+    def restart(self, node: str, *, is_previous: bool, is_emptied: bool = False) -> None:
+        assert self.stop(node) == 0
+        if is_emptied:
+            self.disk(node).rename(self.root / f"lost-{node}-{is_previous}")
+        (self.previous.add if is_previous else self.previous.discard)(node)
+        self.start(node)
+        self.wait_for("healthy", at=node)
+
+
+@pytest.mark.parametrize("engine", ["sqlite", "files"])
+def test_nothing_keeps_the_previous_release_out_until_finalize_and_then_everything_does(
+    engine: str, tmp_path: Path
+) -> None:
+    with running(
+        Mixed(tmp_path, 3, preset=ADMINISTERED, more={"storage": {"engine": engine}}, previous={"n3"})
+    ) as nodes:
+        assert nodes.total("cluster_version", "n1", "n2") == 2, "a new cluster with an old node has the old version"
+        assert nodes.put("n1", "large", large := bytes(range(256)) * 400).status == 201
+        assert "not upgraded yet: n3" in str(nodes.amberio("cluster", "status"))
+        assert "n3 runs a release before 1.0.0" in str(nodes.amberio("cluster", "finalize"))
+        assert "n3 runs release 0.1" in str(nodes.amberio("cluster", "finalize", at="n3"))
+
+        nodes.json("members", "limit", "32M")  # writes the record of the membership
+        nodes.restart("n2", is_previous=False, is_emptied=True)
+        nodes.restart("n2", is_previous=True)
+        assert nodes.get("n2", "large").body == large
+        for node in ("n2", "n3"):
+            nodes.restart(node, is_previous=False)
+        nodes.json("cluster", "finalize")
+
+        nodes.stop("n3")
+        nodes.previous.add("n3")
+        refused = subprocess.run(nodes.command("n3"), capture_output=True, text=True, timeout=60, check=False)
+        assert refused.returncode == 2 and f"has format {16 if engine == 'sqlite' else 4}, " in refused.stderr
+        nodes.disk("n3").rename(tmp_path / "refused")
+        nodes.launch("n3")
+        wait_until(lambda: "start n3 with release 1.0.0 or later" in nodes.log("n3"))
+        nodes.kill("n3")
+        nodes.previous.clear()
+        nodes.start("n3")
+        assert nodes.get("n3", "large").body == large and nodes.total("cluster_version") == 6
+
+
+@pytest.mark.containers
+def test_make_upgrade_test_is_accepted() -> None:
+    ended = subprocess.run(["make", "upgrade-test"], cwd=ROOT, capture_output=True, text=True, check=False)
+    assert ended.returncode == 0, ended.stdout + ended.stderr

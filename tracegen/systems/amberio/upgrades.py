@@ -1,0 +1,112 @@
+"""The previous release of Amberio, and what the faults of `tracegen/faults/upgrade.py` ask its nodes.
+
+Only the package `impl` of that release is taken. It runs with the dependencies of this one.
+"""
+
+import compileall
+import hashlib
+import io
+import re
+import subprocess
+import tempfile
+import zipfile
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from checker.resources import package_directory
+from checker.tla.user_cache import user_cache
+from tracegen.core.cluster import Cluster
+from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
+from tracegen.systems.amberio.probes import CONNECTED_S, is_connected
+from tracegen.systems.amberio.scripting import send_once, until
+
+PREVIOUS: Final = "5e121704"
+"""The revision of the release before this one, 0.1.0."""
+RESPONSE_S: Final = 10.0
+
+
+def unpacked(release: str = PREVIOUS) -> Path:
+    """A directory with the package `impl` of a source directory, a wheel, or a git revision. Raises HarnessError."""
+    if Path(release, "impl").is_dir():
+        return Path(release).absolute()
+    archive = Path(release).read_bytes() if Path(release).is_file() else _from_git(release)
+    directory = user_cache() / "releases" / hashlib.sha256(archive).hexdigest()[:16]
+    if not directory.exists():
+        directory.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=directory.parent) as scratch:
+            _extract(release, archive, made := Path(scratch, "release"))
+            with suppress(OSError):  # another run was faster
+                made.rename(directory)
+    return directory
+
+
+def running_from(directory: Path, program: Sequence[str]) -> tuple[str, ...]:
+    """The command `python -m impl…` for the package in this directory. Its worker processes find that one, too."""
+    return ("env", f"--chdir={directory}", *program)
+
+
+class AmberioUpgrades:
+    """Implements `Upgrades` with the nodes' APIs. `on_previous` is kept up to date for whatever starts the nodes."""
+
+    def __init__(self, cluster: Cluster, on_previous: set[str]) -> None:
+        self._cluster = cluster
+        self._on_previous = on_previous
+        self.is_finalize_requested = False
+
+    def install(self, node: str, *, is_previous: bool) -> None:
+        (self._on_previous.add if is_previous else self._on_previous.discard)(node)
+
+    async def release(self, node: str) -> str:
+        await until(f"{node} reaches a quorum", lambda: is_connected(self._cluster, node), timeout_s=CONNECTED_S)
+        return f"a release for version {await self._gauge(node, 'amberio_cluster_version_supported')}"
+
+    async def version(self, node: str) -> int:
+        return await self._gauge(node, "amberio_cluster_version")
+
+    async def finalize(self, node: str) -> int:
+        self.is_finalize_requested = True
+        return int(msgspec.json.decode(await self._ask(node, "POST", "/_admin/v1/cluster/finalize", b"{}"))["version"])
+
+    def refuses_formats(self, output: str) -> bool:
+        return re.search(r"has format \d+, ", output) is not None
+
+    async def _gauge(self, node: str, name: str) -> int:
+        """Release 0.1 has neither of the two."""
+        found = re.search(rf"^{name} (\d+)", (await self._ask(node, "GET", "/_metrics")).decode(), re.MULTILINE)
+        return int(found[1]) if found else 1
+
+    async def _ask(self, node: str, method: str, target: str, body: bytes | None = None) -> bytes:
+        headers = {"authorization": f"Bearer {OPERATOR_TOKEN}"}
+        response = await send_once(self._cluster, node, method, target, body, headers, RESPONSE_S)
+        if response is None or response.status != 200:
+            reason = f"{response.status} {response.body[:400].decode(errors='replace')}" if response else "no response"
+            raise HarnessError(f"{method} {target} at {node}: {reason}")
+        return response.body
+
+
+def _from_git(revision: str) -> bytes:
+    checkout = package_directory("tracegen").parent
+    command = ["git", "-C", str(checkout), "archive", "--format=zip", "-0", "--end-of-options", revision, "impl"]
+    try:
+        return subprocess.run(command, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        raise HarnessError(
+            f"the previous release {revision!r} is not a wheel, a directory with `impl`, or a git revision of "
+            f"{checkout}; in a shallow clone, run `git fetch --unshallow`"
+        ) from None
+
+
+def _extract(release: str, archive: bytes, directory: Path) -> None:
+    with suppress(zipfile.BadZipFile), zipfile.ZipFile(io.BytesIO(archive)) as opened:
+        names = (name for name in opened.namelist() if name.startswith("impl/") and "/tests/" not in name)
+        opened.extractall(directory, names)
+    if not (directory / "impl").is_dir():
+        raise HarnessError(f"{release} has no package `impl`; name a wheel of Amberio")
+    compileall.compile_dir(directory, quiet=2)  # a container cannot write here
+    for path in (directory, *directory.rglob("*")):
+        path.chmod(0o755 if path.is_dir() else 0o644)  # and runs as another user
