@@ -47,7 +47,8 @@ nav:
       - Erasure coding: operate/erasure-coding.md
       - Connect nodes: operate/nodes.md
       - Use more cores: operate/workers.md
-      - Restart, reload and upgrade: operate/restarts.md
+      - Restart and reload: operate/restarts.md
+      - Upgrades: operate/upgrades.md
       - Cache a cloud bucket: operate/cache.md
       - Use an archive: operate/origins.md
       - Back up and restore: operate/backup.md
@@ -83,6 +84,7 @@ nav:
       - Commands: reference/commands.md
       - Manifests: reference/manifests.md
       - The verdict: reference/verdict.md
+      - Stability: reference/stability.md
       - Errors and exit codes: reference/errors.md
       - Metrics: reference/metrics.md
       - Limits: reference/overload.md
