@@ -165,7 +165,10 @@ def _addressed(request: Request, action: str, reveals: object = False) -> tuple[
 
 
 def _blob_id(version: Version) -> object:
-    return Chosen(version.id.step, f"BlobId of {version.id.name}") if isinstance(version.id, Chosen) else PRESENT
+    """It covers the path, so a replica has its own."""
+    if isinstance(version.id, Chosen) and version.arrival_day is None:
+        return Chosen(version.id.step, f"BlobId of {version.id.name}")
+    return PRESENT
 
 
 def _has_query(request: Request) -> bool:
