@@ -7,7 +7,7 @@ from typing import Final
 
 from impl.model import BUCKETS_START
 from tracegen.core.cluster import ExistingObject
-from tracegen.systems.amberio.scenario import KEY_PREFIX
+from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
 from tracegen.systems.amberio.scripting import completion, expect, until, versioning
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.incidents.archive import BACK, IMPORTING, ONE, THREE
@@ -141,6 +141,20 @@ async def unshipped_version_is_lost(site: IncidentSite) -> None:
     await site.must(204, "DELETE", "/bucket/a?versionId=null")
 
 
+async def older_version_shares_a_part(site: IncidentSite) -> None:
+    """An archived object is not evicted while an older version that is not archived has the same bytes."""
+    await site.create("bucket")
+    await site.create("local", versioning=versioning("Enabled"))
+    site.bodies["bucket/a"] = body = site.rng.randbytes(LARGE)
+    version = header(await site.must(200, "PUT", "/local/a", body), b"x-amz-version-id")
+    await site.must(204, "DELETE", "/local/a")
+    await site.must(200, "PUT", "/bucket/a", body)
+    await site.put("bucket/b")
+    await until("another body is evicted", lambda: not site.holders("bucket/b"))
+    await asyncio.sleep(A_WHILE_S)
+    expect("the older version", (await site.must(200, "GET", f"/local/a?versionId={version}")).body, body)
+
+
 async def reader_hangs_up(site: IncidentSite) -> None:
     """A reader that gives up does not cancel a fetch that others wait for."""
 
@@ -193,6 +207,9 @@ INCIDENTS: Final = {
     "slot-has-no-quorum": Incident(slot_has_no_quorum, replace(THREE, nodes=5, slots=8), EVICTING),
     "replaced-parts-are-evicted": Incident(replaced_parts_are_evicted, ONE, EVICTING),
     "unshipped-version-is-lost": Incident(unshipped_version_is_lost, THREE, EVICTING),
+    "older-version-shares-a-part": Incident(
+        older_version_shares_a_part, replace(ONE, slots=1), replace(EVICTING, rules=(ModeRule("local/", "none"),))
+    ),
     "part-occurs-twice": Incident(part_occurs_twice, ONE, EVICTING),
     "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),
     "import-is-read-in-ranges": Incident(import_is_read_in_ranges, ONE, IMPORTING, seeds=range(1, 7)),
