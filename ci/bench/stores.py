@@ -6,7 +6,6 @@ installs them.
 
 import os
 import subprocess
-import sys
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator
@@ -122,16 +121,6 @@ def seaweedfs(home: Path, copies: int) -> Iterator[S3Store]:
 
         wait_until(takes_writes, every_s=0.5)
         yield target
-
-
-@contextmanager
-def moto(home: Path) -> Iterator[S3Store]:
-    """moto's server, which keeps everything in memory, and verifies no signature."""
-    (port,) = free_ports(1)
-    url = f"http://127.0.0.1:{port}"
-    command = [sys.executable, "-m", "moto.server", "-H", "127.0.0.1", "-p", str(port)]
-    with daemons([command], [f"{url}/moto-api/"]) as processes:
-        yield _with_bucket(S3Store("moto", url, _pids_of(processes)))
 
 
 @contextmanager
