@@ -1,10 +1,8 @@
-"""`amberio log`: the log-authoritative tier, and the server of its log."""
+"""`amberio log`: the log-authoritative tier."""
 
 import asyncio
 import os
-import signal
 from contextlib import AsyncExitStack, ExitStack
-from pathlib import Path
 from typing import Annotated
 
 import typer
@@ -21,10 +19,9 @@ from impl.environment import RealClock, RealDisk, RealRandom
 from impl.host.progress import progress
 from impl.logtier import opening, recovery
 from impl.logtier.cold.reader import ColdTier
-from impl.logtier.log.remote import LogServer
 from impl.trace import SharedTrace
 
-app = group("The log-authoritative tier and its log server.")
+app = group("The log-authoritative tier.")
 
 
 @command(app, "log status")
@@ -79,18 +76,9 @@ def forget(session: Session, name: Annotated[str, typer.Argument(help="Its log.n
     session.show(session.admin("POST", "/log/forget", name=name), f"nothing is kept for the log {name} any more")
 
 
-@command(app, "log serve --conf config.yaml")
-def serve(config: Config) -> None:
-    """Serve the log in log.directory at log.address, until SIGTERM or SIGINT. For log.backend: server."""
-    settings = load(config, os.environ)
-    if settings.log.backend != "server":
-        raise CommandError(f"{config}: log.backend is {settings.log.backend}; only server needs this command")
-    asyncio.run(_serve(settings))
-
-
 @command(app, "log reseed --conf config.yaml")
 def reseed(config: Config, as_json: AsJson = False) -> None:
-    """After the log was lost, let an empty one continue from the archive. WHAT WAS NOT SHIPPED IS GIVEN UP."""
+    """Let an empty log continue from the archive, after a loss or a move. WHAT WAS NOT SHIPPED IS GIVEN UP."""
     settings = load(config, os.environ)
     if settings.log.backend == "none":
         raise CommandError(f"{config}: log.backend is none; give the configuration of the nodes that had a log")
@@ -100,23 +88,6 @@ def reseed(config: Config, as_json: AsJson = False) -> None:
         print_json({"hwm": hwm, "seq": seq})
     else:
         print_for_people(f"the archive had the entries up to {hwm}; the log continues after {seq}")
-
-
-async def _serve(settings: Settings) -> None:
-    assert settings.log.address is not None
-    stop, host, port = asyncio.Event(), settings.log.address.host, settings.log.address.port
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    with ExitStack() as locks:
-        served = opening.open_files(settings.log.directory or Path(), locks, RealClock())
-        marks = (await served.fetch(0, 0)).marks
-        try:
-            server = await asyncio.start_server(LogServer(served, settings.auth.cluster_secret).serve, host, port)
-        except OSError as error:
-            raise CommandError(f"log.address is {host}:{port}: {error.strerror}; use a free port here") from None
-        print(f"serving the log at {host}:{port}; it ends at {marks.last}", flush=True)
-        await stop.wait()
-        server.close()
 
 
 async def _reseed(settings: Settings) -> tuple[int, int]:

@@ -14,11 +14,13 @@ from impl.config.settings import Settings
 
 VALUE_CHARS_MAX: Final = 120
 """A longer value is cut, and ends with a digest: all values must fit into one HTTP header."""
+RETIRED: Final = {"log.address": "None"}
+"""Settings that no longer exist, with their defaults: nodes and records of the previous version still have them."""
 
 
 def agreed_values(settings: Settings) -> dict[str, str]:
     """The values of the settings that are declared `Agreed`, as short texts by key. They contain no secrets."""
-    return {key: _shortened(ascii(value)) for key, value in _canonical_values(Settings, settings, "")}
+    return RETIRED | {key: _shortened(ascii(value)) for key, value in _canonical_values(Settings, settings, "")}
 
 
 def _canonical_values(kind: type[Section], section: Section | None, parent: str) -> Iterator[tuple[str, object]]:

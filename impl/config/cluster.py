@@ -178,16 +178,24 @@ class RedisSettings(_RegistryLogin, frozen=True):
 
 
 class EtcdSettings(_RegistryLogin, frozen=True):
-    """A registry in etcd."""
+    """A connection to etcd 3.4 or later."""
 
     endpoints: tuple[str, ...] = ("http://127.0.0.1:2379",)
-    """URLs of one etcd cluster, tried in this order."""
+    """The client URLs of the members of one etcd cluster. A node uses the first until it fails, and then the next."""
+    certificate_file: Path | None = None
+    """PEM: a client certificate, if etcd requires one."""
+    key_file: Path | None = None
+    """PEM: its private key."""
 
     def validated(self, source: Source) -> Self:
+        if (self.certificate_file is None) != (self.key_file is None):
+            missing = "key_file" if self.key_file is None else "certificate_file"
+            source.error(missing, "missing", "a client certificate needs both certificate_file and key_file")
         default = EtcdSettings().endpoints
         for endpoint in self.endpoints:
             _check_url(source.at("endpoints"), endpoint, default[0])
-        return replace(super().validated(source), endpoints=tuple(url.rstrip("/") for url in self.endpoints) or default)
+        endpoints = tuple(dict.fromkeys(url.rstrip("/") for url in self.endpoints))
+        return replace(super().validated(source), endpoints=endpoints or default)
 
 
 class RegistrySettings(Section, frozen=True):

@@ -8,11 +8,11 @@ from typing import Annotated, Final, Literal, Self
 
 from msgspec.structs import replace
 
+from impl.config.cluster import EtcdSettings
 from impl.config.schema import (
     GIB,
     KIB,
     MIB,
-    Address,
     Agreed,
     Confidential,
     Derived,
@@ -188,26 +188,31 @@ def _without_credentials(url: str) -> str:
     return re.sub("//.*@", "//", url).partition("?")[0]
 
 
+class LogEtcdSettings(EtcdSettings, frozen=True):
+    """The log in etcd 3.4 or later."""
+
+    maintain: bool = False
+    """Let nodes compact the history of all of etcd's keys, and defragment it at its quota. Not for a shared etcd."""
+
+
 class LogSettings(Section, frozen=True):
     """The log-authoritative tier (docs/operate/log-tier.md).
 
     Nodes must agree on which log or register decides a path, and on how long the log's data is kept.
     """
 
-    backend: Annotated[Literal["none", "file", "server", "redis"], Key(alias="/log_backend"), Agreed()] = "none"
-    """The ordered log. `file` is in the node itself, for a cluster of one; `server` is `amberio log serve`."""
+    backend: Annotated[Literal["none", "file", "etcd", "redis"], Key(alias="/log_backend"), Agreed()] = "none"
+    """The ordered log. `file` is in the node itself, for a cluster of one; `etcd` is replicated."""
     buckets: Annotated[tuple[str, ...], Key(alias="/log_buckets"), Agreed(lambda names: sorted(set(names)))] = ()
     """The buckets that use the log, or `*` for all. Name a bucket before you create it."""
     directory: Annotated[Path | None, Key(alias="/log_directory")] = None
-    """For `file` and `server`: where the log is stored."""
-    address: Annotated[Address | None, Key(alias="/log_address"), Agreed(str)] = None
-    """For `server`: where it listens."""
+    """For `file`: where the log is stored."""
     url: Annotated[str, Key(alias="/log_url"), Confidential(), Agreed(_without_credentials)] = ""
     """For `redis`: `redis://` or `rediss://`, with host and port."""
     password: str = ""
     """For `redis`: the password, ideally as `${NAME}`."""
     name: Annotated[str, Match("-*[A-Za-z0-9][A-Za-z0-9-]*", "use letters, digits and '-'"), Agreed()] = "amberio-log"
-    """The log's keys in Redis begin with `{NAME}:`, and its objects in the archive with `_NAME/`."""
+    """The log's keys begin with `/NAME/log/` in etcd and `{NAME}:` in Redis; its archive's, with `_NAME/`."""
     timeout_s: Seconds = 5.0
     """The timeout of a request to the log."""
     bytes_max: _Size = GIB
@@ -238,6 +243,7 @@ class LogSettings(Section, frozen=True):
     """How much archived data a node also keeps on its disk."""
     pool_bytes: _Size = 64 * MIB
     """How much of that it keeps in memory."""
+    etcd: LogEtcdSettings = LogEtcdSettings()
     wal: Annotated[WalSettings, Key("/storage.wal")] = WalSettings()
     trace_file: Path | None = None
     """For tests on one machine: all nodes append the events of `LogTiering.tla` to this file."""
@@ -245,13 +251,13 @@ class LogSettings(Section, frozen=True):
     def validated(self, source: Source) -> Self:
         if self.backend == "none":
             if self.buckets:
-                source.error("backend", "none", "buckets need a log; use file, server or redis")
+                source.error("backend", "none", "buckets need a log; use file, etcd or redis")
         elif not self.buckets or any("/" in name for name in self.buckets):
             source.error("buckets", list(self.buckets), 'name the buckets that use the log, or use ["*"] for all')
-        if self.backend in ("file", "server") and self.directory is None:
+        if self.backend == "file" and self.directory is None:
             source.error("directory", "missing", "give a directory for the log, ideally on a dedicated disk")
-        if self.backend == "server" and self.address is None:
-            source.error("address", "missing or wrong", "give host:port of `amberio log serve`, such as 127.0.0.1:7400")
+        if self.backend == "etcd" and not source.at("etcd").has("endpoints"):
+            source.error("etcd", "without endpoints", "give those of etcd's members, such as [http://10.0.0.1:2379]")
         if self.backend == "redis" and not self.url.startswith(("redis://", "rediss://")):
             source.error("url", "missing or wrong", "give the Redis URL, such as redis://127.0.0.1:6379")
         return self
@@ -261,7 +267,7 @@ class LogSettings(Section, frozen=True):
         if archive.kind == "none":
             source.error("backend", self.backend, "the log is shipped to an archive; give archive.archive_type")
         if self.why_not_shared(len(nodes)):
-            source.error("backend", self.backend, f"{len(nodes)} nodes cannot share files; use server or redis")
+            source.error("backend", self.backend, f"{len(nodes)} nodes cannot share files; use etcd or redis")
         if unknown := sorted(set(self.followers) - set(nodes)):
             source.error("followers", unknown, f"use ids of nodes: {', '.join(nodes)}")
 
@@ -279,7 +285,7 @@ class LogSettings(Section, frozen=True):
         """Why a cluster of this many nodes cannot use this log; None if it can."""
         if self.backend != "file" or members <= 1:
             return None
-        return f"log.backend is file, which {members} nodes cannot share; use server (docs/operate/log-tier.md)"
+        return f"log.backend is file, which {members} nodes cannot share; use etcd (docs/operate/log-tier.md)"
 
     def decides(self, path: str) -> bool:
         """Does the log decide this path? It has a bucket's objects and versions, its own register, and uploads."""

@@ -10,7 +10,6 @@ from impl.environment import Clock, Random, RealDisk
 from impl.errors import ConfigError
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import OrderedLog
-from impl.logtier.log.remote import RemoteLog
 from impl.logtier.tier import LogEnvironment
 from impl.storage.log.files import RealFiles
 from impl.trace import open_shared_trace
@@ -26,13 +25,14 @@ def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
         from impl.logtier.log.redis import RedisLog  # lazy import: its client takes a while to import
 
         return RedisLog(own.url, own.password, own.name, own.timeout_s)
-    if own.backend == "server":
-        assert own.address is not None
-        return RemoteLog(own.address.host, own.address.port, settings.auth.cluster_secret, own.timeout_s)
-    return open_files(own.directory or Path(), locks, clock)
+    if own.backend == "etcd":
+        from impl.logtier.log.etcd import EtcdLog  # lazy import: its client takes a while to import
+
+        return EtcdLog(own.etcd, own.name, own.timeout_s, clock)
+    return _open_files(own.directory or Path(), locks, clock)
 
 
-def open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
+def _open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
     """The log in a directory, which stays locked until `locks` is closed. Raises ConfigError."""
     files = RealFiles(directory)
     try:

@@ -37,6 +37,16 @@ class RestoreDrill:
 
         Raises what log and archive raise if they are down.
         """
+        try:
+            return await self._run(is_full)
+        except LogGap as error:  # the log itself has noticed a loss
+            tier, manifest = self._tier, self._tier.cold.manifest
+            tier.meter.drilled(1, tier.around.clock.now_ms() / 1000)
+            return DrillReport(
+                manifest.floor, manifest.hwm, tier.applier.marks.last, len(manifest.runs), 0, [str(error)]
+            )
+
+    async def _run(self, is_full: bool) -> DrillReport:
         tier, around = self._tier, self._tier.around
         cold = ColdTier(around.archive, around.prefix, SharedTrace())  # nothing from a cache counts
         if is_full:

@@ -2,17 +2,17 @@
 
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple, cast
 
 import pytest
 
 from impl.node.membership.kinds import KINDS, DataKind
 from integration.support.cluster import read_files, running, wait_until
-from integration.support.logged import Logged
-from tracegen.backends.spawning import free_ports
+from integration.support.logged import Logged, log_in_etcd
+from integration.support.registries import ask_etcd
 
 pytestmark = pytest.mark.gate
 
@@ -50,10 +50,11 @@ class Everything(Logged):
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Everything]:
-    log = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}", "low_water_mark": "manual", "fanout": 64}
     root = tmp_path_factory.mktemp("durability")
-    made = Everything(root, 3, replication={"total_slots": 16}, healing={"enabled": False}, settings=log)
-    with made.log_server(), running(made):
+    with log_in_etcd(root) as log, ExitStack() as stack:
+        log |= {"low_water_mark": "manual", "fanout": 64}
+        made = Everything(root, 3, replication={"total_slots": 16}, healing={"enabled": False}, settings=log)
+        stack.enter_context(running(made))
         for bucket in ("plain", "versioned", "logged"):
             wait_until(lambda bucket=bucket: made.request(f"PUT /{bucket}").status == 200)  # type: ignore[misc]
         made.client().put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
@@ -152,7 +153,6 @@ CASES = (
     Case({"uploads"}, uploading, "plain/upload", PARTS, 3, zeros),
     Case({"shards"}, uploading, "plain/coded-upload", SHARDS, 2, zeros),
     Case({"volumes"}, volume, "disk", PARTS, 3, zeros),
-    Case({"log"}, small, "logged/hot", "log/*", 1, None),
     Case({"log"}, shipped, "logged/cold", ARCHIVE, 1, half),
 )
 
@@ -172,6 +172,20 @@ def test_destroyed_data_is_reported(nodes: Everything, case: Case) -> None:
         assert code == 1 and kinds - {"keys"} == case.kinds  # the keys of what cannot be listed are not checked
         if case.files != ROWS and case.store not in (uploading, volume):  # a row is written again from memory
             assert nodes.report(case.name)[0] == 1
+
+
+def test_an_entry_that_the_log_has_lost_is_reported(nodes: Everything) -> None:
+    small(nodes, "logged/hot", b"not released")
+    (endpoint,) = cast(Any, nodes.settings["etcd"])["endpoints"]
+    prefix = b"/amberio-log/log/batches"
+    deleted = ask_etcd(endpoint, "kv/deleterange", key=prefix, range_end=prefix + b"0", prev_kv=True)["prev_kvs"]
+    try:
+        code, kinds = nodes.report()
+        assert code == 1 and "log" in kinds
+    finally:
+        for each in deleted:
+            ask_etcd(endpoint, "kv/put", key=each["key"], value=each["value"])
+    wait_until(lambda: nodes.report() == (0, set()))
 
 
 def test_an_object_whose_master_key_is_gone_is_reported(nodes: Everything) -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import subprocess
+import sys
 from dataclasses import dataclass
 from pathlib import Path
 from types import SimpleNamespace
@@ -16,8 +17,7 @@ from impl.environment import RealDisk
 from impl.errors import PeerError
 from impl.node.startup.settings_record import Presenting, SettingsRecord
 from integration.support.cluster import Nodes, running, wait_until
-from integration.support.logged import Logged, contents
-from tracegen.backends.spawning import free_ports
+from integration.support.logged import Logged, contents, log_in_etcd
 
 MAY_DIFFER = {
     "compared by the cluster's record or its id, or by the handshake's proof": """
@@ -52,7 +52,8 @@ MAY_DIFFER = {
         archive.s3.credentials: access_key_id secret_access_key session_token
         registry: backend timeout_s
         registry.redis: url username password ca_file
-        registry.etcd: endpoints username password ca_file
+        registry.etcd: endpoints username password ca_file certificate_file key_file
+        log.etcd: endpoints username password ca_file certificate_file key_file maintain
         routes: NODE
         encryption.vault: address token token_file mount namespace ca_file timeout_s
         log: password
@@ -252,9 +253,12 @@ def test_a_cluster_grows_only_once_its_log_is_shared(tmp_path: Path) -> None:
         nodes.request("PUT /logged")
         nodes.request("PUT /logged/k", b"kept")
         assert "log.backend is file" in str(nodes.amberio(*add))
+        nodes.await_shipped()
         nodes.stop("n1")
-        nodes.settings = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}"}
-        with nodes.log_server():
+        with log_in_etcd(tmp_path) as nodes.settings:
+            subprocess.run(
+                [sys.executable, "-m", "impl.server", "log", "reseed", "--conf", nodes.config("n1")], check=True
+            )
             nodes.start()
             assert contents(nodes.client()) == {"k": b"kept"}
             assert nodes.amberio(*add).code == 0

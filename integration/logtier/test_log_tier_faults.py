@@ -2,9 +2,9 @@
 
 import contextlib
 import os
-import signal
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from pathlib import Path
 from threading import Event
 
@@ -15,8 +15,8 @@ from checker.verify import Options, verify
 from impl import metrics
 from impl.tests.moved import assert_moved, moved
 from integration.support.cluster import running, wait_until
-from integration.support.logged import Logged, contents, seq_of
-from integration.support.registries import redis_server
+from integration.support.logged import Logged, contents, log_in_etcd, seq_of
+from integration.support.registries import etcd_server, redis_server
 from integration.support.s3_fixtures import refused
 from tracegen.backends.spawning import free_ports
 
@@ -113,21 +113,28 @@ def test_the_runs_outlive_a_manifest_that_does_not_name_them(tmp_path: Path, is_
 
 
 @contextlib.contextmanager
-def three_nodes(root: Path, backend: str) -> Iterator[tuple[Logged, int | None]]:
-    """A cluster in which n3 is a follower, and the process id of its log if that is ours."""
+def three_nodes(root: Path, backend: str) -> Iterator[tuple[Logged, Callable[[], AbstractContextManager[None]]]]:
+    """A cluster in which n3 is a follower, and a function for a context in which its log is down."""
     common = {"followers": ["n3"], "backend": backend, "hot_bytes": 5000, "trace_file": str(root / "log.ndjson")}
     common |= {"follower_lag_s": 600}
-    with contextlib.ExitStack() as stack:
+    ports = free_ports(2)
+    with contextlib.ExitStack() as log:
+
+        @contextlib.contextmanager
+        def outage() -> Iterator[None]:
+            log.close()
+            yield
+            log.enter_context(etcd_server(root, ports=ports))
+
         if backend == "redis":
-            url = stack.enter_context(redis_server(root, *DURABLE)).url
-            nodes, pid = Logged(root, 3, settings=common | {"url": url}), None
+            common |= {"url": log.enter_context(redis_server(root, *DURABLE)).url}
         else:
-            nodes = Logged(root, 3, settings=common | {"address": f"127.0.0.1:{free_ports(1)[0]}"})
-            pid = stack.enter_context(nodes.log_server()).pid
-        yield stack.enter_context(running(nodes)), pid
+            common |= {"etcd": {"endpoints": list(log.enter_context(etcd_server(root, ports=ports)).endpoints)}}
+        with running(nodes := Logged(root, 3, settings=common)):
+            yield nodes, outage
 
 
-@pytest.mark.parametrize("backend", ["server", "redis"])
+@pytest.mark.parametrize("backend", ["etcd", "redis"])
 def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp_path: Path, backend: str) -> None:
     """Clients increment a counter through all nodes. What each wrote must be there at its sequence number, for ever;
     and TLC must accept what the nodes did.
@@ -148,7 +155,7 @@ def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp
         count = len(values)
         wait_until(lambda: len(values) > count + 10)
 
-    with three_nodes(tmp_path, backend) as (nodes, log_pid), ThreadPoolExecutor(3) as clients:
+    with three_nodes(tmp_path, backend) as (nodes, outage), ThreadPoolExecutor(3) as clients:
         nodes.client().create_bucket(Bucket="logged")
         nodes.client().put_object(Bucket="logged", Key="counter", Body=b"0")
         running_clients = [clients.submit(increment, name) for name in nodes.names]
@@ -160,14 +167,13 @@ def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp
             wait_until(lambda: nodes.status("n3")["term"] > term)
             await_progress()
             nodes.start(shipper)
-            if log_pid is not None:
+            if backend == "etcd":
                 follower = nodes.client("n3", min_seq=max(values))
                 follower.head_object(Bucket="logged", Key="counter")
-                os.kill(log_pid, signal.SIGSTOP)
-                with refused("ServiceUnavailable"):
-                    nodes.client(shipper).get_object(Bucket="logged", Key="counter")
-                assert follower.head_object(Bucket="logged", Key="counter"), "it need not ask the log"
-                os.kill(log_pid, signal.SIGCONT)
+                with outage():
+                    with refused("ServiceUnavailable"):
+                        nodes.client(shipper).get_object(Bucket="logged", Key="counter")
+                    assert follower.head_object(Bucket="logged", Key="counter"), "it need not ask the log"
             await_progress()
         finally:
             is_over.set()
@@ -185,12 +191,10 @@ def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp
 
 
 def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path: Path) -> None:
-    settings = {"backend": "server", "address": f"127.0.0.1:{free_ports(1)[0]}"}
-    primary = Logged(tmp_path, 1, settings=settings)
     (tmp_path / "follower").mkdir()
-    same_archive = {"archive": {"directory": {"path": primary.root / "archive"}}}
-    follower = Logged(tmp_path / "follower", 1, more=same_archive, settings=settings | {"followers": ["n1"]})
-    with primary.log_server(), running(primary):
+    same_archive = {"archive": {"directory": {"path": tmp_path / "archive"}}}
+    with log_in_etcd(tmp_path) as settings, running(primary := Logged(tmp_path, 1, settings=settings)):
+        follower = Logged(tmp_path / "follower", 1, more=same_archive, settings=settings | {"followers": ["n1"]})
         s3 = primary.client()
         s3.create_bucket(Bucket="logged")
         s3.put_object(Bucket="logged", Key="shipped", Body=b"old")

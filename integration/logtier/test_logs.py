@@ -7,36 +7,36 @@ from pathlib import Path
 
 import pytest
 
+from impl.config.tiers import LogEtcdSettings
 from impl.environment import RealClock
 from impl.errors import LogUnavailable
-from impl.logtier.log import remote
+from impl.logtier.log.etcd import EtcdLog
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks, OrderedLog
 from impl.logtier.log.redis import RedisLog
-from impl.logtier.log.remote import LogServer, RemoteLog
 from impl.storage.log.files import RealFiles
-from integration.support.registries import redis_server
+from integration.support.registries import etcd_server, redis_server
 
 BYTES_MAX = 10**6
 Scenario = Callable[[OrderedLog], Awaitable[None]]
-every_backend = pytest.mark.parametrize("backend", ["file", "server", pytest.param("redis", marks=pytest.mark.gate)])
+every_backend = pytest.mark.parametrize(
+    "backend", ["file", *(pytest.param(name, marks=pytest.mark.gate) for name in ("etcd", "redis"))]
+)
 
 
 @contextlib.asynccontextmanager
-async def opened(backend: str, directory: Path, secret: str = "secret") -> AsyncIterator[OrderedLog]:
+async def opened(backend: str, directory: Path) -> AsyncIterator[OrderedLog]:
     async with contextlib.AsyncExitStack() as stack:
         log: OrderedLog
         if backend == "redis":
             (directory / "redis.log").unlink(missing_ok=True)
             server = stack.enter_context(redis_server(directory, "--appendonly", "yes", "--appendfsync", "always"))
             log = RedisLog(server.url, "", "test", 30)
+        elif backend == "etcd":
+            endpoints = stack.enter_context(etcd_server(directory)).endpoints
+            log = EtcdLog(LogEtcdSettings(endpoints), "test", 30, RealClock())
         else:
             log = FileLog(RealFiles(directory), RealClock(), segment_bytes=100)
-        if backend == "server":
-            stack.push_async_callback(log.close)
-            listener = await asyncio.start_server(LogServer(log, "secret").serve, "127.0.0.1", 0)
-            stack.callback(listener.close)
-            log = RemoteLog("127.0.0.1", listener.sockets[0].getsockname()[1], secret, 30)
         stack.push_async_callback(log.close)
         yield log
 
@@ -76,6 +76,8 @@ def test_entries_and_marks_outlive_the_process_and_a_trimmed_entry_leaves_its_to
         assert await log.fetch(3, BYTES_MAX) == FetchedEntries(marks, token, [(4, b"payload 4"), (5, b"payload 5")])
         assert await log.fetch(4, 0) == FetchedEntries(marks, 4, [])
         assert await log.fetch(2, BYTES_MAX) == await log.fetch(6, BYTES_MAX) == FetchedEntries(marks, 0, [])
+        await log.elect("b", 60)  # a candidate may time the lease from when it first sees it
+        await asyncio.sleep(0.01)
         assert await log.elect("b", 60) == 2
         assert (await log.release(99)).lwm == 5
         await log.trim(5)
@@ -168,39 +170,15 @@ def test_corruption_in_the_middle_of_a_file_log_is_not_taken_for_its_end(
     assert file.read_bytes() == corrupt
 
 
-def test_the_server_refuses_a_client_with_another_secret(tmp_path: Path) -> None:
-    async def scenario() -> None:
-        async with opened("server", tmp_path, "guessed") as log:
-            await log.fetch(0, BYTES_MAX)
+def test_a_file_that_is_deleted_under_the_log_is_reported(tmp_path: Path) -> None:
+    async def scenario(log: OrderedLog) -> None:
+        await log.append(blind(1), BYTES_MAX)
+        assert await log.missing_files() == []
+        (file,) = await asyncio.to_thread(lambda: list(tmp_path.iterdir()))
+        file.unlink()
+        assert await log.missing_files() == [file.name]
 
-    with pytest.raises(LogUnavailable, match="different secret"):
-        asyncio.run(scenario())
-
-
-def test_outsiders_get_no_proof_to_guess_the_secret_by_and_cannot_crowd_out_a_node(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(remote, "CONNECTIONS_MAX", 4)
-    monkeypatch.setattr(remote, "GREETINGS_MAX", 4)
-
-    async def scenario() -> None:
-        async with opened("file", tmp_path) as served:
-            listener = await asyncio.start_server(LogServer(served, "secret").serve, "127.0.0.1", 0)
-            address = listener.sockets[0].getsockname()
-            outsiders = [await asyncio.open_connection(*address) for _ in range(4)]
-            for reader, _ in outsiders:
-                await reader.readexactly(32)
-            node = RemoteLog(address[0], address[1], "secret", 30)
-            assert await node.append(blind(1), BYTES_MAX) == [1]
-            assert await outsiders[0][0].read() == b""
-            outsiders[-1][1].write(bytes(64))
-            assert not any(await outsiders[-1][0].read())
-            for _, writer in outsiders:
-                writer.close()
-            await node.close()
-            listener.close()
-
-    asyncio.run(scenario())
+    play("file", tmp_path, scenario)
 
 
 @pytest.mark.gate

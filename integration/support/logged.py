@@ -1,16 +1,16 @@
-"""Real nodes with a log-authoritative tier, and the servers of its log."""
+"""Real nodes with a log-authoritative tier."""
 
 import json
-import subprocess
-import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from integration.support import presets
 from integration.support.cluster import Nodes, wait_until
 from integration.support.presets import Preset
+from integration.support.registries import etcd_server
 
 BRISK = {"ship_every_s": 0.05, "lease_s": 1, "trim_after_s": 0.1, "fanout": 3, "hot_bytes": 100_000}
 """So that a test of some seconds is shipped, trimmed, compacted and purged."""
@@ -49,22 +49,18 @@ class Logged(Nodes):
         """Wait until the archive has all entries, and the log none."""
         wait_until(lambda: (status := self.status(at)).get("last", -1) == status.get("trimmed"))
 
-    @contextmanager
-    def log_server(self) -> Iterator["subprocess.Popen[bytes]"]:
-        """Run `amberio log serve`; it is killed at the end."""
-        command = [sys.executable, "-m", "impl.server", "log", "serve", "--config", str(self.config("n1"))]
-        with subprocess.Popen(command, stdout=subprocess.PIPE) as server:
-            try:
-                assert server.stdout is not None and b"serving" in server.stdout.readline()
-                yield server
-            finally:
-                server.kill()
-
     def write_run(self) -> None:
         """Make the nodes' directory a run that `checker verify` can check by its `log.ndjson`."""
         (self.root / "run.json").write_text(
             json.dumps({"manifest": "spec/logtiering/manifest.toml", "traces_only": True})
         )
+
+
+@contextmanager
+def log_in_etcd(directory: Path) -> Iterator[dict[str, object]]:
+    """Run an etcd, and yield the `settings` of nodes that have their log there."""
+    with etcd_server(directory) as etcd:
+        yield {"backend": "etcd", "etcd": {"endpoints": list(etcd.endpoints), "maintain": True}}
 
 
 def seq_of(response: Any) -> int:

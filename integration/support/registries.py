@@ -1,18 +1,22 @@
-"""Real registries for tests: Debian's redis-server and etcd, each with its own port and directory."""
+"""Real registries and logs for tests: Debian's redis-server and etcd, each with its own port and directory."""
 
 import base64
 import json
+import ssl
 import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from impl.config.cluster import EtcdSettings, RedisSettings
 from integration.support.packages import need
 from tracegen.backends.spawning import free_ports
+from tracegen.core.system import Address
+from tracegen.systems.amberio.etcd import member_command
 
 START_S = 60.0
 STOP_S = 20.0
@@ -39,22 +43,31 @@ def redis_server(directory: Path, *arguments: str, tls: Mapping[str, str] | None
 
 
 @contextmanager
-def etcd_server(directory: Path) -> Iterator[EtcdSettings]:
-    """Run an etcd cluster of one node, and yield its settings."""
+def etcd_server(
+    directory: Path, *arguments: str, tls: Mapping[str, str] | None = None, ports: Sequence[int] = ()
+) -> Iterator[EtcdSettings]:
+    """Run an etcd cluster of one member, and yield its settings. With a certificate, clients must present it, too."""
     need_servers()
-    clients, peers = (f"http://127.0.0.1:{port}" for port in free_ports(2))
-    command = ["etcd", "--name", "one", "--data-dir", str(directory / "etcd")]
-    command += ["--listen-client-urls", clients, "--advertise-client-urls", clients]
-    command += ["--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers]
-    command += ["--initial-cluster", f"one={peers}", "--heartbeat-interval", "50", "--election-timeout", "500"]
-    with _running(command, directory / "etcd.log", lambda: _is_healthy(clients)):
-        yield EtcdSettings((clients,))
+    client, peer = (Address("127.0.0.1", port) for port in ports or free_ports(2))
+    settings, log = EtcdSettings((f"{'https' if tls else 'http'}://{client}",)), directory / "etcd.log"
+    command = member_command("one", directory / "etcd", settings.endpoints[0], peer, {"one": peer})
+    command += ["--heartbeat-interval=20", "--election-timeout=100", *arguments]
+    context = ssl.create_default_context()
+    if tls is not None:
+        certificate, key = Path(tls["certificate_file"]), Path(tls["key_file"])
+        command += [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={certificate}"]
+        command += ["--client-cert-auth"]
+        settings = EtcdSettings(settings.endpoints, certificate, key, ca_file=certificate)
+        context.load_verify_locations(certificate)
+        context.load_cert_chain(certificate, key)
+    with _running(command, log, lambda: _is_healthy(settings.endpoints[0], context)):
+        yield settings
 
 
 def lock_etcd(endpoint: str) -> None:
     """Turn on authentication: from now on etcd serves only USER (and root), with PASSWORD."""
-    everything = {"permType": "READWRITE", "key": _base64("\0"), "range_end": _base64("\0")}
-    for target, body in (
+    everything = {"permType": "READWRITE", "key": b"\0", "range_end": b"\0"}
+    steps: tuple[tuple[str, dict[str, object]], ...] = (
         ("user/add", {"name": "root", "password": PASSWORD}),
         ("user/grant", {"user": "root", "role": "root"}),
         ("role/add", {"name": "cluster"}),
@@ -62,14 +75,21 @@ def lock_etcd(endpoint: str) -> None:
         ("user/add", {"name": USER, "password": PASSWORD}),
         ("user/grant", {"user": USER, "role": "cluster"}),
         ("enable", {}),
-    ):
-        request = urllib.request.Request(f"{endpoint}/v3/auth/{target}", json.dumps(body).encode(), method="POST")
-        urllib.request.urlopen(request, timeout=START_S).close()
+    )
+    for target, body in steps:
+        ask_etcd(endpoint, f"auth/{target}", **body)
 
 
-def _is_healthy(endpoint: str) -> bool:
+def ask_etcd(endpoint: str, target: str, /, **request: object) -> Any:
+    """The response of etcd's JSON gateway. `bytes` are encoded as it expects."""
+    body = json.dumps(request, default=lambda raw: base64.b64encode(raw).decode()).encode()
+    with urllib.request.urlopen(f"{endpoint}/v3/{target}", body, timeout=START_S) as response:
+        return json.load(response)
+
+
+def _is_healthy(endpoint: str, tls: ssl.SSLContext) -> bool:
     try:
-        with urllib.request.urlopen(f"{endpoint}/health", timeout=2.0) as response:
+        with urllib.request.urlopen(f"{endpoint}/health", timeout=2.0, context=tls) as response:
             return bool(response.status == 200)
     except (urllib.error.URLError, OSError):
         return False
@@ -93,7 +113,3 @@ def _running(command: list[str], log: Path, is_ready: Callable[[], bool]) -> Ite
 
 def _text(file: Path) -> str:
     return file.read_text(errors="replace")
-
-
-def _base64(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()

@@ -12,7 +12,7 @@ BASE = {
     "auth": {"cluster_secret": "long enough"},
     "archive": {"archive_type": "directory", "directory": {"path": "/a"}},
 }
-LOG = {"backend": "server", "buckets": ["photos"], "directory": "/l", "address": "n1:7400"}
+LOG = {"backend": "redis", "buckets": ["photos"], "directory": "/l", "url": "redis://n1"}
 
 
 def read(**more: object) -> LogSettings:
@@ -26,13 +26,15 @@ def test_the_flat_keys_mean_what_the_section_does() -> None:
 @pytest.mark.parametrize(
     ("more", "text"),
     [
-        ({"log": LOG, "log_backend": "redis"}, "give only one"),
+        ({"log": LOG, "log_backend": "etcd"}, "give only one"),
         ({"log": LOG, "archive": None}, "give archive.archive_type"),
         ({"log": LOG | {"backend": "file"}}, "2 nodes cannot share files"),
         ({"log": LOG | {"backend": "none"}}, "buckets need a log"),
-        ({"log": LOG | {"backend": "redis"}}, "log.url is missing"),
+        ({"log": LOG | {"url": ""}}, "log.url is missing"),
         ({"log": LOG | {"buckets": []}}, "name the buckets"),
-        ({"log": LOG | {"address": "n1"}}, "give host:port"),
+        ({"log": LOG | {"backend": "etcd"}}, "log.etcd is without endpoints"),
+        ({"log": LOG | {"etcd": {"endpoints": ["n1"]}}}, "use a URL such as"),
+        ({"log": LOG | {"etcd": {"key_file": "/k"}}}, "log.etcd.certificate_file is missing"),
         ({"log": LOG | {"followers": ["n9"]}}, "use ids of nodes: n1, n2"),
     ],
 )

@@ -51,7 +51,10 @@ class FetchedEntries(msgspec.Struct, frozen=True, array_like=True):
 
 
 class OrderedLog(Protocol):
-    """Every call may raise LogUnavailable: nothing was done; or OutcomeUnknown: it may have been, or may yet be."""
+    """Every call may raise LogUnavailable: nothing was done; or OutcomeUnknown: it may have been, or may yet be.
+
+    A log that notices that it has lost entries raises LogGap, and does nothing.
+    """
 
     async def append(self, proposals: Sequence[AppendRequest], bytes_max: int) -> list[int]:
         """For each proposal its sequence number, CONFLICT, or FULL if the log already holds `bytes_max`.

@@ -58,7 +58,7 @@ COMMON: Final[Sections] = {
 ARCHIVE_REQUEST_S: Final = 2.0
 LOG: Final[Sections] = {
     "log": {
-        **{"backend": "server", "address": "127.0.0.1:7400", "directory": "log", "buckets": list(LOGGED)},
+        **{"backend": "etcd", "etcd": {"endpoints": ["http://log.test"]}, "buckets": list(LOGGED)},
         **{"retention_s": HISTORY_DAYS * DAY_S, "lease_s": 2, "ship_every_s": 0.5, "trim_after_s": 0.5},
         **{"fanout": 3, "hot_bytes": 20_000, "pool_bytes": 100_000, "drill_every_s": 10},
     },

@@ -3,7 +3,6 @@
 import asyncio
 import os
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -25,7 +24,7 @@ from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sequences.clients.sender import ROOT_KEY, TIMEOUT_S, Sender
 from tracegen.systems.amberio.sequences.deployment import Deployment, GrpcResult
 from tracegen.systems.amberio.sequences.features import JOBS_EVERY_S, TARGETS, Sections, Setup, merged
-from tracegen.systems.amberio.sequences.real_log import ServedLog
+from tracegen.systems.amberio.sequences.real_log import SingleEtcd
 
 _CHANNEL: Final = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1), ("grpc.enable_retries", 0))
 
@@ -38,7 +37,7 @@ class RealDeployment(Deployment):
 
     def __init__(self, setup: Setup, cluster: RealCluster, run_paths: RunPaths) -> None:
         self._run_paths = run_paths
-        self.log = ServedLog(run_paths.root / "ordered-log")
+        self.log = SingleEtcd(run_paths)
         super().__init__(setup, cluster)
 
     def now_s(self) -> float:
@@ -71,9 +70,7 @@ class RealDeployment(Deployment):
         return int(sum(map(float, re.findall(rb"(?m)^amberio_undelivered{.*} (.+)", metrics.body))))
 
     async def lose_log(self) -> None:
-        await self.log.stop()
-        shutil.rmtree(self.log.directory)
-        await self.log.start()
+        await self.log.lose_data()
 
     async def reseed_log(self) -> None:
         await self._amberio(self.cluster.nodes[0], "log", "reseed")
@@ -91,7 +88,7 @@ class RealDeployment(Deployment):
         return merged(
             self.sections[node.name],
             {"s3": {"rules": {"targets": targets}}},
-            {"log": {"address": self.log.address}} if "log_tier" in self.setup.features else {},
+            {"log": {"etcd": {"endpoints": [self.log.url]}}} if "log_tier" in self.setup.features else {},
         )
 
 

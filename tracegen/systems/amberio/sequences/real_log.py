@@ -1,43 +1,66 @@
 """The log of a `RealDeployment`."""
 
 import asyncio
+import shutil
+import signal
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
-from pathlib import Path
+from contextlib import asynccontextmanager, suppress
+from http.client import HTTPException
+from typing import Final
 
-from impl.environment import RealClock
-from impl.logtier.log.remote import LogServer
-from impl.logtier.opening import open_files
+from tracegen.backends.process import ProcessTree
+from tracegen.backends.spawning import free_ports
+from tracegen.core.errors import HarnessError
+from tracegen.core.run_paths import RunPaths, last_lines
+from tracegen.core.system import Address
+from tracegen.systems.amberio import etcd
+
+NAME: Final = "etcd"
+TIMEOUT_S: Final = 60.0
+POLL_S: Final = 0.05
 
 
-class ServedLog:
-    """Does in this process what `amberio log serve` does. It keeps its port when it is started again."""
+class SingleEtcd:
+    """An etcd of one member, on this machine. No fault hits it."""
 
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
-        self._host = ""
-        self._port = 0
-        self._secret = ""
-        self._cleanup = AsyncExitStack()
+    def __init__(self, run_paths: RunPaths) -> None:
+        self._directory = run_paths.root / NAME
+        self._log = run_paths.log(NAME)
+        self._process = ProcessTree(self._log)
 
     @property
-    def address(self) -> str:
-        return f"{self._host}:{self._port}"
+    def url(self) -> str:
+        return f"http://{self._client}"
 
     @asynccontextmanager
-    async def running(self, host: str, secret: str) -> AsyncIterator[None]:
-        """Serve the nodes that have this secret."""
-        self._host, self._secret = host, secret
-        async with self._cleanup:
-            await self.start()
+    async def running(self, host: str) -> AsyncIterator[None]:
+        """Serve at this address. Raises HarnessError."""
+        self._client, self._peer = (Address(host, port) for port in free_ports(2))
+        try:
+            await self._start()
             yield
+        finally:
+            await self._erase()
 
-    async def start(self) -> None:
-        log = open_files(self.directory, self._cleanup.enter_context(ExitStack()), RealClock())
-        self._cleanup.push_async_callback(log.close)
-        server = await asyncio.start_server(LogServer(log, self._secret).serve, self._host, self._port)
-        self._cleanup.callback(server.close)
-        self._port = server.sockets[0].getsockname()[1]
+    async def lose_data(self) -> None:
+        """Start again at the same address, empty."""
+        await self._erase()
+        await self._start()
 
-    async def stop(self) -> None:
-        await self._cleanup.aclose()
+    async def _start(self) -> None:
+        await self._process.start(
+            etcd.member_command(NAME, self._directory, self.url, self._peer, {NAME: self._peer}), {}
+        )
+        for _ in range(int(TIMEOUT_S / POLL_S)):
+            with suppress(OSError, HTTPException):
+                if "leader" in await asyncio.to_thread(etcd.status, self._client):
+                    return
+            if self._process.state() == "gone":
+                break
+            await asyncio.sleep(POLL_S)
+        raise HarnessError(f"etcd does not start{last_lines(self._log)}")
+
+    async def _erase(self) -> None:
+        if self._process.state() != "gone":
+            await self._process.end(signal.SIGKILL, TIMEOUT_S)
+        await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)

@@ -1,7 +1,7 @@
 """Amberio with a generated sequence as its load: `tracegen run --system amberio_model`."""
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, Self
@@ -126,8 +126,8 @@ class SequenceSystem(Amberio):
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
     ) -> AsyncIterator[ProxiedArchive | None]:
         host = self._deployment.cluster.gateway
-        log, targets = self._deployment.log.running(host, self._secret), self._deployment.targets.serving(host)
-        async with log, targets, super().running_archive(cluster, existing) as archive:
+        log = self._deployment.log.running(host) if "log_tier" in self._setup.features else nullcontext()
+        async with log, self._deployment.targets.serving(host), super().running_archive(cluster, existing) as archive:
             yield archive
 
     def config_of(self, node: Node) -> dict[str, object]:

@@ -1,4 +1,4 @@
-"""A log that belongs to no node, as that of `amberio log serve`, and the unreliable link from each node to it."""
+"""A log that belongs to no node, as one in etcd does, and the unreliable link from each node to it."""
 
 import asyncio
 import contextvars
