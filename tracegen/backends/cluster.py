@@ -341,7 +341,7 @@ class RealCluster(PluginCluster):
 
     async def _stop_node(self, node: str) -> str:
         """Returns the problem, if there is one."""
-        if not self.system.exits_cleanly or node in self._may_die or node in self.damaged:
+        if not self.system.exits_cleanly or node in (*self._helpers, *self._may_die, *self.damaged):
             await self._end(node, signal.SIGKILL)
             return ""
         if self.state(node) == "paused":

@@ -61,13 +61,16 @@ class Control:
     def resume(self, node: str) -> None:
         self._on(node, self._cluster.resume)
 
-    def isolate(self, node: str, *others: str) -> None:
-        """Reset and refuse all connections between a node and these others: by default, all nodes and helpers."""
+    def isolate(self, node: str, *others: str, stalls: bool = False) -> None:
+        """Reset and refuse all connections between a node and these others: by default, all nodes and helpers.
+
+        With `stalls`, their bytes are held back instead, without an error, and arrive when the links are opened.
+        """
 
         def cut(node: str) -> None:
             for other in set(others or self._cluster.members) - {node}:
-                self._cluster.wire(node, other).cut()
-                self._cluster.wire(other, node).cut()
+                for wire in (self._cluster.wire(node, other), self._cluster.wire(other, node)):
+                    (wire.stall if stalls else wire.cut)()
 
         self._on(node, cut)
 

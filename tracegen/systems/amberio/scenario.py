@@ -398,9 +398,14 @@ class AmberioScenario(Scenario):
         return self.key_prefix.partition("/")[0]
 
 
+def scenario_files() -> list[Path]:
+    """The files of the scenarios that come with the harness, except those that name another plug-in."""
+    return [path for path in SCENARIOS.glob("*/*.toml") if "system" not in read_toml(path)]
+
+
 def names() -> list[str]:
     """The scenarios that come with the harness, by group and name."""
-    found = [load(path) for path in SCENARIOS.glob("*/*.toml")]
+    found = [load(path) for path in scenario_files()]
     return [scenario.name for scenario in sorted(found, key=lambda found: (found.group, found.name))]
 
 

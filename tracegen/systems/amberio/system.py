@@ -76,15 +76,24 @@ class Amberio(System):
     """
 
     workloads = ("cas-register", "register")
-    faults = ("kill", "kill_all", "restart", "pause", "partition", "partition_bridge", "one_way", "delay")
     options: Mapping[str, str] = {"nodes": "3", "mutant": "", "workers": "", "previous": PREVIOUS}
+    faults: Sequence[str] = (
+        "kill",
+        "kill_all",
+        "restart",
+        "pause",
+        "partition",
+        "partition_bridge",
+        "one_way",
+        "delay",
+    )
     sizes: Sequence[str] = ("3", "5", "7")
     access_keys: Sequence[Mapping[str, object]] = (KEY, OPERATOR)
     manifest = spec_file(MANIFEST_NAME)
     probe_path = HEALTH
     exits_cleanly = True
     ready_s = 120.0
-    simulator = "tracegen.systems.amberio.simulator:simulate_system"
+    simulator: str | None = "tracegen.systems.amberio.simulator:simulate_system"
     program: Sequence[str] = (sys.executable, "-m", "impl.server")
 
     def __init__(self, name: str, folder: Path, options: Mapping[str, str]) -> None:
@@ -156,8 +165,8 @@ class Amberio(System):
 
     def config_of(self, node: Node) -> dict[str, object]:
         """The content of a node's configuration file."""
-        sites = {name: self._site(each) for name, each in self.cluster.items()}
-        routes = {name: str(address) for name, address in node.routes.items()}
+        sites = {name: self._site(each) for name, each in self.cluster.items() if name not in self.helpers}
+        routes = {name: str(address) for name, address in node.routes.items() if name in sites}
         place = self._s3.place(node.name) if self._s3 else {"directory": {"path": str(self._paths.archive)}}
         archive = self._archive.sections(place) if self._archive.is_there else NO_SECTIONS
         own, every = sites[node.name], list(sites.values())

@@ -9,7 +9,6 @@ from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES
-from tracegen.runner.scenario_file import SCENARIOS
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.codes import shape_of
 from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw, draw_archive_fault
@@ -22,6 +21,7 @@ from tracegen.systems.amberio.scenario import (
     OriginShape,
     SizeRange,
     load,
+    scenario_files,
 )
 
 # -- changes of membership
@@ -309,9 +309,7 @@ HANGING_EVERY: Final = 20
 def corners() -> tuple[AmberioScenario, ...]:
     """The scenarios of the group, by name."""
     return tuple(
-        each
-        for each in map(load, sorted(SCENARIOS.glob("*/*.toml"), key=lambda file: file.name))
-        if each.group == GROUP
+        each for each in map(load, sorted(scenario_files(), key=lambda file: file.name)) if each.group == GROUP
     )
 
 

@@ -1,0 +1,1 @@
+"""Amberio with its log in etcd, as a plug-in of its own."""
