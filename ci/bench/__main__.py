@@ -34,6 +34,7 @@ BENCHMARKS = {
     "versions": "scale.versions:main",
     "recovery": "scale.recovery:main",
     "volumes": "volumes:main",
+    "log_append": "log_append:main",
     "log_tier": "log_tier:main",
 }
 
