@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from urllib.parse import urlsplit
 
-from impl.cluster.etcd import EtcdClient, EtcdDenied, EtcdError, TransactionResult, get, has_value, put
 from impl.config.cluster import RegistrySettings
 from impl.errors import ConfigError, RegistryUnavailable
+from impl.etcd import EtcdClient, EtcdDenied, EtcdError, TransactionResult, get, has_value, put
 
 
 class EtcdRegistry:
