@@ -39,6 +39,8 @@ class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     `sets`, its arrays are sets.
 
     With a `period`, an int or an item of a list is q * period + r, and becomes q * 10**7 + r to fit into 32 bits.
+    An int that `saturates` becomes the largest that fits if it is too large. That suits a number which a client chose,
+    and which the spec only compares with numbers that do fit.
     """
 
     type: DomainType
@@ -46,6 +48,7 @@ class Domain(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     values: tuple[str, ...] = ()
     sets: bool = False
     period: int = 0
+    saturates: bool = False
 
 
 BUILT_IN: Mapping[str, Domain] = {

@@ -85,6 +85,24 @@ class _Periodic(dict[object, int]):
         return periods * SHORT_PERIOD + rest
 
 
+class _Saturating(dict[object, int]):
+    """Integers that are looked up in another table. One that is too large for it counts as the nearest that fits."""
+
+    def __init__(self, table: dict[object, int], period: int) -> None:
+        super().__init__()
+        self._table, self._period = table, period
+
+    def __missing__(self, value: Any) -> int:
+        self[value] = number = self._table[self._fitting(value) if isinstance(value, int) else value]
+        return number
+
+    def _fitting(self, value: int) -> int:
+        if not self._period:
+            return min(value, FIELD_MAX - 1)
+        periods, rest = min(divmod(value, self._period), (FIELD_MAX // SHORT_PERIOD - 1, SHORT_PERIOD))
+        return periods * self._period + min(rest, SHORT_PERIOD - 1)
+
+
 class Literals(dict[object, int]):
     """JSON values, numbered in order of first appearance across all traces. The keys are their TLA+ literals."""
 
@@ -159,7 +177,8 @@ class Ordinals:
         match domain.type:
             case "int" | "list":
                 table = _Integers() if domain.type == "int" else self.lists
-                return _Periodic(table, domain.period) if domain.period else table
+                table = _Periodic(table, domain.period) if domain.period else table
+                return _Saturating(table, domain.period) if domain.saturates else table
             case "bool":
                 return {False: 0, True: 1}
             case "node":

@@ -30,6 +30,11 @@ VALID: Final = {
     "loads": [*RELEASED, step("amend", 1, 3, version=1), step("delete", 1, 2, version=3)],
     "a delete of a released version": [*RELEASED, step("delete", 3, version=2), step("delete", 1, version=3)],
     "ids after a recovery": [*IMPORTED, step("put", 70, EPOCH + 2, id_base=EPOCH), step("read", EPOCH + 2)],
+    "ids that no version has": [
+        *RELEASED,
+        *(step("delete", 3, version=wild, outcome="unchanged") for wild in (EPOCH - 1, 10**18 - 1)),
+        step("put", 3, condition="generation_is", condition_generation=2**63, outcome="refused"),
+    ],
     "versions from the origin": [*IMPORTED, step("amend", 5, 70, version=5), step("delete", 5, 9, version=70)],
 }
 FALSE: Final = {
@@ -38,6 +43,7 @@ FALSE: Final = {
     "a predecessor with another etag": [*RELEASED, step("delete", 2, version=3, etag="1")],
     "a released version that is missed": [*RELEASED, step("delete", 3, version=1, outcome="unchanged")],
     "a deleted version that is loaded": [*RELEASED, step("delete", 3, version=1), step("amend", 1, 2, 3, version=2)],
+    "a delete that cuts a large id short": [*RELEASED, step("delete", 2, version=EPOCH**2 + 3)],
     "loads out of order": [*RELEASED, step("amend", 2, 1, 3, version=1)],
     "a release of the current version": [*RELEASED[:2], step("read", 1, etag="2")],
     "a write that drops a version": [*RELEASED[:2], step("put", 2, 3)],
