@@ -46,6 +46,7 @@ from impl.config.settings import Settings
 from impl.config.tls import Certificate, PeerTls, TlsContext, peer_context
 from impl.environment import Clock, Random
 from impl.errors import NotReady
+from impl.host.systemd import report_started
 from impl.metrics import CERTIFICATE_EXPIRY
 from impl.node.startup.bootstrap import Uninitialised
 from impl.request_scope import DocumentBudget
@@ -127,6 +128,7 @@ class SocketListeners(Job):
             await self._listen(for_nodes, closing, for_nodes=True)
             if me.peer_bind_addr is not None:
                 await self._listen(router(health, "uninitialised-client", None), closing, for_nodes=False)
+            report_started("waiting for the other nodes")  # which may be started only after this one
             yield
 
     async def open(self, server: Server) -> None:

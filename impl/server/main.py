@@ -38,6 +38,7 @@ from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.event_loop import tune_garbage_collector
 from impl.host.freed_memory import FreedMemory
 from impl.host.progress import TICK_S, progress
+from impl.host.systemd import report_started
 from impl.node.environment import NodeEnvironment
 from impl.node.runtime import NodeRuntime
 from impl.origin.transport import Transport
@@ -90,6 +91,7 @@ async def serve(
     try:
         await _until_recovered(server.takeover, stop.leave, failed)
         tune_garbage_collector()
+        report_started("serving")
         (log if greeting else structlog.get_logger(logs.SHOWN)).info(
             "serving", address=str(me.bind_addr), cluster_id=node.cluster_id, incarnation=node.incarnation
         )

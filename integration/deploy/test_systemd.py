@@ -1,0 +1,134 @@
+"""The unit in examples/deploy/systemd is valid and confined, and a node works in that confinement."""
+
+import os
+import re
+import secrets
+import shutil
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+
+import pytest
+
+from integration.deploy.containers import need_image
+from integration.deploy.features import FEATURES, KEY, PRESET
+from integration.support.cluster import Nodes, wait_until
+from integration.support.manual import commands
+from integration.support.packages import ROOT, need
+from tracegen.backends.docker import engine
+
+FILES = ROOT / "examples/deploy/systemd"
+EXPOSURE_MAX = 20
+"""Of 100, by `systemd-analyze security`. A unit without any confinement has over 90."""
+MANUAL = "docs/operate/deploy.md#systemd"
+BOOT = """
+apt-get update && apt-get install --yes --no-install-recommends systemd dbus procps
+userdel amberio
+mkdir /opt/amberio/bin && ln -s /usr/local/bin/amberio /opt/amberio/bin
+printf '%s\\n' ${PYTHONPATH/:/ } > "$(python3 -c 'import site; print(site.getsitepackages()[0])')/amberio.pth"
+for own in $(findmnt --list --submounts --noheadings --output TARGET /sys/fs/cgroup); do
+  mount -o remount,bind,rw "$own"
+done
+exec /lib/systemd/systemd
+"""
+"""Makes the image look like a machine where the wheel is installed. Its systemd sees only the container's cgroups."""
+
+
+def run(*command: object) -> str:
+    done = subprocess.run(list(map(str, command)), capture_output=True, text=True, timeout=600)
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout + done.stderr
+
+
+@pytest.mark.gate
+def test_systemd_finds_the_unit_valid_and_confined(tmp_path: Path) -> None:
+    need("systemd-analyze=systemd", "/bin/kill=procps")
+    unit = tmp_path / "amberio.service"  # `verify` wants the program to exist
+    unit.write_text((FILES / unit.name).read_text().replace("/opt/amberio/bin", str(Path(sys.executable).parent)))
+    assert unit.name not in run("systemd-analyze", "verify", "--man=no", unit), "it only warns of unknown settings"
+    run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", unit)
+
+
+def test_a_new_node_reports_its_start_without_waiting_for_the_others(tmp_path: Path) -> None:
+    name = f"amberio-{secrets.token_hex(8)}"
+    nodes = Nodes(tmp_path, 2)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(f"\0{name}")
+        systemd.settimeout(60)
+        try:
+            nodes.environment = {"NOTIFY_SOCKET": f"@{name}"}
+            nodes.launch("n1")
+            assert systemd.recv(1000) == b"READY=1\nSTATUS=waiting for the other nodes"
+            nodes.environment = {}
+            nodes.launch("n2")
+            assert systemd.recv(1000) == b"READY=1\nSTATUS=serving"
+        finally:
+            nodes.close()
+
+
+@contextmanager
+def machine(directory: Path) -> Iterator[Callable[[str], str]]:
+    """A container that runs Debian's systemd on this machine's network. Yields a root shell in `directory`."""
+    image, label = need_image(), engine.RunLabel()
+    options = [f"--label={name}={value}" for name, value in label.labels.items()]
+    options += ["--cap-add=SYS_ADMIN", "--security-opt=apparmor=unconfined", "--security-opt=seccomp=unconfined"]
+    options += ["--network=host", "--tmpfs=/run", "--env=container=docker", "--user=root", "--no-healthcheck"]
+    options += [f"--volume={directory}:/given", "--workdir=/given", "--volume=/srv", "--entrypoint=bash"]
+    name = label.name("systemd")
+
+    def is_up() -> bool:
+        assert run("docker", "inspect", "--format={{.State.Running}}", name) == "true\n", run("docker", "logs", name)
+        asked = subprocess.run(["docker", "exec", name, "systemctl", "is-system-running"], capture_output=True)
+        return asked.stdout.strip() in (b"running", b"degraded")
+
+    try:
+        run("docker", "run", "--detach", f"--name={name}", *options, image, "-euc", BOOT)
+        wait_until(is_up, timeout_s=600, every_s=3)
+        try:
+            yield lambda script: run("docker", "exec", name, "bash", "-euc", script)
+        finally:
+            print(run("docker", "exec", name, "journalctl", "--unit=amberio", "--lines=40"))
+    finally:
+        with closing(engine.connect()) as client:
+            engine.remove(client, label.run)
+
+
+@pytest.mark.deep
+@pytest.mark.containers
+def test_a_node_that_is_installed_by_the_manual_works_under_systemd(tmp_path: Path) -> None:
+    more = {
+        "auth": {"cluster_secret": "${AMBERIO_SECRET}"},
+        "s3": {"credentials_file": "keys.yaml"},
+        "trace": {"directory": "/var/lib/amberio/traces"},
+        "limits": {"http_workers": 2},
+    }
+    node = Nodes(tmp_path, 1, preset=PRESET, disks={"n1": Path("/srv/amberio/n1")}, more=more)
+    node.config("n1").rename(tmp_path / "config.yaml")
+    shutil.copytree(FILES, tmp_path, dirs_exist_ok=True)
+    (tmp_path / "environment").write_text((FILES / "environment").read_text().replace("SECRET=", "SECRET=long-enough"))
+
+    def shown(name: str) -> str:
+        return shell(f"systemctl show --value --property={name} amberio").strip()
+
+    with machine(tmp_path) as shell:
+        assert re.search("configuration +ok", shell("\n".join(commands(MANUAL)))), "the output of doctor"
+        wait_until(lambda: shown("StatusText") == "serving", every_s=1)
+        node.client(key=KEY).create_bucket(Bucket="lake")
+        for feature in FEATURES:
+            feature(node)
+        node.client(key=KEY).put_object(Bucket="lake", Key="large", Body=(body := os.urandom(1_000_000)))
+        assert {each["check"] for each in node.json("doctor") if each["severity"] == "ok"} >= {"fsync", "files"}
+
+        shell("systemctl reload amberio")
+        wait_until(lambda: b'amberio_reloads_total{part="configuration",result="loaded"}' in node.scrape())
+        pid = shown("MainPID")
+        node.json("nodes", "restart", "n1")
+        assert (shown("MainPID"), shown("ActiveState")) == (pid, "active")
+        shell(f"kill -KILL {pid}")
+        wait_until(lambda: (shown("NRestarts"), shown("StatusText")) == ("1", "serving"), every_s=1)
+        assert node.client(key=KEY).get_object(Bucket="lake", Key="large")["Body"].read() == body
+        shell("systemctl stop amberio")
+        assert (shown("Result"), shown("ActiveState")) == ("success", "inactive")
