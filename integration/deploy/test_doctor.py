@@ -13,6 +13,7 @@ import pytest
 from redis import Redis
 
 from impl import metrics
+from impl.server.doctor import findings
 from impl.server.doctor.machine import check_latency, check_mount, mount_of
 from impl.tests.moved import assert_moved
 from integration.support import moto_server, presets
@@ -24,6 +25,7 @@ from integration.support.moto_server import Moto
 from integration.support.packages import need
 from integration.support.registries import PASSWORD, USER, etcd_server, lock_etcd, redis_server
 from integration.support.tls import authority, of_an_authority, signed
+from integration.upgrade.mixed import Mixed
 from tracegen.backends.spawning import free_ports
 
 OF_THIS_MACHINE = ("disks", "fsync", "files")
@@ -102,6 +104,19 @@ def test_people_get_each_remedy_below_its_finding(tmp_path: Path) -> None:
 def test_after_an_error_in_the_configuration_the_rest_is_unchecked(tmp_path: Path) -> None:
     report = before_start(Nodes(tmp_path, 1, replication={"factor": 3}))
     assert report.has("configuration", "error", "factor is 3", "use 1") and report.has("configuration", "unchecked")
+
+
+def test_a_check_that_hangs_is_unchecked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(findings, "CHECK_S", 0.5)
+    os.mkfifo(pipe := tmp_path / "pipe", 0o600)
+    writer = os.open(pipe, os.O_RDWR)
+    try:
+        assert before_start(Nodes(tmp_path, 1, s3={"credentials_file": pipe})).has(
+            "configuration", "unchecked", "0.5 s"
+        )
+    finally:
+        pipe.unlink()
+        os.close(writer)
 
 
 def test_a_disk_that_is_no_directory(tmp_path: Path) -> None:
@@ -387,3 +402,12 @@ def test_a_node_that_is_down(nodes: Nodes) -> None:
     wait_until(lambda: while_running(nodes).has("peers", "error", "n3 at", "start n3", node="n2"))
     assert while_running(nodes).has("node", "unchecked", "--config", node="n3")
     nodes.start("n3")
+
+
+@pytest.mark.deep
+def test_a_node_of_the_previous_release_is_unchecked(tmp_path: Path) -> None:
+    with running(Mixed(tmp_path, 2, preset=presets.ADMINISTERED, previous={"n2"})) as nodes:
+        report = while_running(nodes)
+        assert report.has("node", "unchecked", "upgrade", node="n2") and report.has("peers", "ok", "n2")
+        assert report_of(nodes.amberio("doctor", "--json", at="n2")).has("node", "unchecked", "upgrade")
+        assert before_start(nodes).has("peers", "ok", "n2")

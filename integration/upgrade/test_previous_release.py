@@ -1,36 +1,16 @@
 """This release beside the real previous one, which is taken from the git history."""
 
 import subprocess
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
 
-from integration.support.cluster import Nodes, running, wait_until
+from integration.support.cluster import running, wait_until
 from integration.support.packages import ROOT
 from integration.support.presets import ADMINISTERED
-from tracegen.systems.amberio.upgrades import running_from, unpacked
+from integration.upgrade.mixed import Mixed
 
 pytestmark = pytest.mark.deep
-
-
-@dataclass
-class Mixed(Nodes):
-    """The nodes in `previous` run the previous release."""
-
-    previous: set[str] = field(default_factory=set)
-
-    def command(self, node: str) -> list[str]:
-        command = super().command(node)
-        return list(running_from(unpacked(), command)) if node in self.previous else command
-
-    def restart(self, node: str, *, is_previous: bool, is_emptied: bool = False) -> None:
-        assert self.stop(node) == 0
-        if is_emptied:
-            self.disk(node).rename(self.root / f"lost-{node}-{is_previous}")
-        (self.previous.add if is_previous else self.previous.discard)(node)
-        self.start(node)
-        self.wait_for("healthy", at=node)
 
 
 @pytest.mark.parametrize("engine", ["sqlite", "files"])

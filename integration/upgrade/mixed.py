@@ -1,0 +1,25 @@
+"""A cluster whose nodes run this release or the previous one."""
+
+from dataclasses import dataclass, field
+
+from integration.support.cluster import Nodes
+from tracegen.systems.amberio.upgrades import running_from, unpacked
+
+
+@dataclass
+class Mixed(Nodes):
+    """The nodes in `previous` run the previous release."""
+
+    previous: set[str] = field(default_factory=set)
+
+    def command(self, node: str) -> list[str]:
+        command = super().command(node)
+        return list(running_from(unpacked(), command)) if node in self.previous else command
+
+    def restart(self, node: str, *, is_previous: bool, is_emptied: bool = False) -> None:
+        assert self.stop(node) == 0
+        if is_emptied:
+            self.disk(node).rename(self.root / f"lost-{node}-{is_previous}")
+        (self.previous.add if is_previous else self.previous.discard)(node)
+        self.start(node)
+        self.wait_for("healthy", at=node)
