@@ -322,6 +322,7 @@ def nodes(cluster: Nodes) -> Iterator[Nodes]:
     cluster.config("n1")
 
 
+@pytest.mark.gate
 def test_a_sound_cluster_has_no_problem_and_is_not_disturbed(nodes: Nodes) -> None:
     logged = [len(nodes.log(node)) for node in nodes.names]
     report = while_running(nodes)
@@ -334,6 +335,7 @@ def test_a_sound_cluster_has_no_problem_and_is_not_disturbed(nodes: Nodes) -> No
         assert not any(word in nodes.log(node)[start:] for word in ("refused", "connection lost"))
 
 
+@pytest.mark.gate
 def test_it_needs_its_permission(nodes: Nodes) -> None:
     viewer = nodes.user("viewer", ["admin:Get*"], ["*"])
     refused = nodes.amberio("doctor", **viewer)
@@ -343,6 +345,7 @@ def test_it_needs_its_permission(nodes: Nodes) -> None:
     assert nodes.amberio("doctor", **nodes.user("doctor", ["admin:GetCluster", "admin:ExamineNode"], ["*"])).out
 
 
+@pytest.mark.gate
 @pytest.mark.parametrize(
     ("changed", "expected"),
     [
@@ -357,6 +360,7 @@ def test_a_peer_that_would_refuse_the_node(nodes: Nodes, changed: presets.Sectio
     assert before_start(nodes).has("peers", "error", "n2 at", expected)
 
 
+@pytest.mark.gate
 def test_a_peer_with_another_authority_or_at_the_address_of_another(nodes: Nodes, tmp_path: Path) -> None:
     nodes.per_node["n1"] = {"peer_tls": of_an_authority(tmp_path, "others")}
     assert before_start(nodes).has("peers", "error", "the handshake fails", "one authority")
@@ -369,6 +373,7 @@ def test_a_peer_that_has_not_started_is_unchecked(tmp_path: Path) -> None:
     assert report.has("peers", "unchecked", "nothing listens", "not compared") and not report.has("clocks", "ok")
 
 
+@pytest.mark.gate
 def test_a_file_with_which_a_node_would_not_start_again(nodes: Nodes) -> None:
     nodes.per_node["n1"] = {"initial_cluster": {"replication": {"total_slots": 32}}}
     nodes.config("n1")
@@ -385,6 +390,7 @@ def test_a_wrong_clock(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
     assert report.has("clocks", "error", "behind that of the archive")
 
 
+@pytest.mark.gate
 def test_each_node_tests_the_origin_of_a_bucket(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     report = while_running(nodes)
@@ -397,6 +403,7 @@ def test_each_node_tests_the_origin_of_a_bucket(nodes: Nodes, moto: Moto) -> Non
     bucket.admin("DELETE origin")
 
 
+@pytest.mark.gate
 def test_a_node_that_is_down(nodes: Nodes) -> None:
     nodes.kill("n3")
     wait_until(lambda: while_running(nodes).has("peers", "error", "n3 at", "start n3", node="n2"))
