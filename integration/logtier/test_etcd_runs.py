@@ -3,6 +3,7 @@
 import asyncio
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -11,7 +12,7 @@ from checker.verdict import Verdict
 from integration.support.registries import need_servers
 from tracegen.backends.tests.engine import need_engine
 from tracegen.core.run_paths import RunPaths
-from tracegen.core.scenario import Rotation
+from tracegen.core.scenario import ClientLoad, Rotation
 from tracegen.mutants.catalogue import changes_of
 from tracegen.runner.run import run
 from tracegen.systems.loading import load_scenario
@@ -19,12 +20,11 @@ from tracegen.systems.loading import load_scenario
 STALE_READS = str(Path(__file__).with_name("mutants") / "etcd-reads-are-serializable.toml")
 
 
-def in_containers(root: Path, mutant: str = "", rotation: Rotation | None = None) -> Verdict:
+def in_containers(root: Path, mutant: str = "", **changes: Any) -> Verdict:
     need_engine()
     need_servers()
     system, scenario = load_scenario("log-leader-lost", options={"mutant": mutant})
-    scenario = replace(scenario, rotation=rotation or scenario.rotation)
-    return asyncio.run(run(system, scenario, RunPaths(root), backend="docker"))
+    return asyncio.run(run(system, replace(scenario, **changes), RunPaths(root), backend="docker"))
 
 
 @pytest.mark.containers
@@ -41,5 +41,7 @@ def test_the_mutant_applies() -> None:
 
 @pytest.mark.deep
 def test_reads_that_a_member_answers_alone_are_caught(tmp_path: Path) -> None:
-    verdict = in_containers(tmp_path, STALE_READS, Rotation(("log_follower_isolated",), 1.0))
+    """A node leaves such a member within a second, and each write blocks a client until then. So there are many."""
+    clients, rotation = ClientLoad("register", count=60, rate_per_s=100), Rotation(("log_follower_isolated",), 1.0)
+    verdict = in_containers(tmp_path, STALE_READS, clients=clients, rotation=rotation)
     assert verdict.check("trace").status == "refused", verdict.reasons
