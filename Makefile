@@ -12,7 +12,7 @@ SHARD ?= 1/1
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers image dist docs reference lock clean
+.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers image dist docs reference fixtures lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -129,6 +129,9 @@ docs: .venv/.ready  ## build the manual as a website, in build/docs
 
 reference: .venv/.ready  ## write the reference pages, and the schema of traces, from the tables in the code
 	$(BIN)/python -m ci.reference
+
+fixtures: .venv/.ready  ## record the formats and interfaces of a new release, RELEASE=1.1.0, which later ones must keep
+	$(BIN)/python -m integration.stability.record $(RELEASE)
 
 pyiceberg-suite: .venv/.ready  ## pyiceberg's own catalog tests, against a node
 	$(BIN)/python -m integration.lakehouse.pyiceberg_suite

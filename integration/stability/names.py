@@ -1,0 +1,152 @@
+"""Lists of what docs/reference/stability.md calls stable, and what counts as a break of them.
+
+A list has a line for each owner, such as a class or a section: its name, and its members. A member contains all that
+must not change about it, and ends with `!` if it is required. So an addition is a new owner, or an optional member.
+"""
+
+import dataclasses
+import inspect
+import json
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final
+
+import msgspec
+
+import checker.history
+from checker.cli.main import EXIT_CODES as CHECKER_CODES
+from checker.trace.manifest import json_schema as manifest_schema
+from checker.verdict import Verdict
+from ci.reference.configuration import keys
+from impl.protocol.upgrade import VERSIONS
+from integration.support.packages import ROOT
+from tracegen.cli.main import EXIT_CODES as TRACEGEN_CODES
+from tracegen.core import system
+from tracegen.core.control import Control
+from tracegen.core.errors import HarnessError, NoEffect
+from tracegen.systems.declared import Declaration
+
+Members = Iterator[tuple[str, str]]
+"""Pairs of owner and member."""
+EMPTY: Final = inspect.Parameter.empty
+
+
+def text_of(members: Members) -> str:
+    owners: dict[str, dict[str, None]] = {}
+    for owner, member in members:
+        owners.setdefault(owner, {})[member.replace(" ", "")] = None
+    return "".join(f"{owner} {' '.join(own)}\n" for owner, own in owners.items())
+
+
+def breaks(frozen: str, current: str) -> list[str]:
+    """What the `current` list has removed or changed, or now requires."""
+    before, now = (
+        {owner: set(members) for owner, *members in map(str.split, text.splitlines())} for text in (frozen, current)
+    )
+    found = []
+    for owner, members in before.items():
+        own = now.get(owner, set())
+        found += (f"{owner} has lost {member}" for member in sorted(members - own))
+        found += (f"{owner} now requires {member}" for member in sorted(own - members) if member.endswith("!"))
+    return found
+
+
+def settings() -> Members:
+    for name, setting, _, is_agreed in keys():
+        section, _, key = name.rpartition(".")
+        if section != "advanced":
+            kind = "choice" if setting.choices else getattr(setting.kind, "__name__", "other")
+            default = "!" if setting.default is msgspec.NODEFAULT else f"={_literal(setting.default)}"
+            yield section or ".", f"{key}:{'agreed,' * is_agreed}{kind}{default}"
+            yield from ((section or ".", f"{key}~{choice}") for choice in setting.choices)
+    # they are compared as a whole when a link opens, so that even an addition would keep releases apart
+    yield "(agreed)", f"{sum(key.is_agreed for key in keys())}!"
+
+
+def traces() -> Members:
+    yield from _schema(json.loads((ROOT / "spec/trace.schema.json").read_bytes()))
+
+
+def manifests() -> Members:
+    yield from _schema(manifest_schema())
+    yield from ((f"verdict:{owner}", member.rstrip("!")) for owner, member in _schema(msgspec.json.schema(Verdict)))
+
+
+def plugins() -> Members:
+    own = [each for name, each in vars(system).items() if name[0] != "_" and _module_of(each) == system.__name__]
+    for each in (*own, Control, HarnessError, NoEffect, *map(vars(checker.history).get, checker.history.__all__)):
+        if isinstance(each, type):
+            yield from _class(each)
+        elif inspect.isfunction(each):
+            yield from _signature(each.__name__, each)
+    yield from ((f"toml:{owner}", member) for owner, member in _schema(msgspec.json.schema(Declaration)))
+
+
+def exit_codes() -> Members:
+    for program, table in (("checker", CHECKER_CODES), ("tracegen", TRACEGEN_CODES)):
+        for command, meanings in table.items():
+            yield from ((f"{program}:{command}", str(code)) for code, meaning in enumerate(meanings) if meaning)
+
+
+def versions() -> Members:
+    version, formats = max(VERSIONS.items())  # older rows leave the table
+    yield str(version), f"{formats.link_protocol},{formats.sqlite_format},{formats.keyvalue_format}"
+    yield from ((str(version), f"{name}!") for name in sorted(feature.name for feature in formats.features))
+
+
+LISTS: Final[Mapping[str, Callable[[], Members]]] = {
+    "settings": settings,
+    "traces": traces,
+    "manifests": manifests,
+    "plugins": plugins,
+    "exit-codes": exit_codes,
+    "versions": versions,
+}
+
+
+def _schema(schema: Mapping[str, Any]) -> Members:
+    for owner, definition in schema["$defs"].items():
+        yield from ((owner, f"~{choice}") for choice in definition.get("enum", ()))
+        for name, value in definition.get("properties", {}).items():
+            default = f"={_literal(value['default'])}" if "default" in value else ""
+            yield owner, name + ("!" if name in definition.get("required", ()) else default)
+            yield from ((owner, f"{name}:{kind}") for kind in _kinds(value))
+
+
+def _kinds(value: Mapping[str, Any]) -> Iterator[str]:
+    """The alternatives of a type."""
+    if "anyOf" in value:
+        yield from (kind for each in value["anyOf"] for kind in _kinds(each))
+    elif "enum" in value:
+        yield from map(str, value["enum"])
+    elif isinstance(item := value.get("items") or value.get("additionalProperties"), dict):
+        yield from (f"{value['type']}[{kind}]" for kind in _kinds(item))
+    else:
+        yield str(value.get("type") or value.get("$ref", "any").rpartition("/")[2])
+
+
+def _class(kind: type) -> Members:
+    yield kind.__name__, "class"
+    if dataclasses.is_dataclass(kind) or issubclass(kind, tuple | msgspec.Struct):
+        yield from _signature(f"{kind.__name__}()", kind)
+    for name, value in vars(kind).items():
+        if kind is system.System and name == "read_scenario":
+            return
+        if inspect.isfunction(value) and name[0] != "_":
+            yield from _signature(f"{kind.__name__}.{name}", value)
+        elif name[0] != "_" and not inspect.ismemberdescriptor(value):
+            yield kind.__name__, name
+
+
+def _signature(owner: str, function: Callable[..., object]) -> Members:
+    yield owner, "()"
+    for position, each in enumerate(inspect.signature(function).parameters.values()):
+        is_required = each.default is EMPTY and each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)
+        yield owner, f"{'' if each.kind is each.KEYWORD_ONLY else position}:{each.name}{'!' * is_required}"
+
+
+def _module_of(value: object) -> str | None:
+    return getattr(value, "__module__", None)
+
+
+def _literal(value: object) -> str:
+    return msgspec.json.encode(value, enc_hook=str).decode()

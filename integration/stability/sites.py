@@ -1,0 +1,110 @@
+"""Two small sites that a release writes, and that later ones must read: a cluster, and a node with archive and log."""
+
+import hashlib
+import json
+import re
+import tarfile
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from integration.support.cluster import Nodes, Reply, running, wait_until
+from integration.support.lost_site import RECOVERABLE
+from integration.support.presets import DIRECTORY_ARCHIVE
+from tracegen.systems.amberio.scripting import completion, versioning
+from tracegen.systems.amberio.upgrades import running_from
+
+SMALL: Final = RECOVERABLE.plus(
+    initial_cluster={"replication": {"total_slots": 4}}, s3={"part_bytes_min": 1}, advanced={"head_versions_max": 2}
+)
+CLUSTER: Final = SMALL.plus(
+    bodies={"rules": [{"prefix": "coded/", "rs": {"k": 2, "m": 1}}]},
+    trace={"enabled": True, "directory": "$ROOT/traces"},
+)
+SINGLE: Final = SMALL.plus(
+    storage={"engine": "files"},
+    archive=DIRECTORY_ARCHIVE | {"mode": "write_through"},
+    log={"backend": "file", "directory": "$ROOT/log", "buckets": ["logged"], "ship_every_s": 0.05, "lease_s": 1},
+)
+SITES: Final = {"cluster": (3, CLUSTER), "single": (1, SINGLE)}
+LARGE: Final = b"larger than a head " * 4000
+HEADERS: Final = ("etag", "content-type", "x-amz-meta-colour", "x-amz-version-id", "x-amz-server-side-encryption")
+_DISPOSABLE: Final = re.compile(r"/(reserve|lock|cache-[^/]*|locks/.*|audit[^/]*|[^/]*-shm)$")
+
+
+@dataclass
+class Site(Nodes):
+    """Runs the release in the directory `source`, or else this one."""
+
+    source: Path | None = None
+
+    def command(self, node: str) -> list[str]:
+        command = super().command(node)
+        return list(running_from(self.source, command)) if self.source else command
+
+
+def site(name: str, root: Path, source: Path | None = None) -> Site:
+    count, preset = SITES[name]
+    return Site(root, count, preset=preset, source=source)
+
+
+def record(name: str, root: Path, folder: Path, source: Path | None) -> None:
+    """Write NAME.tar.xz with the site's files, and NAME.json with the responses that they must give."""
+    with running(site(name, root, source)) as nodes:
+        targets = _fill(nodes, "photos") + _fill(nodes, "coded" if name == "cluster" else "logged")
+        nodes.iam("CreateUser", UserName="carol")
+        if name == "cluster":
+            nodes.json("members", "limit", "32M")
+            nodes.json("cluster", "heal")
+        else:
+            wait_until(lambda: (log := nodes.request("GET /_admin/v1/log").json)["hwm"] == log["last"])
+            nodes.json("cluster", "checkpoint")
+        expected = {target: digest(nodes.request(f"GET {target}")) for target in targets}
+        for node in nodes.names:
+            assert nodes.stop(node) == 0
+    (folder / f"{name}.json").write_text(json.dumps(expected, indent=1) + "\n")
+    with tarfile.open(folder / f"{name}.tar.xz", "w:xz") as archive:
+        for directory in filter(Path.is_dir, sorted(root.iterdir())):
+            archive.add(directory, directory.name, filter=lambda each: None if _DISPOSABLE.search(each.name) else each)
+
+
+def unpack(name: str, folder: Path, root: Path) -> Mapping[str, str]:
+    """Put a site's files below `root`; returns the expected responses."""
+    with tarfile.open(folder / f"{name}.tar.xz") as archive:
+        archive.extractall(root, filter="tar")
+    expected: Mapping[str, str] = json.loads((folder / f"{name}.json").read_bytes())
+    return expected
+
+
+def digest(reply: Reply) -> str:
+    """What a response says about an object."""
+    body = hashlib.sha256(reply.body).hexdigest()[:16] if reply.status == 200 else ""
+    return " ".join((str(reply.status), body, *(reply.headers.get(name, "-") for name in HEADERS)))
+
+
+def _fill(nodes: Nodes, bucket: str) -> list[str]:
+    """Write an object of each kind; returns the targets that read them."""
+
+    def send(line: str, body: bytes = b"", **headers: str) -> Reply:
+        method, target = line.split()
+        reply = nodes.request(f"{method} /{bucket}{target.rstrip('/')}", body, **headers)
+        assert reply.status < 300, reply
+        return reply
+
+    send("PUT /")
+    send("PUT /small", b"small", content_type="text/plain", x_amz_meta_colour="amber")
+    send("PUT /large", LARGE)
+    send("PUT /deleted", b"deleted")
+    send("DELETE /deleted")
+    send("PUT /encrypted", b"secret", x_amz_server_side_encryption="AES256")
+    upload = re.findall("<UploadId>(.*?)<", send("POST /joined?uploads").body.decode())[0]
+    parts = [(n, send(f"PUT /joined?partNumber={n}&uploadId={upload}", LARGE[n:]).headers["etag"]) for n in (1, 2)]
+    send(f"POST /joined?uploadId={upload}", completion(parts).encode())
+    keys = ["small", "large", "deleted", "encrypted", "joined"]
+    if bucket == "photos":
+        send("PUT ?versioning", versioning("Enabled").encode())
+        ids = [send("PUT /versioned", b"%d" % number).headers["x-amz-version-id"] for number in range(5)]
+        send("DELETE /versioned")
+        keys += ["versioned", *(f"versioned?versionId={each}" for each in (ids[0], ids[-1]))]
+    return [f"/{bucket}/{key}" for key in keys]
