@@ -4,21 +4,22 @@ Only the package `impl` of that release is taken. It runs with the dependencies 
 """
 
 import compileall
-import hashlib
 import io
 import re
+import shutil
 import subprocess
 import tempfile
 import zipfile
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import cache
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from checker.resources import package_directory
-from checker.tla.user_cache import user_cache
+from checker.tla.user_cache import process_cache
 from tracegen.core.cluster import Cluster
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
@@ -30,18 +31,25 @@ PREVIOUS: Final = "5e121704"
 RESPONSE_S: Final = 10.0
 
 
+@cache
 def unpacked(release: str = PREVIOUS) -> Path:
-    """A directory with the package `impl` of a source directory, a wheel, or a git revision. Raises HarnessError."""
+    """A copy of the package `impl` of a source directory, a wheel, or a git revision. Raises HarnessError.
+
+    It is in a directory that lasts as long as this process, and that any user of a container can read.
+    """
+    directory = Path(tempfile.mkdtemp(prefix="release-", dir=process_cache()))
     if Path(release, "impl").is_dir():
-        return Path(release).absolute()
-    archive = Path(release).read_bytes() if Path(release).is_file() else _from_git(release)
-    directory = user_cache() / "releases" / hashlib.sha256(archive).hexdigest()[:16]
-    if not directory.exists():
-        directory.parent.mkdir(parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=directory.parent) as scratch:
-            _extract(release, archive, made := Path(scratch, "release"))
-            with suppress(OSError):  # another run was faster
-                made.rename(directory)
+        shutil.copytree(Path(release, "impl"), directory / "impl", ignore=shutil.ignore_patterns("tests"))
+    else:
+        archive = Path(release).read_bytes() if Path(release).is_file() else _from_git(release)
+        with suppress(zipfile.BadZipFile), zipfile.ZipFile(io.BytesIO(archive)) as opened:
+            names = (name for name in opened.namelist() if name.startswith("impl/") and "/tests/" not in name)
+            opened.extractall(directory, names)
+    if not (directory / "impl").is_dir():
+        raise HarnessError(f"{release} has no package `impl`; name a wheel of Amberio")
+    compileall.compile_dir(directory, quiet=2)  # a container cannot write here
+    for path in (directory, *directory.rglob("*")):
+        path.chmod(0o755 if path.is_dir() else 0o644)
     return directory
 
 
@@ -99,14 +107,3 @@ def _from_git(revision: str) -> bytes:
             f"the previous release {revision!r} is not a wheel, a directory with `impl`, or a git revision of "
             f"{checkout}; in a shallow clone, run `git fetch --unshallow`"
         ) from None
-
-
-def _extract(release: str, archive: bytes, directory: Path) -> None:
-    with suppress(zipfile.BadZipFile), zipfile.ZipFile(io.BytesIO(archive)) as opened:
-        names = (name for name in opened.namelist() if name.startswith("impl/") and "/tests/" not in name)
-        opened.extractall(directory, names)
-    if not (directory / "impl").is_dir():
-        raise HarnessError(f"{release} has no package `impl`; name a wheel of Amberio")
-    compileall.compile_dir(directory, quiet=2)  # a container cannot write here
-    for path in (directory, *directory.rglob("*")):
-        path.chmod(0o755 if path.is_dir() else 0o644)  # and runs as another user
