@@ -264,9 +264,9 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'amberio_cluster_version', values: 1x10200}
-      - {series: 'amberio_cluster_version_supported', values: 1x59 2x10140}
+      - {series: 'amberio_cluster_version', values: 1x120}
+      - {series: 'amberio_cluster_version_supported', values: 2x120}
+      - {series: 'process_start_time_seconds', values: -599400x120}  # 90 minutes less than a week ago
     promql_expr_test:
       - *quiet
-      - {expr: *firing, eval_time: 6d, exp_samples: []}
-      - {expr: *firing, eval_time: 7d2h, exp_samples: [{labels: '{alertname="AmberioUpgradeUnfinished"}', value: 1}]}
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioUpgradeUnfinished"}', value: 1}]}

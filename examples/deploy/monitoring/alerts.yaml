@@ -306,11 +306,10 @@ groups:
           runbook_url: docs/operate/runbooks.md#amberioverificationbeganagain
 
       - alert: AmberioUpgradeUnfinished
-        expr: amberio_cluster_version_supported > amberio_cluster_version
-        for: 7d
+        expr: amberio_cluster_version_supported > amberio_cluster_version and time() - process_start_time_seconds > 7 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} was upgraded a week ago, and the upgrade is not finalized."
+          summary: "{{ $labels.instance }} has run a new release for a week, and the upgrade is not finalized."
           description: Run amberio cluster finalize, or go back to the previous release.
           runbook_url: docs/operate/runbooks.md#amberioupgradeunfinished
 
