@@ -68,7 +68,8 @@ async def change_setting(operator: Operator, key: str, value: object) -> None:
         await operator.poll("admin:GetNode", {"incarnation": claims.above(before)}, node=node)
         await operator.await_health(operator.state.nodes)
         reloaded = await operator.call("admin:ReloadNode", node=node)
-        expect(f"the reload of {node} after its restart", reloaded, {"refused": [], "restart_needed": []})
+        nothing: dict[str, list[str]] = {"refused": [], "restart_needed": [], "missing_keys": []}
+        expect(f"the reload of {node} after its restart", reloaded, nothing)
 
 
 async def change_agreed_setting(operator: Operator, key: str, value: object) -> None:
