@@ -22,6 +22,7 @@ from checker.report import JUNIT_FILE
 from checker.tests.relay_logs import UNSPLIT, line, write_log, write_manifest
 from integration.support.cluster import server
 from integration.support.packages import ROOT, from_conda_forge
+from integration.support.wheels import build_wheel, copy_of_tree, tracked
 from tracegen.backends.spawning import free_ports
 from tracegen.backends.tests.engine import need_engine
 from tracegen.cli.ci_job import SUMMARY
@@ -55,11 +56,6 @@ def bash(script: str, folder: Path, variables: Mapping[str, object], exit_code: 
     return ended.stdout
 
 
-def tracked() -> list[Path]:
-    names = bash("git ls-files --cached --others --exclude-standard", ROOT, {}).splitlines()
-    return [Path(name) for name in names if (ROOT / name).exists()]
-
-
 @pytest.fixture(autouse=True)
 def _no_job_summary(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
@@ -67,22 +63,14 @@ def _no_job_summary(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(scope="module")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A copy of the repository, as a build writes into its source."""
-    folder = tmp_path_factory.mktemp("source")
-    for name in tracked():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(ROOT / name, folder / name)
+    folder = copy_of_tree(tmp_path_factory.mktemp("source"))
     py_compile.compile(str(folder / "impl/errors.py"))  # a used checkout has bytecode, which must not ship
     return folder
 
 
 @pytest.fixture(scope="module")
 def wheel(source: Path) -> Path:
-    """It is built from the source archive, as by `make dist`."""
-    variables = {"uv": ROOT / "ci/uv", "python": sys.executable}
-    bash('"$uv" build --quiet --no-build-isolation --python "$python"', source, variables)
-    (built,) = source.glob("dist/*.whl")
-    return built
+    return build_wheel(source)
 
 
 @pytest.fixture(scope="module")
