@@ -9,10 +9,11 @@ BIN := .venv/bin
 JOBS ?= 2
 CLIENT ?= *
 SHARD ?= 1/1
+MINUTES ?= 60
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
   $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers image dist docs reference fixtures lock clean
+.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -110,6 +111,9 @@ bench-peers: .venv/.ready  ## S3 side by side with MinIO, SeaweedFS, Ceph RGW an
 
 containers: .venv/.ready  ## fifty runs in containers: check for leftovers; measure runs per hour and startup time
 	CONTAINER_RUNS=50 $(BIN)/pytest -s tracegen/backends/tests/test_docker_left.py
+
+week: .venv/.ready  ## an operator's week on containers, under load, in MINUTES=60; STEPS=a,b: only some; needs root
+	$(BIN)/python -m integration.week --minutes $(MINUTES) --only "$(STEPS)"
 
 image: .venv/.ready  ## build the image, amberio and amberio:VERSION, with Docker (a minute or two)
 	$(BIN)/python -m tracegen.backends.docker.images amberio

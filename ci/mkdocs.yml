@@ -95,6 +95,7 @@ nav:
       - Architecture: internals/architecture.md
       - Performance: internals/performance.md
       - The reference model: verify/model.md
+      - A week in an hour: verify/week.md
       - What is proved: verify/evidence.md
       - Decisions: internals/decisions.md
       - Storage engines: internals/engines.md

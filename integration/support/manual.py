@@ -8,7 +8,7 @@ from integration.support.packages import ROOT
 
 ALERTS = ROOT / "examples/deploy/monitoring/alerts.yaml"
 RUNBOOKS = "docs/operate/runbooks.md"
-_BLOCK = re.compile(r"^```\w*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+_BLOCK = re.compile(r"^ *```\w*\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 
 
 def runbook_urls() -> dict[str, str]:
@@ -30,4 +30,4 @@ def commands(url: str, after: str = "") -> list[str]:
     text = sections(page)[anchor]
     block = _BLOCK.search(text, text.find(after)) if after in text else None
     assert block, f"{url} has no commands after {after!r}"
-    return block[1].replace("\\\n", " ").splitlines()
+    return [line.strip() for line in block[1].replace("\\\n", " ").splitlines()]

@@ -1,0 +1,98 @@
+"""What happened in each step of the week, and whether it has passed."""
+
+import time
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+
+from integration.week.monitoring import SPEEDUP
+from integration.week.resources import RESOURCES, thirds
+from integration.week.story import Step
+from integration.week.week import Alert, Week
+
+
+class Report:
+    """The week has passed if there are no `failures`. As a text, it is Markdown."""
+
+    def __init__(self, week: Week) -> None:
+        self.failures: list[str] = []
+        self._week = week
+        self._steps: list[Sequence[object]] = []
+        self._clients: list[Sequence[object]] = []
+        self._resources: list[Sequence[object]] = []
+
+    @contextmanager
+    def recording(self, name: str, step: Step) -> Iterator[None]:
+        """Add a row for what happens in the block, and a failure for what must not."""
+        week, began_s = self._week, time.time()
+        operations, errors, alerts = self._operations(), self._errors(), len(week.alerts)
+        try:
+            yield
+            if step.is_steady:
+                self._check_steady_phase(began_s)
+        finally:
+            errors, raised = self._errors() - errors, week.alerts[alerts:]
+            others = sorted({*week.prometheus.fired(began_s)} - {each.name for each in raised})
+            counted = ", ".join(f"{count} {kind}" for kind, count in errors.items())
+            figures = (f"{time.time() - began_s:.0f}", self._operations() - operations)
+            self._steps.append((name, *figures, counted, "; ".join(map(_described, raised)), ", ".join(others)))
+            self._clients = [(each.name, each.operations, each.errors.total()) for each in week.clients]
+            if errors and not step.may_fail_requests:
+                self.failures.append(f"{name}: clients saw errors: {counted}")
+            for client in week.clients:
+                while client.anomalies:
+                    self.failures.append(f"{name}: {client.name}: {client.anomalies.pop(0)}")
+
+    def _check_steady_phase(self, began_s: float) -> None:
+        """Since this time, resources must have levelled off, and after its first third no alert may have fired."""
+        prometheus = self._week.prometheus
+        if fired := prometheus.fired(began_s + (time.time() - began_s) / 3):
+            self.failures.append(f"alerts fired without an incident: {', '.join(fired)}")
+        for resource in RESOURCES:
+            history = prometheus.history(resource.query, began_s)
+            for node in self._week.nodes:
+                samples = history[node]
+                is_level = resource.levels_off(samples)
+                figures = (f"{figure:.1f}" for figure in (*thirds(samples), max(samples), resource.allowance))
+                self._resources.append((resource.name, node, *figures, "yes" if is_level else "NO"))
+                if not is_level:
+                    self.failures.append(f"{node} does not level off: {resource.name}")
+
+    def __str__(self) -> str:
+        steps = (
+            "step",
+            "seconds",
+            "operations",
+            "clients' errors",
+            "alert: seconds to fire, and then to clear",
+            "other alerts",
+        )
+        resources = ("weekend, medians", "node", "first third", "second", "last", "peak", "may grow by", "levels off")
+        paragraphs = (
+            _table(steps, self._steps),
+            _table(("client", "operations or rounds", "errors"), self._clients),
+            _table(resources, self._resources) if self._resources else "Resources were not measured.",
+            f"The durations of the alert rules were divided by {SPEEDUP}.",
+            *(f"FAILED {each}" for each in self.failures),
+            "The week has FAILED." if self.failures else "The week has passed. Nothing acknowledged was lost.",
+        )
+        return "\n\n".join(paragraphs) + "\n"
+
+    def _operations(self) -> int:
+        return sum(client.operations for client in self._week.clients)
+
+    def _errors(self) -> Counter[str]:
+        clients = self._week.clients
+        return Counter({f"{each.name} {kind}": n for each in clients for kind, n in each.errors.copy().items()})
+
+
+def _described(alert: Alert) -> str:
+    cleared = "never" if alert.cleared_after_s is None else f"{alert.cleared_after_s:.0f}"
+    return f"{alert.name}: {alert.fired_after_s:.0f}, {cleared}"
+
+
+def _table(header: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
+    cells = [list(map(str, row)) for row in (header, *rows)]
+    widths = [max(map(len, column)) for column in zip(*cells, strict=True)]
+    cells.insert(1, ["-" * width for width in widths])
+    return "\n".join(f"| {' | '.join(map(str.ljust, row, widths))} |" for row in cells)
