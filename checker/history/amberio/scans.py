@@ -14,10 +14,10 @@ exception in `_left_out`. Other paths may be: that depends on what was found whe
 
 from bisect import bisect_left, bisect_right, insort
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from functools import cache, reduce
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from functools import cache, partial, reduce
 from itertools import groupby
-from operator import xor
+from operator import attrgetter, xor
 from pathlib import Path
 from typing import NamedTuple, cast
 
@@ -30,6 +30,8 @@ from checker.verdict import Anomaly
 
 Stamp = tuple[int, str]
 """What a replica accepts has one, which no other value of the path has: here a number and a node."""
+Place = tuple[int, int]
+"""The number of a node's trace file, and a line's `seq` in it."""
 
 
 class _Line(msgspec.Struct, gc=False):
@@ -62,12 +64,16 @@ class _Line(msgspec.Struct, gc=False):
 
 
 class _Row(NamedTuple):
-    """What a replica has accepted for a path: an object, or a delete marker. `digest` is its part of a response's."""
+    """What a replica has accepted for a path; `stamp` is None for a tombstone. `digest` is its part of a response's.
+
+    `place` is that of its step among the replica's lines.
+    """
 
     path: str
-    stamp: Stamp
+    stamp: Stamp | None
     digest: int
     is_marker: bool
+    place: Place
 
 
 class _Merged(NamedTuple):
@@ -79,30 +85,28 @@ class _Merged(NamedTuple):
 
 
 class _Disk:
-    """What a replica has accepted on one disk, without tombstones."""
+    """What a replica has accepted on one disk. A path that has moved to another disk may have a later row there."""
 
     def __init__(self, hash_name: HashName) -> None:
         self._hash_name = hash_name
         self._paths: list[str] = []
         self._rows: dict[str, _Row] = {}
 
-    def accept(self, path: str, stamp: Stamp | None, *, is_marker: bool) -> None:
+    def accept(self, path: str, stamp: Stamp | None, place: Place, *, is_marker: bool) -> None:
         """Record what was accepted last; None if it is nothing, or a tombstone."""
-        if stamp is None:
-            if self._rows.pop(path, None) is not None:
-                del self._paths[bisect_left(self._paths, path)]
-            return
         if path not in self._rows:
             insort(self._paths, path)
-        digest = HASHES[self._hash_name](f"{stamp[0]} {stamp[1]} {path}".encode())
-        self._rows[path] = _Row(path, stamp, digest, is_marker)
+        digest = HASHES[self._hash_name](f"{stamp[0]} {stamp[1]} {path}".encode()) if stamp else 0
+        self._rows[path] = _Row(path, stamp, digest, is_marker, place)
 
-    def lose(self, slots: tuple[int, ...] | None, total_slots: int, hash_tag: str) -> None:
-        for path in in_slots(self._paths, slots, total_slots, self._hash_name, hash_tag):
-            self.accept(path, None, is_marker=False)
+    def forget(self, lost: Callable[[Collection[_Row]], set[str]]) -> None:
+        """Remove the rows whose paths `lost` returns."""
+        if gone := lost(self._rows.values()):
+            self._rows = {path: row for path, row in self._rows.items() if path not in gone}
+            self._paths = sorted(self._rows)
 
     def shown(self, scan: _Line) -> Iterator[_Row]:
-        """The rows that the response must have."""
+        """The rows in the range of a response."""
         first = bisect_left(self._paths, scan.prefix)
         if scan.after is not None:
             first = max(first, bisect_right(self._paths, scan.after))
@@ -110,8 +114,7 @@ class _Disk:
         for path in self._paths[first:end]:
             if not path.startswith(scan.prefix):
                 return
-            if scan.with_markers or not self._rows[path].is_marker:
-                yield self._rows[path]
+            yield self._rows[path]
 
 
 @cache
@@ -133,19 +136,19 @@ def check(run: Path, scans: ScanEvents, page: str | None = None, internal: str |
     names = (scans.response, scans.lose, scans.back, *scans.steps, *([page] if page else []))
     for node, own in groupby(trace_files(run / "traces"), key=lambda file: file.node):
         disks: defaultdict[int, _Disk] = defaultdict(lambda: _Disk(scans.hash))
-        for file in (each.path for each in own):
+        for number, file in enumerate(each.path for each in own):
             lines = list(select_events(file, names, view))
-            back = [(line.disk, line.commit) for line in lines if line.event == scans.back]
+            back = _returns(lines, scans)
             for line in lines:
                 if line.deleted and (stamp := line.accepted or line.stamp):
                     deleted[line.path].append(stamp)
             pages += [(node, line) for line in lines if line.event == page]
-            for response, found in _in_order(lines, disks, scans):
+            for response, found in _in_order(number, lines, disks, scans):
                 shown = {row.path: row.digest for row in found}
-                objects = {row.path: row.stamp for row in found if not row.is_marker}
+                objects = {row.path: row.stamp for row in found if row.stamp and not row.is_marker}
                 merged[f"{file.stem}.{response.seq}"] = _Merged(node, response, objects)
                 as_of = dict(response.as_of)
-                is_early = any(as_of.get(disk, commit) < commit for disk, commit in back)
+                is_early = any(as_of.get(disk, commit) < commit for seq, disk, commit in back if seq < response.seq)
                 wrong = "before it had caught up with what it lost" if is_early else _difference(response, shown)
                 if wrong and not _is_cut_off(response, file.read_bytes()):
                     subject = f"{node} answered a list with {response.count} paths ({file.stem}.{response.seq})"
@@ -184,8 +187,19 @@ def _covers(response: _Line, path: str) -> bool:
     return (response.after is None or path > response.after) and (response.until is None or path <= response.until)
 
 
+def _returns(lines: Sequence[_Line], scans: ScanEvents) -> list[tuple[int, int, int]]:
+    """Each time that a disk has caught up: the `seq` of its loss, or 0 if that was earlier; the disk; the commit."""
+    returns, lost_at = [], 0
+    for line in lines:
+        if line.event == scans.lose:
+            lost_at = line.seq
+        elif line.event == scans.back:
+            returns.append((lost_at, line.disk, line.commit))
+    return returns
+
+
 def _in_order(
-    lines: Sequence[_Line], disks: defaultdict[int, _Disk], scans: ScanEvents
+    file: int, lines: Sequence[_Line], disks: defaultdict[int, _Disk], scans: ScanEvents
 ) -> Iterator[tuple[_Line, list[_Row]]]:
     """Take the disks through the steps of one incarnation; yields each response with the paths that it must have.
 
@@ -195,10 +209,7 @@ def _in_order(
     shown: list[list[_Row]] = [[] for _ in responses]
     moments: defaultdict[int, list[tuple[int, bool, int]]] = defaultdict(list)
     for place, line in enumerate(lines):
-        if line.event == scans.lose:  # before any step in these slots
-            for disk in disks.values():
-                disk.lose(line.slots, line.total_slots, scans.hash_tag)
-        elif line.event in scans.steps:
+        if line.event in scans.steps:
             moments[line.disk].append((line.commit, False, place))
     for place, response in enumerate(responses):
         for number, commit in response.as_of:
@@ -210,8 +221,28 @@ def _in_order(
                 shown[place] += disk.shown(responses[place])
                 continue
             step = lines[place]
-            disk.accept(step.path, (step.accepted or step.stamp) if step.versions else None, is_marker=step.deleted)
-    yield from zip(responses, shown, strict=True)
+            stamp = (step.accepted or step.stamp) if step.versions else None
+            disk.accept(step.path, stamp, (file, step.seq), is_marker=step.deleted)
+    losses = [line for line in lines if line.event == scans.lose]
+    for response, rows in zip(responses, shown, strict=True):
+        # a disk that is not in the response was drained before it, or added after it
+        others = (disk for number, disk in disks.items() if number not in dict(response.as_of))
+        rows += (row for disk in others for row in disk.shown(response) if row.place < (file, response.seq))
+        latest = {row.path: row for row in sorted(rows, key=attrgetter("place"))}.values()
+        lost = _lost(file, [loss for loss in losses if loss.seq < response.seq], scans, latest)
+        kept = (row for row in latest if row.stamp and row.path not in lost)
+        yield response, [row for row in kept if response.with_markers or not row.is_marker]
+    for disk in disks.values():
+        disk.forget(partial(_lost, file, losses, scans))
+
+
+def _lost(file: int, losses: Sequence[_Line], scans: ScanEvents, rows: Collection[_Row]) -> set[str]:
+    """The paths of the rows that were accepted before one of these losses of their slot."""
+    lost: set[str] = set()
+    for loss in losses:
+        earlier = [row.path for row in rows if row.place < (file, loss.seq)]
+        lost.update(in_slots(earlier, loss.slots, loss.total_slots, scans.hash, scans.hash_tag))
+    return lost
 
 
 def _difference(response: _Line, shown: dict[str, int]) -> str:
