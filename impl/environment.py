@@ -10,6 +10,7 @@ import errno
 import os
 import random
 import secrets
+import shutil
 import ssl
 import time
 from collections import deque
@@ -89,6 +90,11 @@ class Disk(Protocol):
 
     def names_below(self, directory: Path) -> list[str]:
         """The relative paths of all files at any depth, sorted; none if it is not a directory. Raises OSError."""
+        ...
+
+    def is_directory(self, directory: Path) -> bool: ...
+    def remove_all(self, path: Path) -> None:
+        """Delete a file or a whole directory, if it exists. A power cut may bring it back. Raises OSError."""
         ...
 
     def remove_if_empty(self, directory: Path) -> bool:
@@ -180,7 +186,7 @@ class RealDisk:
         to.parent.mkdir(parents=True, exist_ok=True)
         file.replace(to)
         if to.is_dir():
-            _forget_directories()
+            forget_directories()
 
     def names(self, directory: Path) -> list[str]:
         try:
@@ -196,6 +202,19 @@ class RealDisk:
         start = len(f"{directory}/")
         return sorted(f"{at}/{name}"[start:] for at, _, names in os.walk(directory, onerror=fail) for name in names)
 
+    def is_directory(self, directory: Path) -> bool:
+        try:
+            return directory.is_dir()
+        except OSError:
+            return False
+
+    def remove_all(self, path: Path) -> None:
+        if self.is_directory(path):
+            shutil.rmtree(path)
+            forget_directories()
+        else:
+            path.unlink(missing_ok=True)
+
     def remove_if_empty(self, directory: Path) -> bool:
         try:
             directory.rmdir()
@@ -203,7 +222,7 @@ class RealDisk:
             if error.errno not in (errno.ENOENT, errno.ENOTEMPTY):
                 raise
             return error.errno == errno.ENOENT
-        _forget_directories()
+        forget_directories()
         return True
 
     def remove(self, file: Path) -> None:
@@ -262,7 +281,7 @@ def _keep_name(directory: Path) -> None:
     _sync_directory(directory.parent)
 
 
-def _forget_directories() -> None:
+def forget_directories() -> None:
     """A directory is gone: one that is made in its place must be synced again."""
     _keep_names.cache_clear()
     _keep_name.cache_clear()

@@ -327,7 +327,7 @@ class DiskFailed(AmberioError):
     """The disk that keeps this slot here has failed and is out of service; nothing was done. Try another replica."""
 
     code, status, outcome, retry_after_s = "DiskFailed", 503, "failed", 1
-    remedy = "Use another node, and replace the disk ([backup](../operate/backup.md))."
+    remedy = "Use another node, and replace the disk ([disks](../operate/disks.md#replace-a-disk))."
 
 
 class ChecksumMismatch(AmberioError):
@@ -367,6 +367,13 @@ class MembershipConflict(AmberioError):
 
     code, status = "MembershipConflict", 409
     remedy = "Do what the message says ([membership](../operate/membership.md))."
+
+
+class DiskConflict(AmberioError):
+    """A node's disks cannot be changed in this way as they are now; nothing was changed."""
+
+    code, status = "DiskConflict", 409
+    remedy = "Do what the message says ([disks](../operate/disks.md))."
 
 
 class NotFinalized(AmberioError):

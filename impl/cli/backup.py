@@ -37,7 +37,7 @@ def back_up_node(
 ) -> None:
     """Copy all disks of a stopped node into a file. Run it on the node's machine."""
     settings = load(config, os.environ)
-    own = settings.node(node)
+    own = node_backup.with_all_disks(settings.node(node))
     if node_backup.has_stripes(own) and not all_stopped:
         raise CommandError(
             "this cluster uses erasure coding, so copies taken at different times would be inconsistent; "

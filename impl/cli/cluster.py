@@ -14,7 +14,17 @@ from impl.api.admin.reports import ClusterStatus
 from impl.cli.declarations import command, group
 from impl.cli.durability import count_copies, exit_code, notes
 from impl.cli.http import CommandError, Unavailable
-from impl.cli.nodes import WAIT_S, Wait, cluster_status, nodes_table, report_of, reports, restart_and_wait, wait_until
+from impl.cli.nodes import (
+    WAIT_S,
+    Wait,
+    cluster_status,
+    nodes_table,
+    rebalancing_line,
+    report_of,
+    reports,
+    restart_and_wait,
+    wait_until,
+)
 from impl.cli.output import moment, print_for_people, print_json, state, table
 from impl.cli.program import warn
 from impl.cli.session import Session
@@ -38,6 +48,11 @@ def status(session: Session) -> None:
         *_node_lines(found),
         "",
         nodes_table(found.nodes),
+        *(
+            f"disks of {at.node}: {rebalancing_line(work)}"
+            for at in found.nodes
+            if (work := at.report and at.report.rebalancing)
+        ),
         *(f"problem: {problem}" for problem in found.problems),
         "",
         *_exposure_lines(exposure),

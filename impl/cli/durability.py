@@ -36,7 +36,7 @@ def durability(
         raise typer.Exit(exit_code(one.kinds))
     found = count_copies(session, wait)
     kinds = [(kind, of.total, of.damaged, of.unchecked, KINDS[kind]) for kind, of in found.kinds.items()]
-    rows = sorted((of.nodes, of.racks, slots) for of, slots in Counter(found.slots.values()).items())
+    rows = sorted((of.of_disks, of.nodes, of.racks, slots) for of, slots in Counter(found.slots.values()).items())
     coded = f", or lack shards; {found.coded} are coded" if found.coded else ""
     session.show(
         found,
@@ -44,8 +44,8 @@ def durability(
         f"\n{found.objects} objects and records outside the log, of which {found.short} lack one of their "
         f"{found.factor} copies, or that in the archive{coded}\n",
         table(
-            ("survives lost nodes or disks", "survives lost racks", "slots"),
-            [("lost", "lost", row[2]) if row[0] < 0 else row for row in rows],
+            ("survives lost disks", "nodes", "racks", "slots"),
+            [("lost", "lost", "lost", row[3]) if row[0] < 0 else row for row in rows],
         ),
         *map(_line, found.examples),
         *notes(found.kinds),
@@ -92,11 +92,15 @@ def _verdict(one: ObjectDurability) -> str:
     if one.survives.nodes < 0:
         return "cannot be read from the disks of the nodes that answer"
     but = ", but not that of the archive" if one.copies.archive and one.copies.archive.is_needed else ""
-    return f"survives the loss of {one.survives.nodes} nodes or disks, or of {one.survives.racks} racks{but}"
+    of = one.survives
+    losses = f"{of.nodes} nodes or disks" if of.disks is None else f"{of.disks} disks, of {of.nodes} nodes"
+    return f"survives the loss of {losses}, or of {of.racks} racks{but}"
 
 
 def _line(entry: LedgerEntry) -> str:
     missing = f"; not on {', '.join(entry.missing)}" if entry.missing else ""
+    if entry.disks and entry.disks.wanted > 1:
+        missing += f", on {entry.disks.intact} of {entry.disks.wanted} disks"
     shards = ""
     if of := entry.shards:
         spare = f"{of.spare} spare" if of.survives.nodes >= 0 else "TOO FEW TO READ IT"

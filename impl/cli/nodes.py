@@ -17,6 +17,7 @@ from impl.cli.output import size, state, table
 from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.host.progress import progress
+from impl.node.disks.rebalancer import Rebalancing
 
 POLL_S: Final = 0.3
 WAIT_S: Final = 300.0
@@ -24,7 +25,7 @@ WAIT_S: Final = 300.0
 NodeId = Annotated[str, typer.Argument(help="The node's id.")]
 Wait = Annotated[float, typer.Option(metavar="SECONDS", help="How long to wait for a node.")]
 
-app = group("List, drain and restart nodes; show disks and logs.")
+app = group("List, drain and restart nodes; show their logs.")
 
 
 def cluster_status(session: Session) -> ClusterStatus:
@@ -75,6 +76,12 @@ def nodes_table(nodes: Sequence[NodeStatus]) -> Table:
     return table(("node", "status", "release", "rack", "address", "slots", "free", "memory", "uptime"), rows)
 
 
+def rebalancing_line(work: Rebalancing) -> str:
+    """The progress of the work on a node's disks."""
+    line = f"{work.step}; {work.slots} slots to move, {size(work.moved_bytes)} moved"
+    return f"{line}; held up: {work.obstacles[0]}" if work.obstacles else line
+
+
 def _own(report: NodeReport | None) -> tuple[object, ...]:
     if report is None:
         return None, None, None
@@ -118,17 +125,3 @@ def logs(session: Session, node: NodeId) -> None:
     """Print the last lines that a node has logged since it started."""
     lines = session.admin("GET", f"/nodes/{node}/diagnostics")["log"]
     session.show(lines, *lines)
-
-
-@command(app, "nodes disks")
-def disks(session: Session) -> None:
-    """Show the disks of all nodes."""
-    found, is_whole = reports(session)
-    pairs = [(node, disk) for node, report in found.items() for disk in report.disks]
-    rows = [
-        (node, disk.disk, state(disk.status), size(disk.size_bytes), size(disk.free_bytes), disk.path)
-        for node, disk in pairs
-    ]
-    listed = [{"node": node} | msgspec.structs.asdict(disk) for node, disk in pairs]
-    session.show(listed, table(("node", "disk", "status", "size", "free", "path"), rows))
-    raise typer.Exit(0 if is_whole and all(disk.status == "healthy" for _, disk in pairs) else 1)

@@ -20,6 +20,7 @@ COMMANDS: Final = {
     "Cluster": {
         "cluster": "cli.cluster:app",
         "nodes": "cli.nodes:app",
+        "disk": "cli.disks:app",
         "members": "cli.members:app",
         "doctor": "server.doctor.command:app",
     },

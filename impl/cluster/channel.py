@@ -27,6 +27,7 @@ RECONNECT_MOST_S: Final = 1.0
 
 T = TypeVar("T")
 OnResponse = Callable[[Frame | AmberioError], None]
+RENEW_POLL_S: Final = 0.002
 
 log = structlog.get_logger(__name__)
 
@@ -161,6 +162,21 @@ class Channel:
         """Hang up if the link was opened in an earlier disk generation of the node."""
         if self._link is not None and self._disk_generation < disk_generation:
             self._link.close(f"it had disk generation {self._disk_generation}, and now has {disk_generation}")
+
+    async def renew(self, timeout_s: float) -> None:
+        """Hang up once no request is pending, and wait for the next link. Each wait ends after `timeout_s`."""
+        before = self._link
+
+        async def until(holds: Callable[[], bool]) -> None:
+            end_s = self._endpoint.clock.monotonic_s() + timeout_s
+            while not holds() and self._endpoint.clock.monotonic_s() < end_s:
+                await self._endpoint.clock.sleep(RENEW_POLL_S)
+
+        await until(lambda: not self._pending)
+        if before is not None:
+            before.close("this node has begun a disk generation")
+            self._is_back.set()
+        await until(lambda: self._link not in (None, before))
 
     def leave_if_older(self, other: "Channel") -> None:
         """Hang up if another channel has reached a later process of the node. A power cut closes no connections."""

@@ -257,6 +257,11 @@ class Peers:
         """A page of the paths that a node knows; raises PeerError."""
         return await self._bulk[node].call(FrameKind.KNOWN, request, wire.KnownPage, timeout_s)
 
+    async def reconnect(self, node: str, timeout_s: float) -> None:
+        """Replace the links to a node by new ones; each step is waited for up to `timeout_s`."""
+        for channel in [channels[node] for channels in (self._bulk, self._control) if node in channels]:
+            await channel.renew(timeout_s)
+
     def leave_earlier(self, node: str, disk_generation: int) -> None:
         """Close the links to a node that were opened in earlier disk generations; pending requests fail."""
         for channels in (self._control, self._bulk):

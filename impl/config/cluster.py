@@ -19,12 +19,12 @@ WILDCARDS: Final = ("0.0.0.0", "::")
 
 
 class DiskSettings(Section, frozen=True):
-    """One disk of a node. Each slot is on one disk only."""
+    """One disk of a node (docs/operate/disks.md)."""
 
     path: Path
-    """A directory for data. A node's set of disks is fixed at its first start."""
+    """A directory for data. One that is new to a node is added; only `amberio disk drain` removes one."""
     weight: Annotated[float, Range(0, above=True)] = 1.0
-    """The disk's share of the node's data, relative to the other disks."""
+    """The disk's share of the node's data, relative to the other disks. It is fixed when the disk is added."""
 
 
 class NodeSettings(Section, frozen=True):
@@ -53,6 +53,8 @@ class NodeSettings(Section, frozen=True):
     """Where it serves volumes over iSCSI, usually on port 3260."""
     nvme_bind_addr: Address | None = None
     """Where it serves volumes over NVMe/TCP, usually on port 4420."""
+    weight: Annotated[float | None, Range(0, above=True), Derived("the sum of its disks' weights")] = None
+    """Its share of the slots when the cluster was initialised. Set it before you edit `disks` later."""
     is_added: Annotated[bool, Key("added")] = False
     """The cluster was initialised without this node (docs/operate/membership.md)."""
 

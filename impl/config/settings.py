@@ -180,7 +180,7 @@ class Settings(Section, frozen=True):
                 key = "enable_erasure_coding" if storage.is_coded else "storage.erasure"
                 source.error(key, "set", "but all objects have a code already, in bodies; give only one")
             bodies = replace(bodies, rs=ReedSolomon(storage.data_blocks, storage.parity_blocks))
-        bodies.check_cluster(source.at("bodies"), len(self.nodes))
+        bodies.check_cluster(source.at("bodies"), len(self.nodes), sum(len(node.disks) for node in self.nodes))
         for prefix in sorted({"", *bodies.codes, *(rule.prefix for rule in archive.rules)}):
             if archive.evict and archive.mode_of(prefix) != "none" and (code := bodies.code_of(prefix)):
                 remedy = "but shards are never evicted; replicate these paths, or do without archive.evict"

@@ -119,10 +119,13 @@ class BodySettings(_CodeChoice, frozen=True):
                 source.error(f"rules[{index}].prefix", prefix, remedy)
         return super().validated(source)
 
-    def check_cluster(self, source: Source, nodes: int) -> None:
-        """Check that each code fits a cluster of this size. `impl.bodies.codec.check_codes` tests the libraries."""
+    def check_cluster(self, source: Source, nodes: int, disks: int = 1) -> None:
+        """Check that each code fits a cluster of this size, or its only node's disks.
+
+        `impl.bodies.codec.check_codes` tests the libraries.
+        """
         for prefix, code in self.codes.items():
-            if code and (remedy := _misfit(code, nodes)):
+            if code and (remedy := _misfit(code, nodes, disks)):
                 source.reject(f"{code} for {prefix or 'all paths'}", remedy)
 
 
@@ -169,14 +172,19 @@ class EncryptionSettings(Section, frozen=True):
     """How long a rotation waits for writes in progress, on any node, that have sealed a secret with the old key."""
 
 
-def _misfit(code: Code, nodes: int) -> str:
+def _misfit(code: Code, nodes: int, disks: int) -> str:
     """Why a cluster of this many nodes cannot use a code, and what to do; "" if it can."""
     if code.width > WIDTH_MAX:
         return f"that is {code.width} shards; use {WIDTH_MAX} at most"
     if code.local and code.k % code.local:
         return "the groups must be equal; make k a multiple of local"
     least = code.width if code.k == 1 else -(-code.width // tolerance(code))
-    if nodes < least:
-        remedy = "list added nodes too, or use fewer shards" if nodes > 1 else "a single node cannot use a code"
+    if nodes == 1 and disks < least:
+        return (
+            f"it needs {least} nodes, or a single one with {least} disks, and is best with {code.width}; "
+            f"the file lists one with {disks}: list added disks too, or use fewer shards"
+        )
+    if 1 < nodes < least:
+        remedy = "list added nodes too, or use fewer shards"
         return f"it needs {least} nodes, and is best with {code.width}; the file lists {nodes}: {remedy}"
     return ""

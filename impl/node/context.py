@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -24,8 +24,12 @@ from impl.node.limits import Timing
 from impl.node.rounds import Rounds
 from impl.node.topology import MembershipRecord, addresses, topology_of
 from impl.protocol.rejoining import may_count
-from impl.storage.cache_store import SHRINK_BYTES, CacheStore
-from impl.storage.layout import CACHE_START, MultiDiskLayout
+from impl.storage.cache_store import SHRINK_BYTES, CacheStore, delete_cache
+from impl.storage.layout import CACHE_START
+from impl.storage.multidisk.databases import Databases
+from impl.storage.multidisk.directories import DataDirectory, Directories
+from impl.storage.multidisk.discovery import FoundDisks
+from impl.storage.multidisk.files import SpreadFiles, SpreadShards
 from impl.storage.parts import PartStore, ShardStore
 from impl.storage.records import FIRST
 from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE, FreeSpace
@@ -50,6 +54,9 @@ class NodeContext:
         identity: NodeIdentity,
         *,
         store: Store,
+        directories: Directories,
+        found: FoundDisks,
+        databases: Databases,
         bodies: Disk,
         free_space: FreeSpace,
         rounds: Rounds,
@@ -62,6 +69,10 @@ class NodeContext:
         self.clock = clock = environment.clock
         self.random = environment.random
         self.store = store
+        self.directories = directories
+        self.new_disks = found.new
+        """The disks of the configuration that the node does not have yet."""
+        self.databases = databases
         self.free_space = free_space
         self.rounds = rounds
         self.record = record
@@ -78,16 +89,12 @@ class NodeContext:
         request_s = settings.limits.request_s
         self.timing = Timing(request_s, attempt_lifetime_s=max(settings.healing.tombstone_grace_s, request_s))
 
-        directories = store.disks.directories
+        self.part_files = SpreadFiles(directories, bodies)
+        self.shard_files = SpreadShards(directories, bodies, lambda: len(self.epochs.current.nodes("active")))
+        self.parts = PartStore(self.part_files, settings.advanced)
+        self.shards = ShardStore(self.shard_files, directories, bodies, settings.advanced)
 
-        def has_free_space(slot: int) -> bool:
-            return free_space.has_space_for_parts(directories[slot])
-
-        layout = MultiDiskLayout(directories)
-        self.parts = PartStore(layout, bodies, has_free_space, settings.advanced)
-        self.shards = ShardStore(layout, bodies, has_free_space, settings.advanced)
-
-        self.cache_store = _cache_store(settings, environment, identity.node_id, free_space)
+        self.cache_store = self._cache_store(found)
 
         node_id, others = identity.node_id, addresses(settings, self.epochs.current, topology.others)
         are_enough = partial(may_count, topology.groups, node_id)
@@ -96,7 +103,7 @@ class NodeContext:
         )
         hello = Sender(node_id, identity.incarnation)
         self.liveness = Liveness(
-            hello, others, clock, self.marks, lambda: not all(store.disks.health.values()), self.facts
+            hello, others, clock, self.marks, lambda: not all(self.disk_health().values()), self.facts
         )
         self.endpoint = Endpoint(
             identity,
@@ -115,15 +122,29 @@ class NodeContext:
 
     def facts(self) -> NodeFacts:
         """What this node's pings say about it."""
-        return NodeFacts(self.release, list(self.store.disks.health.values()).count(False))
+        return NodeFacts(self.release, list(self.disk_health().values()).count(False))
 
-    def not_ready(self) -> str | None:
-        """Why this node must not coordinate yet; None if it may."""
+    @property
+    def first_directory(self) -> DataDirectory:
+        """The disk for what a node has only once, such as its audit log: the first in service that is not draining."""
+        table, each = self.directories.table, self.directories.by_number.values()
+        active = dict(table.weights)
+        return min(each, key=lambda directory: (bool(directory.failure), directory.number not in active))
+
+    def disk_health(self) -> dict[int, bool]:
+        """Whether each disk and its database are in service, by number."""
+        databases, directories = self.store.disks.health, sorted(self.directories.by_number.items())
+        return {number: not each.failure and databases.get(number, True) for number, each in directories}
+
+    def not_ready(self, slot: int | None = None) -> str | None:
+        """Why this node must not coordinate yet, at all or in this slot; None if it may."""
         if not self.topology.is_serving:
             node_id = self.topology.node_id
             return f"{node_id} is not a member of the cluster; use another node, or run `amberio members add`"
         missing = [node for node in self.topology.others if node not in self.fence.confirmations]
         if not self.store.disks.behind or not missing:
+            return None
+        if self.fence.is_partial and slot is not None and slot not in self.store.disks.behind:
             return None
         return f"it lost its disk, and {', '.join(missing)} must learn of that first; start the stopped nodes"
 
@@ -161,19 +182,24 @@ class NodeContext:
         self.cache_store.abandon()
         self.locks.close()
 
+    def _cache_store(self, found: FoundDisks) -> CacheStore:
+        own, name = self.settings.cache.directory, f"{CACHE_START}{self.topology.node_id}.db"
+        for each in self.directories.serving.values() if own is None and found.table else ():
+            # the cache on any other disk, and on one that was out of service, has missed changes
+            if each is not self.first_directory or (found.table and found.table.disk(each.number).excluded_at):
+                with suppress(OSError):
+                    delete_cache(each.path / name, each.disk)
 
-def _cache_store(settings: Settings, environment: NodeEnvironment, node_id: str, free_space: FreeSpace) -> CacheStore:
-    first_disk, own = settings.node(node_id).disks[0].path, settings.cache.directory
-    directory = own or first_disk
-    space = environment.space_at(directory)
+        def free_bytes() -> int:
+            first = self.first_directory
+            if own is None and not first.reserve.has_space_for_parts():
+                return -SHRINK_BYTES
+            space = self.environment.space_at(own or first.path)
+            return space.free_bytes() - min(PLENTY_BYTES, int(RESERVE_SHARE * space.total_bytes()))
 
-    def free_bytes() -> int:
-        if own is None and not free_space.has_space_for_parts(first_disk):
-            return -SHRINK_BYTES
-        return space.free_bytes() - min(PLENTY_BYTES, int(RESERVE_SHARE * space.total_bytes()))
-
-    file, disk = directory / f"{CACHE_START}{node_id}.db", environment.disk_at(directory)
-    return CacheStore(file, disk, settings.cache.size_bytes, free_bytes, settings.advanced)
+        directory = own or self.first_directory.path
+        disk = self.environment.disk_at(directory)
+        return CacheStore(directory / name, disk, self.settings.cache.size_bytes, free_bytes, self.settings.advanced)
 
 
 class Fence:
@@ -186,6 +212,8 @@ class Fence:
         self.epoch = 0
         self.confirmations: dict[str, str] = {}
         """The nodes that have fenced this node's own lost disk, each with the trace event that says so."""
+        self.is_partial = False
+        """Was that disk replaced while the node served? Then only its slots wait for the confirmations."""
         self.idle = asyncio.Event()
         """Set unless a tombstone is being forgotten, perhaps because of replies that are void by now."""
         self.idle.set()

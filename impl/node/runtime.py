@@ -4,12 +4,15 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+import msgspec
 from prometheus_client import Metric
 
 from impl import metrics
 from impl.background import BackgroundTask, JobGroup, every
 from impl.cluster.serving import NodeHandlers, PeerServer
 from impl.cluster.watermarks import WatermarkPacer
+from impl.config.cluster import DiskSettings
+from impl.config.settings import Settings
 from impl.model import Head
 from impl.node.cache.assigner import Assigner
 from impl.node.cache.backfill import Backfill
@@ -41,6 +44,8 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import Reader
+from impl.node.disks.operations import DiskOperations
+from impl.node.disks.rebalancer import Rebalancer
 from impl.node.limits import MemoryLimits
 from impl.node.logged import LoggedNode
 from impl.node.maintenance.garbage_collector import EndUploads, GarbageCollector
@@ -91,14 +96,24 @@ async def build_node(
     if settings.log.backend != "none":
         from impl.logtier.service import LogService  # lazy import: most nodes have no log
 
-        around = await context.environment.open_log_tier(settings, node_id, context.locks)
+        around = await context.environment.open_log_tier(_on_first_disk(context), node_id, context.locks)
         assert archive is not None and archive.fence is not None, "a log needs an archive"
         around = replace(around, archive=around.archive.guarded(archive.fence.guard))
         time = context.liveness.clocks.quorum_time
         log_tier = LogService(node_id, settings.log, around, settings.limits.object_bytes_max, time)
     runtime: NodeRuntime = NodeRuntime(context, site, archive, log_tier, on_bucket, end_uploads, unseal)
     await runtime.rejoiner.trace_loss()
+    await runtime.rebalancer.prepare()
+    await runtime.disk_operations.add_configured(context.new_disks)
     return runtime
+
+
+def _on_first_disk(context: NodeContext) -> Settings:
+    """The settings, in which this node has only the disk for what it has once."""
+    own = context.settings.node(context.topology.node_id)
+    first = msgspec.structs.replace(own, disks=(DiskSettings(context.first_directory.path),))
+    nodes = tuple(first if node is own else node for node in context.settings.nodes)
+    return msgspec.structs.replace(context.settings, nodes=nodes)
 
 
 class NodeRuntime(JobGroup):
@@ -171,6 +186,8 @@ class NodeRuntime(JobGroup):
         self.upgrades = Upgrades(context, self.moves.register)
         self.recoverer = Recoverer(context, self.moves.rejoin)
         self.rejoiner = Rejoiner(context, requests, calls, unfinished, self.moves.rejoin)
+        self.rebalancer = Rebalancer(context)
+        self.disk_operations = DiskOperations(context, self.rebalancer, self.rejoiner)
 
         # Links from other nodes
         self._peer_server = self._build_peer_server(replica, read_repair, calls)
@@ -190,6 +207,8 @@ class NodeRuntime(JobGroup):
             read_repair,
             self.recoverer,
             self.rejoiner,
+            self.rebalancer,
+            self.disk_operations,
             maintenance,
             self._striping,
             self.moves,
@@ -225,7 +244,7 @@ class NodeRuntime(JobGroup):
     def collect(self) -> Iterator[Metric]:
         context = self.context
         yield from super().collect()
-        storage = (context.store.registers, context.store.disks, context.parts, context.free_space)
+        storage = (context.store.registers, context.parts, context.free_space)
         for each in (*storage, self._attempts, context.endpoint.counters, context.liveness.clocks):
             yield from each.collect()
         yield metrics.SLOTS_WITHOUT_QUORUM.of(slots_without_quorum(context))

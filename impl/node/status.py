@@ -20,7 +20,7 @@ def members(context: NodeContext) -> Sequence[MemberStatus]:
 def disks(context: NodeContext) -> Mapping[int, DiskStatus]:
     """The status of each disk of this node, by number."""
     full = context.free_space.full
-    return {disk: _of_disk(is_up, disk in full) for disk, is_up in context.store.disks.health.items()}
+    return {disk: _of_disk(is_up, disk in full) for disk, is_up in context.disk_health().items()}
 
 
 def catching_up(context: NodeContext) -> str | None:

@@ -6,6 +6,7 @@ The addresses in a node's own configuration take precedence over those in the me
 import asyncio
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from ipaddress import ip_address
 from itertools import count
 from pathlib import Path
@@ -23,7 +24,7 @@ from impl.environment import Disk
 from impl.errors import ConfigError, InvalidArgument, MembershipConflict, NotReady
 from impl.model import ReplicaSet, slot_of
 from impl.protocol.membership import Member, Membership
-from impl.storage.layout import replacement
+from impl.storage.layout import MEMBERSHIP, replacement
 
 
 class Topology:
@@ -123,7 +124,6 @@ def _is_host(host: str) -> bool:
         return _HOST_NAME.fullmatch(host) is not None
 
 
-NAME: Final = "membership"
 CHECKSUM_BYTES: Final = 8
 
 
@@ -135,7 +135,7 @@ class MembershipRecord:
     """
 
     def __init__(self, disks: Mapping[Path, Disk], first: Membership) -> None:
-        self._disks = disks
+        self.disks = disks
         found = [_read(directory, disk) or first for directory, disk in disks.items()]
         self.epochs = Epochs(max(found, key=lambda membership: membership.epoch))
         self._kept = 0  # the process that wrote the file may have been killed before it was durable
@@ -154,25 +154,32 @@ class MembershipRecord:
                 await asyncio.to_thread(self._write, wire.encode(membership))
                 self._kept = membership.epoch
 
+    async def keep_again(self) -> None:
+        """Write the record to the disks that the node has now. If that fails, the others still have it."""
+        async with self._writing:
+            if self._kept:
+                with suppress(NotReady):
+                    await asyncio.to_thread(self._write, wire.encode(self.epochs.current))
+
     def _write(self, content: bytes) -> None:
         """One disk is enough: a node that loses it learns the epoch from all others before it votes again."""
-        reasons = []
-        for directory, disk in self._disks.items():
+        reasons, disks = [], self.disks
+        for directory, disk in disks.items():
             try:
-                disk.write_durably(directory / NAME, (xxhash.xxh3_64_digest(content), content))
+                disk.write_durably(directory / MEMBERSHIP, (xxhash.xxh3_64_digest(content), content))
             except OSError as error:
                 reasons.append(f"{directory}: {error.strerror}")
-        if len(reasons) == len(self._disks):
+        if len(reasons) == len(disks):
             raise NotReady(f"the membership cannot be written: {'; '.join(reasons)}")
 
 
 def _read(directory: Path, disk: Disk) -> Membership | None:
     try:
-        content = disk.read(directory / NAME)
+        content = disk.read(directory / MEMBERSHIP)
     except FileNotFoundError:
         return None
     except OSError as error:
-        raise ConfigError(f"{directory / NAME}: cannot be read: {error.strerror}; check disks[].path") from None
+        raise ConfigError(f"{directory / MEMBERSHIP}: cannot be read: {error.strerror}; check disks[].path") from None
     if xxhash.xxh3_64_digest(content[CHECKSUM_BYTES:]) != content[:CHECKSUM_BYTES]:
-        raise ConfigError(f"{directory / NAME}: is corrupt; {replacement(directory)}")
+        raise ConfigError(f"{directory / MEMBERSHIP}: is corrupt; {replacement(directory)}")
     return wire.decode_membership(content[CHECKSUM_BYTES:])

@@ -1,7 +1,7 @@
 """Which nodes hold a slot, and on which of their disks. Pure.
 
-The table is computed at first init, and persisted (first wins); after that, only moves change it (membership.py). A
-node's set of disks never changes (impl/storage/disk_labels.py).
+The table is computed at first init, and persisted (first wins); after that, only moves change it (membership.py). The
+disks of a node have a table of their own (disks.py).
 
 Weighted rendezvous hashing (highest random weight; Schindelhauer and Schomaker's logarithmic method for weights): each
 node scores -weight / ln(u) with u drawn from a hash of (slot, node), the highest scores win. So a node's share follows
@@ -58,9 +58,12 @@ def place_on_disks(node_id: str, weights: Mapping[int, float], total_slots: int)
     """
     if len(weights) == 1:
         return tuple(weights) * total_slots
-    sites = [Site(f"{node_id}/{disk}", "", weight) for disk, weight in sorted(weights.items())]
-    disks = {site.node_id: disk for site, disk in zip(sites, sorted(weights), strict=True)}
-    return tuple(disks[max(sites, key=lambda site: _score(slot, site)).node_id] for slot in range(total_slots))
+    return tuple(rank_disks(node_id, weights, slot)[0] for slot in range(total_slots))
+
+
+def rank_disks(node_id: str, weights: Mapping[int, float], slot: int) -> tuple[int, ...]:
+    """The numbers of a node's disks, by their scores for a slot; the highest first."""
+    return tuple(sorted(weights, key=lambda disk: (-_score(slot, Site(f"{node_id}/{disk}", "", weights[disk])), disk)))
 
 
 def _replicas(slot: int, sites: Sequence[Site], factor: int) -> tuple[str, ...]:

@@ -50,6 +50,14 @@ class StoreStripe(_Event, frozen=True, kw_only=True):
     counted: Copies
 
 
+class StoreOnDisks(_Event, frozen=True, kw_only=True):
+    """The same for the only node of a cluster. `on_disks` has each shard with its disk in place of the node."""
+
+    code: Shape
+    counted: Copies
+    on_disks: Copies
+
+
 class PinStripe(_Event, frozen=True, kw_only=True):
     """A replica is about to accept a head that names a stripe."""
 
@@ -108,6 +116,7 @@ StripeEvent = (
     | FindShards
     | VerifyShards
     | StoreStripe
+    | StoreOnDisks
     | PinStripe
     | AdmitStripe
     | NameStripe

@@ -19,6 +19,7 @@ class Feature(Enum):
 
     NAMED_PULSES = "pings that carry a node's release and the health of its disks"
     GLOBAL_VERSION_IDS = "version ids that replicas keep"
+    DISK_TABLE = "changes to the disks of a node, and shards that are spread over them"
 
 
 class Formats(NamedTuple):
@@ -33,7 +34,13 @@ class Formats(NamedTuple):
 
 VERSIONS: Final[Mapping[int, Formats]] = {
     1: Formats("0.1.0", "amberio-rpc/8", 15, 3),
-    2: Formats("1.0.0", "amberio-rpc/9", 16, 4, frozenset({Feature.NAMED_PULSES, Feature.GLOBAL_VERSION_IDS})),
+    2: Formats(
+        "1.0.0",
+        "amberio-rpc/9",
+        16,
+        4,
+        frozenset({Feature.NAMED_PULSES, Feature.GLOBAL_VERSION_IDS, Feature.DISK_TABLE}),
+    ),
 }
 """The versions that this release supports. A row never changes once it is released (docs/reference/stability.md)."""
 OLDEST: Final = min(VERSIONS)

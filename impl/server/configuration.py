@@ -26,7 +26,8 @@ from impl.errors import ConfigError
 from impl.node.cache.tier import default_id
 from impl.protocol.membership import Member, Membership
 from impl.protocol.placement import Site
-from impl.storage.layout import NEEDS_ARCHIVE
+from impl.storage.layout import DISK_TABLE, NEEDS_ARCHIVE
+from impl.storage.multidisk.discovery import with_disks_in_use
 
 SECRET_VARIABLE: Final = "AMBERIO_SECRET"
 """The environment variable with the cluster's secret, which a joining node must already have."""
@@ -56,7 +57,8 @@ class SharedConfig(msgspec.Struct, frozen=True):
 class NodeConfig(msgspec.Struct, frozen=True):
     """A node to run: its identity, its cluster, and what it sends to joining nodes.
 
-    `reread` reads the configuration again; None if there is no file.
+    `me` has the disks that the node can use, not those of `settings`. `reread` reads the configuration again; None if
+    there is no file.
     """
 
     settings: Settings
@@ -71,6 +73,7 @@ def from_file(config: Path, node_id: str | None) -> NodeConfig:
     file = config.absolute()
     tree = read_tree(file)
     settings, me = _checked(tree, file, node_id)
+    me = with_disks_in_use(me)
     agreed = agree(
         EveryDisk([disk.path for disk in me.disks]), registry_of(settings.registry), wanted_cluster(settings)
     )
@@ -110,7 +113,7 @@ def wanted_cluster(settings: Settings) -> Wanted:
     return Wanted(
         namespace=settings.registry.namespace,
         sites=tuple(
-            Site(node.node_id, node.rack, sum(disk.weight for disk in node.disks))
+            Site(node.node_id, node.rack, node.weight or sum(disk.weight for disk in node.disks))
             for node in settings.nodes
             if not node.is_added
         ),
@@ -135,8 +138,12 @@ def share(cluster: Cluster, tree: Tree) -> SharedConfig:
 
 
 def with_data(configuration: Mapping[str, object], me: NodeSettings, directories: Sequence[str]) -> dict[str, object]:
-    """The configuration with other directories for one node's disks. Raises ConfigError if their number is wrong."""
-    if len(directories) != len(me.disks) and not me.is_added:
+    """The configuration with other directories for one node's disks. Raises ConfigError if there are too few."""
+    if (
+        len(directories) < len(me.disks)
+        and not me.is_added
+        and not any(Path(at, DISK_TABLE).exists() for at in directories)
+    ):
         raise ConfigError(
             f"--data is given {len(directories)} times but node {me.node_id} has {len(me.disks)} "
             f"disk{'s' if len(me.disks) > 1 else ''}; give one directory for each"
@@ -148,6 +155,7 @@ def with_data(configuration: Mapping[str, object], me: NodeSettings, directories
         if node["node_id"] == me.node_id:
             if len(directories) != len(me.disks):
                 node["disks"] = [{} for _ in directories]
+                node.setdefault("weight", sum(disk.weight for disk in me.disks))
             for disk, directory in zip(node["disks"], directories, strict=True):
                 disk["path"] = directory
     return changed

@@ -24,9 +24,10 @@ from impl.environment import RealClock
 from impl.errors import ConfigError, PeerError
 from impl.host.private_files import exposed_mode
 from impl.server.configuration import SECRET_VARIABLE, NodeConfig, SharedConfig, check_files, wanted_cluster, with_data
+from impl.storage.layout import JOINED
+from impl.storage.multidisk.discovery import with_disks_in_use
 
 SCHEME: Final = "cluster://"
-COPY: Final = "joined.json"
 RETRY_S: Final = 0.5
 
 
@@ -66,11 +67,11 @@ def from_cluster(
     joined = join(url, node_id, disks, secret=secret, environment=os.environ, wait_s=wait_s, tls=tls)
     settings = joined.settings
     check_files(settings, Errors(joined.source))
-    me = settings.node(node_id)
+    me = with_disks_in_use(settings.node(node_id))
     seed = SeedRegistry(url, joined.shared.record)
     agreed = agree(EveryDisk([disk.path for disk in me.disks]), seed, wanted_cluster(settings))
-    if disks:
-        keep(joined, me.disks[0].path)
+    for disk in me.disks if disks else ():
+        keep(joined, disk.path)
     if joined.notice:
         agreed = msgspec.structs.replace(agreed, notice=joined.notice)
     return NodeConfig(settings, me, agreed, joined.shared)
@@ -88,18 +89,18 @@ def join(
 ) -> Joined:
     """Fetch the configuration from the nodes in `url`, trying for up to `wait_s` seconds. Uses TLS if `tls` is given.
 
-    If no node answers, the copy from the last start is used, if the first of `directories` has one; otherwise raises
+    If no node answers, the copy from the last start is used, if one of `directories` has one; otherwise raises
     PeerError. Raises ConfigError.
     """
     seeds = seeds_of(url)
     source, notice = f"the configuration of {url}", ""
-    copy = Path(directories[0]) / COPY if directories else None
+    copy = next((Path(at, JOINED) for at in directories if os.access(Path(at, JOINED), os.R_OK)), None)
     known = {**environment, SECRET_VARIABLE: secret}
     try:
-        wait_s = 0.0 if copy is not None and copy.exists() else wait_s
+        wait_s = 0.0 if copy is not None else wait_s
         shared = _fetch(seeds, node_id, Secret(secret), tls, wait_s)
     except PeerError as error:
-        if copy is None or not copy.exists():
+        if copy is None:
             raise
         shared = _read(copy)
         source, notice = str(copy), f"{error}. This node starts with the configuration it received last time, {copy}"
@@ -112,7 +113,7 @@ def join(
 
 def keep(joined: Joined, directory: Path) -> None:
     """Save what was fetched, for a start when no node answers. It contains no secrets. Raises ConfigError."""
-    temporary, copy = directory / f"{COPY}.tmp", directory / COPY
+    temporary, copy = directory / f"{JOINED}.tmp", directory / JOINED
     try:
         with temporary.open("wb") as file:
             file.write(msgspec.json.encode(joined.shared))

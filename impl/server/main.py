@@ -49,7 +49,7 @@ from impl.server.process import RESTART, Reloads, StopSignals, first_of
 from impl.server.server import Environment, Server, start_server
 from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.recovery.takeover import Takeover
-from impl.storage.layout import DirectoryLock, replacement
+from impl.storage.layout import AUDIT, DirectoryLock, replacement
 from impl.storage.reserve import RealSpace
 from impl.workers.pool import WorkerPool
 
@@ -186,7 +186,7 @@ def _environment(
         issuer_client=fetch_from_issuer,
         delivery_client=RealDeliveryClient(),
         relay=relay.post,
-        audit_directory=settings.audit.directory or directory / "audit",
+        audit_directory=settings.audit.directory or directory / AUDIT,
         spool_directory=directory,
         reloads=reloads,
         stop=stop,

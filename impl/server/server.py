@@ -25,6 +25,7 @@ from impl.api.admin.audit import AuditAdmin, Auditor
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
+from impl.api.admin.disks import DisksAdmin
 from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.examination import ExaminationAdmin, Finding
@@ -75,6 +76,7 @@ from impl.services.recovery.layout import Configuration
 from impl.services.recovery.service import Checkpoints
 from impl.services.recovery.takeover import Takeover
 from impl.services.volumes.service import VolumeService
+from impl.storage.layout import AUDIT
 from impl.trace import SharedTrace
 from impl.workers.pool import Workers
 
@@ -191,6 +193,7 @@ class Server(Collector):
 
         self._relay = Relay(node, self._post_to)
         self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
+        runtime.rebalancer.relocations.append(self._relocate)
         self.rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
         admin = self._admin_sections()
         self.routes = self._routes(admin)
@@ -236,6 +239,13 @@ class Server(Collector):
         finally:
             await self.jobs.close()  # not earlier: a key that is revoked during the drain must stop working, too
 
+    async def _relocate(self, first: Path, others: Sequence[Path]) -> None:
+        """Keep temporary files and the audit log on the node's first disk."""
+        if self._environment.spool_directory is not None:
+            self.services.buckets.quotas.spool_directory = first
+        if self._environment.audit_directory is not None and self._config.settings.audit.directory is None:
+            await self.audit_log.move_to(first / AUDIT, [other / AUDIT for other in others])
+
     def _checkpoints(self) -> Checkpoints:
         """It is built on the parts that wait for it, so they get it afterwards."""
         runtime, services, ring = self.runtime, self.services, self._environment.access_keys
@@ -270,7 +280,7 @@ class Server(Collector):
         def problems() -> Sequence[str]:
             found = (*services.rotation.problems(), *durability.problems(), *self.transfers.problems())
             found += (*self.checkpoints.problems(), *runtime.import_pass.problems())
-            found += (*runtime.tiering.resolver.endangered(), *traces.problems())
+            found += (*runtime.tiering.resolver.endangered(), *traces.problems(), *runtime.disk_operations.problems())
             return [*filter(None, (self.audit_log.trouble, *found, *runtime.tiering.resolver.fenced()))]
 
         process = ServerProcess(
@@ -282,11 +292,12 @@ class Server(Collector):
             problems,
             services.rotation.missing_now,
         )
-        nodes = NodesAdmin(node, runtime.healer, runtime.liveness, process, settings, clock)
+        nodes = NodesAdmin(node, runtime.healer, runtime.liveness, runtime.rebalancer, process, settings, clock)
         return (
             DescriptionAdmin(),
             IdentityAdmin(node.node_id, settings.s3.region, clock),
             ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress, runtime.upgrades),
+            DisksAdmin(runtime.disk_operations, lambda: environment.reloads.settings.node(node.node_id)),
             MembershipAdmin(node.node_id, runtime.moves),
             nodes,
             ExaminationAdmin(partial(environment.examine, runtime)),

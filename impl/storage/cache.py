@@ -6,7 +6,7 @@ back-pressure and metrics read the totals, and `Backlog.grew` wakes the shipper.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from impl.model import Head, Register, Version
@@ -94,6 +94,12 @@ class Backlog:
         self.size_bytes += size_bytes
         if registers:
             self.grew.set()
+
+    def reset(self, totals: Iterable[tuple[int, int, int]]) -> None:
+        """Begin again with the totals of these disks."""
+        self.registers = self.size_bytes = self.quarantined = 0
+        for of_disk in totals:
+            self.load(*of_disk)
 
     def lose(self, registers: int, size_bytes: int, quarantined: int) -> None:
         """Subtract what this node has lost."""

@@ -140,6 +140,22 @@ class CacheStore:
         """What is cached of an origin."""
         return await self._run(lambda file: file.usage(origin), Usage())
 
+    async def move_to(self, directory: Path, disk: Disk) -> None:
+        """Go on in another directory, with an empty cache. The old one is deleted, unless its disk has failed."""
+        file = directory / self._path.name
+
+        def move() -> None:
+            self._close_file()
+            with suppress(OSError):
+                delete_cache(self._path, self._disk)
+            self._path, self._disk, self._extents = file, disk, ExtentFiles(file.with_suffix(""), disk)
+            self.used_bytes, self.trouble = 0, None
+            delete_cache(file, disk)
+
+        if file != self._path and not self._is_closed:
+            self._forget([*self._recent, *self._reading])
+            await asyncio.get_running_loop().run_in_executor(self._thread, move)
+
     async def close(self) -> None:
         """Finish all operations, and close the file. Later ones find nothing."""
         self._is_closed = True
@@ -243,6 +259,14 @@ class CacheStore:
         self.has_outdated_file = False
         for item in islice(self._extents.items(), STEP_FILES_MAX):  # makes space for a new index, which sweeps the rest
             self._extents.remove(item)
+
+
+def delete_cache(file: Path, disk: Disk) -> None:
+    """Delete a cache that is not open, if there is one. Blocks; raises OSError."""
+    if disk.size_bytes(file) is not None:
+        for each in (file.with_suffix(""), *files_of(file)):
+            disk.remove_all(each)
+        disk.keep_names(file.parent)
 
 
 def _memory_bytes(name: Name, value: bytes) -> int:

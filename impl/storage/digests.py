@@ -8,6 +8,7 @@ which differ have equal digests is 2**-64.
 """
 
 import asyncio
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -36,10 +37,10 @@ class SlotDigests:
 
     def __init__(self, disks: DiskSet) -> None:
         self._disks = disks
-        self._digests: dict[DataDisk, dict[int, int]] = {disk: {} for disk in disks.all}
+        self._digests: dict[DataDisk, dict[int, int]] = defaultdict(dict)
         self._loaded: set[DataDisk] = set()
         self._closing: set[DataDisk] = set()
-        self._threads = {disk: ThreadPoolExecutor(1, "registers-counter") for disk in disks.all}
+        self._threads = defaultdict[DataDisk, ThreadPoolExecutor](partial(ThreadPoolExecutor, 1, "registers-counter"))
         self._computing: dict[DataDisk, asyncio.Future[dict[int, int]]] = {}
 
     def all(self) -> Mapping[int, int]:
@@ -77,6 +78,14 @@ class SlotDigests:
         self._computing[disk] = loop.run_in_executor(self._threads[disk], read)
         self._computing[disk].add_done_callback(partial(self._computed, disk))
 
+    def move(self, loop: asyncio.AbstractEventLoop, source: DataDisk, target: DataDisk, slots: Iterable[int]) -> None:
+        """These slots now belong to `target`. Call it while nothing is being committed on either disk."""
+        if self._loaded.issuperset((source, target)):
+            self._digests[target].update({slot: self._digests[source].pop(slot, 0) for slot in slots})
+        else:
+            self.compute(loop, source)
+            self.compute(loop, target)
+
     async def close(self, disk: DataDisk) -> None:
         """Abandon a computation in progress."""
         self._closing.add(disk)
@@ -102,8 +111,10 @@ class SlotDigests:
 
     def _load(self, disk: DataDisk, computed: Mapping[int, int]) -> None:
         digests = self._digests[disk]
+        foreign = {slot for slot, its in enumerate(self._disks.by_slot) if its is not disk}
         for slot, digest in computed.items():
-            digests[slot] = digests.get(slot, 0) ^ digest
+            if slot not in foreign:
+                digests[slot] = digests.get(slot, 0) ^ digest
         self._loaded.add(disk)
 
 

@@ -12,6 +12,9 @@ empty disk: a disk with a lower count was removed permanently. A replacement dis
 which its node begins a new disk generation with it (records.py). Until then it is empty, however often the node tries
 to start.
 
+From cluster version 2, the disk table takes over from this list once it is written (impl/protocol/disks.py). The list
+is kept up to date, so that a node whose tables were deleted refuses to start with fewer disks.
+
 `identify` is the rule, and pure; `disks.py` reads and writes what a disk records.
 """
 
@@ -101,7 +104,7 @@ def _first_start(node_id: str, configured: Sequence[ConfiguredDisk], labels: Seq
         if label.is_used and len(configured) > 1:
             raise ConfigError(
                 f"{place.path}: holds the data of a node with one disk, and {node_id} is given {len(configured)}; "
-                "slots would move and be forgotten: give it this one only"
+                "give it this one only, and use `amberio disk add` once the cluster is finalized"
             )
     numbers = tuple(range(FIRST, FIRST + len(configured)))
     listed = tuple(DiskEntry(disk, node_id, place.weight) for disk, place in zip(numbers, configured, strict=True))
@@ -127,7 +130,7 @@ def _check_count(
     hint = f"; {', '.join(unknown)} is not one of them" if unknown else ""
     raise ConfigError(
         f"initial_cluster.nodes: {node_id} is given {_disks(len(configured))} but was initialised with "
-        f"{len(listed)}{hint}; set the list back, as slots do not move between the disks of a node"
+        f"{len(listed)}{hint}; set the list back, and use `amberio disk` once the cluster is finalized"
     )
 
 

@@ -1,26 +1,25 @@
-"""The disks of a node. `DataDisk` runs transactions and queries on one; `DiskSet` routes slots to them.
+"""The databases of a node's disks. `DataDisk` runs transactions and queries on one; `DiskSet` routes slots to them.
 
 Each disk has its own engine, writer thread and reader thread, so a slow disk delays only its own slots.
 
-A disk on which a write or fsync has failed has unknown contents, and is out of service until the node restarts. Its
-slots are not voted for, read or listed, so to the protocol it is an acceptor that is down. The other disks continue;
-when the last one fails, the node stops. A full disk refuses only writes.
+A disk on which a write or fsync has failed has unknown contents, and is out of service until the node restarts or
+the disk is replaced. Its slots are not voted for, read or listed, so to the protocol it is an acceptor that is down.
+The other disks continue; when the last one fails, the node stops. A full disk refuses only writes. A database with
+copies on several disks (multidisk/mirror.py) fails only with the last of them.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import TypeVar
 
 import structlog
-from prometheus_client import Metric
-from prometheus_client.registry import Collector
 
-from impl import metrics
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
 from impl.model import TOTAL_SLOTS, slot_of
+from impl.protocol.disks import DiskTable
 from impl.protocol.placement import place_on_disks
 from impl.storage.disk_labels import ConfiguredDisk, DiskEntry, DiskLabel, DiskNumbers, identify
 from impl.storage.engine import (
@@ -39,7 +38,8 @@ from impl.storage.engine import (
     unless_corrupt,
 )
 from impl.storage.layout import replacement
-from impl.storage.reserve import Reserve
+from impl.storage.multidisk.views import AbsentEngine, OwnedView
+from impl.storage.reserve import Lender
 from impl.storage.threads import DiskThread
 
 T = TypeVar("T")
@@ -70,7 +70,7 @@ class DataDisk:
     """One disk: its engine, the threads that use it, and whether it is in service."""
 
     def __init__(
-        self, engine: Engine, options: StoreOptions, weight: float = 1.0, reserve: Reserve | None = None
+        self, engine: Engine, options: StoreOptions, weight: float = 1.0, reserve: Lender | None = None
     ) -> None:
         """Take over an open engine; `reserve` is the space kept for deletes. Raises Damaged, InternalError."""
         self.engine = engine
@@ -91,9 +91,12 @@ class DataDisk:
         """The number of the last committed event. The writer numbers events, so a failed commit leaves no gap."""
         self.last_traced = 0
         """The trace has all events up to this number; the next group commit deletes them."""
-        self.is_failed = False
-        self.refusal: AmberioError | None = None
+        self.failure = engine.reason if isinstance(engine, AbsentEngine) else ""
+        self.is_failed = bool(self.failure)
+        self.refusal: AmberioError | None = _refusal(self.failure) if self.failure else None
         """What every step and query fails with, once the disk has failed or is closed."""
+        self.own_slots: frozenset[int] | None = None
+        """Its slots, while it may have rows of others, too. Queries do not see those."""
         self._options = options
         self._writer = DiskThread("registers-writer")
         self._reader = DiskThread("registers-reader")
@@ -138,13 +141,15 @@ class DataDisk:
 
     async def close(self) -> None:
         """Wait for the threads, then close the engine."""
+        if self._is_closed:
+            return
         # a closed engine would fail a late step, and that would count as a failure of the disk
         self.refusal = self.refusal or NotReady("the node is stopping; use another node")
         self._is_closed = True
         self._cancel_checkpoint()
         await self.in_writer(lambda: None)
         self._writer.shutdown()
-        await self.in_reader(lambda view: view.close())
+        await self.in_reader(lambda view: view.close(), with_foreign=True)
         self._reader.shutdown()
         if self.is_failed:
             self.engine.abandon()  # a checkpoint would trust a disk that has failed
@@ -159,9 +164,23 @@ class DataDisk:
 
     # -- queries and transactions
 
-    def in_reader(self, query: Callable[[View], T]) -> asyncio.Future[T]:
+    def in_reader(self, query: Callable[[View], T], *, with_foreign: bool = False) -> asyncio.Future[T]:
         """Run a query on the reader's view, which sees the last commit; fails as the engine does."""
-        return self._loop.run_in_executor(self._reader, query, self._view)
+        return self._loop.run_in_executor(self._reader, query, self._view if with_foreign else self.owned(self._view))
+
+    def owned(self, view: View) -> View:
+        """A view of its engine without the rows of other disks' slots."""
+        return view if self.own_slots is None else OwnedView(view, self.own_slots, self._options.slot_of)
+
+    async def wrap_engine(self, wrap: Callable[[Engine], Engine]) -> None:
+        """Use an engine that is made around the present one from now on. Raises AmberioError."""
+
+        def swap() -> None:
+            self.engine = wrap(self.engine)
+
+        await self.run(lambda: self.in_writer(swap))
+        before, self._view = self._view, self.engine.open_view()
+        await self._loop.run_in_executor(self._reader, before.close)
 
     def in_writer(self, call: Callable[[], T]) -> asyncio.Future[T]:
         """Run `call` in the writer thread, so between other commits; fails as the engine does."""
@@ -171,14 +190,19 @@ class DataDisk:
         """`in_reader`, with the error handling of `run`."""
         return await self.run(lambda: self.in_reader(query))
 
-    async def commit(self, change: Callable[[DiskState], Batch]) -> None:
+    async def commit(self, change: Callable[[DiskState], Batch], *, may_use_reserve: bool = True) -> None:
         """Commit the batch that `change` makes of the latest state, as a transaction of its own."""
+        await self.between_commits(lambda: self.write(change(self.state), lambda: may_use_reserve))
+
+    async def between_commits(self, call: Callable[[], T]) -> T:
+        """`in_writer` for a call that writes, with the error handling of `run`."""
         try:
-            await self.run(lambda: self.in_writer(lambda: self.write(change(self.state))))
+            result = await self.run(lambda: self.in_writer(call))
         except AmberioError as error:
             self.fail_if_fatal(error)  # unlike a failed read
             raise
         self.plan_checkpoint()  # or the log of an idle node would grow with each counter
+        return result
 
     async def run(self, begin: Callable[[], asyncio.Future[T]]) -> T:
         """Await work on the engine; if it hits corrupt pages, repair them and retry once. Raises only AmberioError."""
@@ -280,11 +304,11 @@ class DataDisk:
         file = str(self.engine.place)
         log.error("the database has corrupt pages; rebuilding it", file=file)
         try:
-            before = self.engine.waiting()
+            before = self.owned(self.engine).waiting()
         except CorruptPages:
             before = None  # an index is corrupt, so no row is, or the next line fails
         lost = self.engine.repair(self._options.slot_of, keep=self._options.is_only_copy())
-        after = self.engine.waiting()
+        after = self.owned(self.engine).waiting()
         with suppress(AmberioError):  # the log has everything; this clears corrupt pages sooner
             self.engine.checkpoint()
         before = before or after
@@ -306,34 +330,52 @@ class DataDisk:
         """Take the disk out of service."""
         if not self.is_failed:
             log.critical("the disk failed; it is out of service", file=str(self.engine.place), error=reason)
-            self.is_failed = True
-            self.refusal = DiskFailed(f"{reason}; it is out of service here, ask another node")
+            self.is_failed, self.failure, self.refusal = True, reason, _refusal(reason)
             self._on_failed(self)
 
 
-class DiskSet(Collector):
+class DiskSet:
     """Which disk holds each slot, and which slots are available. A single disk is a set of one."""
 
-    def __init__(self, disks: Sequence[DataDisk], options: StoreOptions) -> None:
-        """Number and label the disks (disk_labels.py); raises ConfigError, DiskFull."""
-        self.numbers = _label(options.node_id, disks)
-        self.all = tuple(sorted(disks, key=lambda disk: disk.number))
-        self.by_number = {disk.number: disk for disk in self.all}
-        weights = {entry.disk: entry.weight for entry in self.numbers.listed}
-        self.by_slot = tuple(
-            self.by_number[number] for number in place_on_disks(options.node_id, weights, options.total_slots)
-        )
-        self.directories = tuple(disk.directory for disk in self.by_slot)
-        """The data directory of each slot."""
+    def __init__(self, disks: Sequence[DataDisk], options: StoreOptions, table: DiskTable | None = None) -> None:
+        """`disks` are in the order of the `table`. Without one, number and label them (disk_labels.py).
+
+        Raises ConfigError, DiskFull.
+        """
+        if table is None:
+            self.numbers = _label(options.node_id, disks)
+            weights = {entry.disk: entry.weight for entry in self.numbers.listed}
+            slots = place_on_disks(options.node_id, weights, options.total_slots)
+        else:
+            self.numbers, slots = DiskNumbers(tuple(table.numbers), listed_in(table)), table.slots
+            for disk, number in zip(disks, table.numbers, strict=True):
+                disk.number, disk.own_slots = number, frozenset() if table.has_foreign_rows else None
+        self.changes = 0
+        """How often disks or slots have been assigned."""
+        self.assign(disks, slots)
         self.behind: frozenset[int] = frozenset().union(*(disk.state.behind for disk in disks))
         """The slots that were lost with a disk and have not caught up: this node does not vote there."""
         self.failed = asyncio.Event()
         """Set once no disk is in service."""
-        self._only = disks[0] if len(disks) == 1 else None
+        self.on_failed: Callable[[DataDisk], None] = lambda disk: None
 
-    def start(self, loop: asyncio.AbstractEventLoop, on_corrupt: OnCorrupt, on_repaired: OnRepaired) -> None:
-        for disk in self.all:
-            disk.start(loop, on_corrupt, on_repaired, self._disk_failed)
+    def assign(self, disks: Collection[DataDisk], slots: Sequence[int]) -> None:
+        """Route each slot to the disk with its number in `slots`."""
+        self.all = tuple(sorted(disks, key=lambda disk: disk.number))
+        self.by_number = {disk.number: disk for disk in self.all}
+        self.by_slot = tuple(self.by_number[number] for number in slots)
+        self._only = self.all[0] if len(disks) == 1 else None
+        self.changes += 1
+        for disk in disks:
+            if disk.own_slots is not None:
+                disk.own_slots = self.slots_of(disk)
+
+    def slots_of(self, disk: DataDisk) -> frozenset[int]:
+        return frozenset(slot for slot, its in enumerate(self.by_slot) if its is disk)
+
+    def start(self, disk: DataDisk, on_corrupt: OnCorrupt, on_repaired: OnRepaired) -> None:
+        """Start one of the disks, or one that is about to be."""
+        disk.start(asyncio.get_running_loop(), on_corrupt, on_repaired, self._disk_failed)
 
     def of_path(self, path: str) -> DataDisk:
         return self._only or self.by_slot[slot_of(path, len(self.by_slot))]
@@ -374,11 +416,8 @@ class DiskSet(Collector):
 
     def prune_events(self, number: int, disk: int = 1) -> None:
         """The trace has all events of this disk up to this number: its next group commit deletes them."""
-        self.by_number[disk].last_traced = number
-
-    def collect(self) -> Iterator[Metric]:
-        yield metrics.DISK_UP.by({(str(disk.number),): float(not disk.is_failed) for disk in self.all})
-        yield metrics.DISK_SLOTS.by({(str(disk.number),): self.by_slot.count(disk) for disk in self.all})
+        if disk in self.by_number:
+            self.by_number[disk].last_traced = number
 
     def _disk_failed(self, disk: DataDisk) -> None:
         if left := sum(self.health.values()):
@@ -386,6 +425,16 @@ class DiskSet(Collector):
             log.critical("a disk of this node is out of service", disk=disk.number, slots=slots, disks_left=left)
         else:
             self.failed.set()
+        self.on_failed(disk)
+
+
+def listed_in(table: DiskTable) -> tuple[DiskEntry, ...]:
+    """The disks of a table, as each database lists them."""
+    return tuple(DiskEntry(disk.number, table.node_id, disk.weight, disk.generation) for disk in table.disks)
+
+
+def _refusal(reason: str) -> DiskFailed:
+    return DiskFailed(f"{reason}; it is out of service here, ask another node")
 
 
 def _label(node_id: str, disks: Sequence[DataDisk]) -> DiskNumbers:

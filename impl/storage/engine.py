@@ -48,6 +48,8 @@ ROUNDS: Final = "rounds"
 """The last ballot round that was reserved."""
 PROMISED: Final = "promised"
 """An upper bound of the rounds ever promised on this disk. It outlives the rows with the promises."""
+ALL_EVENTS: Final = 2**63 - 1
+"""As `Batch.prune`."""
 
 log = structlog.get_logger(__name__)
 
@@ -266,6 +268,10 @@ class Engine(View, Protocol):
 
     def free_space(self) -> None:
         """The disk is full: give back what space can be given back. Does not raise DiskFull."""
+        ...
+
+    def compact(self) -> bool:
+        """Give back a little of the space of removed rows, with hardly any free space; True if there is more."""
         ...
 
     def check_file(self, first: int, count: int) -> tuple[int, bool]:

@@ -87,6 +87,19 @@ def quarantine(name: str, directory: Path, why: str, disk: Disk) -> Path:
     return kept
 
 
+def exists(name: str, directory: Path, disk: Disk) -> bool:
+    """Does this engine keep anything in a directory? Raises ConfigError."""
+    return _exists(directory / ENGINES[name].place, disk)
+
+
+def remove(name: str, directory: Path, disk: Disk) -> None:
+    """Durably delete what an engine keeps. Raises OSError."""
+    kind = ENGINES[name]
+    for suffix in ("", *kind.suffixes):
+        disk.remove_all(directory / f"{kind.place}{suffix}")
+    disk.keep_names(directory)
+
+
 def size_bytes(name: str, directory: Path, disk: Disk) -> int:
     """How much of the disk an engine takes, without the parts of bodies. Blocks; raises OSError."""
     place = directory / ENGINES[name].place

@@ -2,16 +2,21 @@
 
 cluster.json      the cluster's configuration (impl/cluster/registry)
 settings.json     the agreed settings that the cluster has confirmed (impl/node/startup/settings_record.py)
+disk-table        which disk this is, and the node's disks (multidisk/discovery.py); from cluster version 2
 lock              held while a process uses the directory
 registers.db      every register of this node (registers.py), with its -wal and -shm; its format is the directory's
 registers.db.format-<n>.backup    a copy from before a migration (migrate.py)
 registers.db.damaged              quarantined, as it is unknown what is missing (impl/node/startup/opening.py)
 registers.db.corrupt              in a cluster of one node, a copy from before corrupt pages were left out (repair.py)
 files/            in place of registers.db, with the engine `files` (files.py); quarantined in the same way
+mirrors/<disk>/   a copy of another disk's registers.db or files/ (multidisk/mirror.py)
 incarnation       all that the engine `memory` keeps here (memory.py)
 slots/<slot>/parts/<digest>       the parts of bodies (parts.py)
 slots/<slot>/shards/<name>        the shards of stripes (parts.py)
 striping          says that this node has had stripes, so it maintains them even without a rule (impl/node/erasure)
+membership        the latest membership that the node has recorded (impl/node/topology.py)
+joined.json       the configuration that a node has fetched with `join` (impl/server/joining.py)
+audit/            the audit log, on the first disk (impl/services/admin/audit_log.py)
 needs-archive     says that some bodies may be in the archive only (impl/server/configuration.py)
 cache-<node>.db   clean pages and entries of origins, on the first disk; it may be deleted (cache_file.py)
 cache-<node>/     its long runs of pages; it may be deleted too (cache_extents.py)
@@ -22,10 +27,11 @@ import fcntl
 import os
 from collections.abc import Sequence
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 from typing import Final, Protocol
 
-from impl.environment import make_directory_durably
+from impl.environment import forget_directories, make_directory_durably
 from impl.errors import ConfigError
 from impl.host.private_files import close_to_everybody
 
@@ -35,6 +41,15 @@ LOCK: Final = "lock"
 AGREED_SETTINGS: Final = "settings.json"
 STRIPING: Final = "striping"
 NEEDS_ARCHIVE: Final = "needs-archive"
+JOINED: Final = "joined.json"
+MEMBERSHIP: Final = "membership"
+OF_THE_NODE: Final = ("cluster.json", AGREED_SETTINGS, STRIPING, NEEDS_ARCHIVE, JOINED, MEMBERSHIP)
+"""The files of which each disk has a copy."""
+DISK_TABLE: Final = "disk-table"
+AUDIT: Final = "audit"
+MIRRORS: Final = "mirrors"
+SLOTS: Final = "slots"
+CORRUPT: Final = "corrupt"
 
 
 def replacement(*directories: Path) -> str:
@@ -56,8 +71,9 @@ class PartLayout(Protocol):
 class DiskLayout:
     """Paths within one data directory."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, folder: str = "parts") -> None:
         self.directory = directory
+        self._folder = folder
         self._parts: dict[int, Path] = {}
 
     @property
@@ -67,33 +83,38 @@ class DiskLayout:
     def parts(self, slot: int) -> Path:
         directory = self._parts.get(slot)
         if directory is None:  # cached: building paths would dominate a loop over all slots
-            directory = self._parts[slot] = self.directory / "slots" / str(slot) / "parts"
+            directory = self._parts[slot] = self.directory / SLOTS / str(slot) / self._folder
         return directory
 
     def corrupt(self, slot: int, digest: str) -> Path:
-        return self.directory / "corrupt" / digest
+        return self.directory / CORRUPT / digest
 
 
 class MultiDiskLayout:
     """Where parts are on a node with several disks; `directories[slot]` is the data directory of the slot's disk."""
 
-    def __init__(self, directories: Sequence[Path]) -> None:
-        self._layouts = {directory: DiskLayout(directory) for directory in directories}
-        self._directories = tuple(directories)
+    def __init__(self, directories: Sequence[Path], folder: str = "parts") -> None:
+        self._layout = cache(partial(DiskLayout, folder=folder))
+        self._directories = directories
 
     def parts(self, slot: int) -> Path:
-        return self._layouts[self._directories[slot]].parts(slot)
+        return self._layout(self._directories[slot]).parts(slot)
 
     def corrupt(self, slot: int, digest: str) -> Path:
-        return self._layouts[self._directories[slot]].corrupt(slot, digest)
+        return self._layout(self._directories[slot]).corrupt(slot, digest)
+
+
+class DirectoryInUse(ConfigError):
+    """Another process has the lock of a data directory."""
 
 
 class DirectoryLock:
     """Keeps other processes out of the directory until it is released or the process ends."""
 
     def __init__(self, directory: Path) -> None:
-        """Raises ConfigError if another process has it, or the directory cannot be used."""
+        """Raises DirectoryInUse; ConfigError if the directory cannot be used."""
         file = directory / LOCK
+        forget_directories()  # another disk may have been mounted here
         try:
             make_directory_durably(directory)
             close_to_everybody(directory)
@@ -105,7 +126,7 @@ class DirectoryLock:
         except OSError:
             holder = os.pread(self._descriptor, 64, 0).decode(errors="replace").strip()
             os.close(self._descriptor)
-            raise ConfigError(
+            raise DirectoryInUse(
                 f"{directory}: process {holder or '(unknown)'} uses this data directory; "
                 "stop it, or give this node a directory of its own"
             ) from None

@@ -169,6 +169,14 @@ class MemoryDisk:
             below = [each for each in self._directories if each.is_relative_to(directory)]
             return sorted(str(each.relative_to(directory) / name) for each in below for name in self.names(each))
 
+    def is_directory(self, directory: Path) -> bool:
+        return True
+
+    def remove_all(self, path: Path) -> None:
+        with self._lock:
+            for file in [path] if self._get(path) is not None else [path / name for name in self.names_below(path)]:
+                self.remove(file)
+
     def remove_if_empty(self, directory: Path) -> bool:
         return not self.names_below(directory)
 

@@ -8,7 +8,7 @@ its first read after a start. From then on, a read fetches only the blocks that 
 (`BlockChecksums`), which is at least twenty times as fast. Only `check` always uses SHA-256. Pieces that are read often
 stay in memory (`hot_pieces.py`).
 
-The shards of stripes are stored beside the parts of their slot, in the same way (`ShardStore`).
+The shards of stripes are stored in the same way (`ShardStore`). Which disks have a file is up to `slot_files.py`.
 """
 
 import asyncio
@@ -34,7 +34,9 @@ from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.environment import Disk
 from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.hot_pieces import HotPieces
-from impl.storage.layout import STRIPING, PartLayout
+from impl.storage.layout import STRIPING
+from impl.storage.multidisk.directories import Directories
+from impl.storage.slot_files import Fits, SlotFiles
 from impl.storage.uploaded import UploadedParts
 from impl.storage.uses import Part, Uses
 
@@ -47,17 +49,8 @@ class PartStore(Collector):
     is_name = re.compile(r"[0-9a-f]{64}").fullmatch
     """Is this the name of a part, and not of a file that an interrupted write has left?"""
 
-    def __init__(
-        self,
-        layout: PartLayout,
-        disk: Disk,
-        has_free_space: Callable[[int], bool] = lambda _: True,
-        advanced: AdvancedSettings = ADVANCED_DEFAULTS,
-    ) -> None:
-        """`has_free_space` returns whether the disk of a slot may take parts; it may block."""
-        self._has_free_space = has_free_space
-        self._layout = layout
-        self._disk = disk
+    def __init__(self, files: SlotFiles, advanced: AdvancedSettings = ADVANCED_DEFAULTS) -> None:
+        self._files = files
         self._threads = ThreadPoolExecutor(thread_name_prefix="parts")
         self._stored = 0
         self._stored_bytes = 0
@@ -119,7 +112,7 @@ class PartStore(Collector):
         if (checksums := self.verified.of((slot, digest))) is None:
             return None
         self.uses.used((slot, digest))
-        return self._layout.parts(slot), checksums
+        return self._files.directory(slot), checksums
 
     async def check(self, slot: int, digest: str) -> int | None:
         """Verify a part; returns its size in bytes, or None if it is not here. Raises ChecksumMismatch.
@@ -168,6 +161,10 @@ class PartStore(Collector):
             self._threads, self._discard, slot, digest, self.uses.remove_candidate
         )
 
+    def fits(self, digest: str) -> Fits:
+        """A check of a file's content against this name."""
+        return lambda content: self._fits(digest, (content,))
+
     async def close(self) -> None:
         """Finish what is in progress."""
         await asyncio.to_thread(self._threads.shutdown)
@@ -185,15 +182,15 @@ class PartStore(Collector):
     def _put(self, slot: int, digest: str, chunks: Sequence[bytes], verified: bool) -> bool:
         if not verified and not self._fits(digest, chunks):
             raise DigestMismatch(f"the bytes do not have the SHA-256 {digest}; the part was not stored")
-        file = self._layout.parts(slot) / digest
         size_bytes = sum(map(len, chunks))
         self.uses.stored((slot, digest))
         self.uses.used((slot, digest))  # before looking for it, so that it is not collected meanwhile
         try:
             # the name alone proves nothing: a part that is corrupt is written again
-            if self._is_whole(file, size_bytes, slot, digest) and self._is_durable(slot, digest):
+            if self._is_whole(size_bytes, slot, digest) and self._is_durable(slot, digest):
+                self._files.complete(slot, digest, self.fits(digest))
                 return True
-            if not self._has_free_space(slot):
+            if not self._files.has_free_space(slot):
                 raise DiskFull(f"the disk is full; part {digest} was not stored here")
             self._write(slot, digest, chunks)
         except OSError as error:
@@ -215,23 +212,23 @@ class PartStore(Collector):
     def _learn(self, part: Part, chunks: Sequence[bytes]) -> None:
         self.verified.learn(part, chunks)
 
-    def _is_whole(self, file: Path, size_bytes: int, slot: int, digest: str) -> bool:
-        if self._disk.size_bytes(file) != size_bytes:
+    def _is_whole(self, size_bytes: int, slot: int, digest: str) -> bool:
+        if self._files.size_bytes(slot, digest) != size_bytes:
             return False
         try:
-            part = self._disk.read(file)
+            part = self._files.read(slot, digest)
         except OSError:  # an unreadable sector, or the scrubber has just quarantined it: the new file replaces it
             return False
         return self.verified.confirm_whole((slot, digest), part) or self._fits(digest, (part,))
 
     def _write(self, slot: int, digest: str, chunks: Sequence[bytes]) -> None:
-        part, file = (slot, digest), self._layout.parts(slot) / digest
+        part = slot, digest
         with self._lock:
             self._unfinalized[part] += 1
         try:
-            self._disk.write_durably(file, chunks)
+            self._files.write_durably(slot, digest, chunks)
         except OSError:
-            if self._disk.size_bytes(file) is None:
+            if self._files.size_bytes(slot, digest) is None:
                 with self._lock:
                     self._unfinalized -= Counter([part])
             raise
@@ -251,7 +248,7 @@ class PartStore(Collector):
     def _get_pieces(self, slot: int, digest: str, spans: Sequence[range]) -> dict[range, bytes] | None:
         covering = [self.verified.covering(span) for span in spans]
         try:
-            contents = self._disk.read_spans(self._layout.parts(slot) / digest, covering)
+            contents = self._files.read_spans(slot, digest, covering)
         except OSError:
             self.verified.forget((slot, digest))
             return None
@@ -266,17 +263,21 @@ class PartStore(Collector):
 
     def _check(self, slot: int, digest: str) -> int | None:
         try:
-            return len(self._right(slot, digest, self._read_file(slot, digest)))
+            size_bytes = len(self._right(slot, digest, self._read_file(slot, digest)))
         except NeverWritten:
             return None
+        try:
+            self._files.complete(slot, digest, self.fits(digest))
+        except OSError as error:
+            log.warning("a part lacks copies on this node's disks", slot=slot, digest=digest, reason=error.strerror)
+        return size_bytes
 
     def _missing(self, slot: int, digests: Collection[str]) -> list[str]:
-        directory = self._layout.parts(slot)
         try:
             return [
                 digest
                 for digest in digests
-                if self._disk.size_bytes(directory / digest) is None or not self._is_durable(slot, digest)
+                if self._files.size_bytes(slot, digest) is None or not self._is_durable(slot, digest)
             ]
         except OSError as error:
             raise InternalError(f"the disk failed on the parts of slot {slot}: {error.strerror}") from error
@@ -288,7 +289,7 @@ class PartStore(Collector):
         process are made durable when they are first relied on.
         """
         if slot not in self._synced_slots:
-            self._disk.keep_names(self._layout.parts(slot))
+            self._files.keep_names(slot)
             self._synced_slots.add(slot)
         return (slot, digest) not in self._unfinalized
 
@@ -296,7 +297,7 @@ class PartStore(Collector):
         found: list[tuple[int, str]] = []
         for slot in slots:
             try:
-                found += [(slot, name) for name in self._disk.names(self._layout.parts(slot))]
+                found += [(slot, name) for name in self._files.names(slot)]
             except OSError as error:
                 log.error("the parts of a slot cannot be listed", slot=slot, reason=error.strerror)
         return found
@@ -306,7 +307,7 @@ class PartStore(Collector):
         corrections = {slot: -self._slot_bytes[slot] for slot in slots}
         for slot, name in self._names(slots):
             try:
-                size_bytes = self._disk.size_bytes(self._layout.parts(slot) / name)
+                size_bytes = self._files.size_bytes(slot, name)
             except OSError as error:
                 log.error("the size of a part cannot be read", slot=slot, digest=name, reason=error.strerror)
                 continue
@@ -318,10 +319,9 @@ class PartStore(Collector):
         return sizes
 
     def _discard(self, slot: int, digest: str, unless_used: Callable[[Part, Callable[[], None]], bool]) -> bool:
-        file = self._layout.parts(slot) / digest
         try:
-            size_bytes = self._disk.size_bytes(file) or 0
-            if not unless_used((slot, digest), lambda: self._disk.remove(file)):
+            size_bytes = self._files.size_bytes(slot, digest) or 0
+            if not unless_used((slot, digest), lambda: self._files.remove(slot, digest)):
                 return False
         except FileNotFoundError:
             return False
@@ -336,7 +336,7 @@ class PartStore(Collector):
     def _read_file(self, slot: int, digest: str) -> bytes:
         """What the disk has under a part's name, not yet verified."""
         try:
-            return self._disk.read(self._layout.parts(slot) / digest)
+            return self._files.read(slot, digest)
         except FileNotFoundError:
             raise NeverWritten(f"there is no part {digest} here") from None
         except OSError as error:
@@ -347,13 +347,9 @@ class PartStore(Collector):
         if self._fits(digest, (part,)):
             return part
         self.verified.forget((slot, digest))
-        file, quarantined = self._layout.parts(slot) / digest, self._layout.corrupt(slot, digest)
         try:
-            self._disk.move(file, quarantined)
-            if self._fits(digest, (self._disk.read(quarantined),)):
-                # it was stored again since we read it
-                self._disk.move(quarantined, file)
-                return self._disk.read(file)
+            if (intact := self._files.quarantine(slot, digest, self.fits(digest))) is not None:
+                return intact
         except FileNotFoundError:
             raise NeverWritten(f"there is no part {digest} here any more") from None
         except OSError as error:
@@ -377,33 +373,24 @@ def _as_error(error: OSError, digest: str) -> AmberioError:
     return InternalError(f"the disk failed on part {digest}: {error.strerror}")
 
 
-class _Beside:
-    def __init__(self, layout: PartLayout) -> None:
-        self._layout = layout
-        self.corrupt = layout.corrupt
-
-    def parts(self, slot: int) -> Path:
-        return self._layout.parts(slot).with_name("shards")
-
-
 class ShardStore(PartStore):
     """The shards of one node. Where a part has a digest, a shard has a name (impl/bodies/shard.py)."""
 
     is_name = shard.NAME.fullmatch
 
-    def __init__(
-        self, layout: PartLayout, disk: Disk, has_free_space: Callable[[int], bool], advanced: AdvancedSettings
-    ) -> None:
-        super().__init__(_Beside(layout), disk, has_free_space, advanced)
-        self._marker = layout.parts(0).parents[2] / STRIPING
-        self.is_used = disk.size_bytes(self._marker) is not None
+    def __init__(self, files: SlotFiles, directories: Directories, disk: Disk, advanced: AdvancedSettings) -> None:
+        super().__init__(files, advanced)
+        self._directories = directories
+        self._disk = disk
+        self.is_used = any(disk.size_bytes(each.path / STRIPING) is not None for each in directories.serving.values())
         """Has this node ever used stripes?"""
 
     async def record_use(self) -> None:
-        """Make `is_used` true permanently, unless the disk is full or fails."""
-        if not self.is_used:
+        """Make `is_used` true permanently, unless the disks are full or fail."""
+        for directory in () if self.is_used else self._directories.serving.values():
             with suppress(OSError):
-                await asyncio.to_thread(self._disk.write_durably, self._marker, [b"This node has had stripes.\n"])
+                marker = directory.path / STRIPING
+                await asyncio.to_thread(self._disk.write_durably, marker, [b"This node has had stripes.\n"])
                 self.is_used = True
 
     async def delete(self, slot: int, name: str) -> bool:

@@ -7,14 +7,15 @@ background tasks skip disks that are out of service.
 
 import asyncio
 import threading
-from collections.abc import Callable, Collection, Iterable, Sequence
-from functools import partial
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Sequence
+from functools import partial, wraps
 from itertools import chain
 from operator import attrgetter, itemgetter
-from typing import Final, TypeVar
+from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
+from impl.errors import AmberioError
 from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, present
 from impl.storage.digests import Slotlet, path_hash, slotlets_of
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
@@ -23,6 +24,7 @@ from impl.storage.listing import merged, unpacked
 from impl.storage.registers import Registers
 
 K = TypeVar("K")
+P = ParamSpec("P")
 T = TypeVar("T")
 _PATH: Final = itemgetter(0)
 
@@ -49,6 +51,26 @@ class PartsPage(msgspec.Struct, frozen=True):
     registers: list[tuple[str, int, Register]]
     corrupt: list[CorruptRow]
     next_after: str | None
+
+
+def _of_one_table(
+    query: Callable[Concatenate["Queries", P], Awaitable[T]],
+) -> Callable[Concatenate["Queries", P], Coroutine[Any, Any, T]]:
+    """Repeat a query during which slots have moved: two disks may both have shown them, or neither."""
+
+    async def repeated(queries: "Queries", /, *arguments: P.args, **named: P.kwargs) -> T:
+        while True:
+            changes = queries._disks.changes
+            try:
+                result = await query(queries, *arguments, **named)
+            except AmberioError:
+                if changes == queries._disks.changes:
+                    raise
+            else:
+                if changes == queries._disks.changes:
+                    return result
+
+    return wraps(query)(repeated)
 
 
 class Queries:
@@ -106,6 +128,7 @@ class Queries:
             )
         )
 
+    @_of_one_table
     async def at(self, paths: Sequence[str]) -> Rows:
         """The registers of those paths that have one, without bodies; for tombstones only the ballots."""
         pages = await self._by_path(paths, str, lambda own, view: view.at(own, self._advanced.scan_bytes_max))
@@ -113,10 +136,12 @@ class Queries:
         await self._await_published(rows)
         return rows
 
+    @_of_one_table
     async def fresh_deletions(self, after: str, limit: int) -> list[tuple[str, Ballot]]:
         """The next tombstones and delete markers that are not known to be on a write quorum, with their ballots."""
         return sorted(await self._rows(lambda view: view.fresh_deletions(after, limit)), key=_PATH)[:limit]
 
+    @_of_one_table
     async def lacking(self, deletions: Sequence[tuple[str, Ballot]]) -> list[str]:
         """The paths of those deletions that are not accepted here at these ballots."""
         lacking = list(chain(*await self._by_path(deletions, _PATH, lambda own, view: view.lacking(own))))
@@ -135,6 +160,7 @@ class Queries:
 
     # -- for comparing and copying replicas
 
+    @_of_one_table
     async def accepted_page(self, slots: Collection[int], after: str | None, limit: int) -> AcceptedPage:
         """The ballots accepted in these slots, among the next `limit` registers of each disk."""
         wanted = {self._disks.by_slot[slot] for slot in slots}
@@ -142,6 +168,7 @@ class Queries:
         pages = await self._each(disks, lambda view: view.accepted_page(slots, after, limit))
         return AcceptedPage(*_merge_pages([(page.ballots, page.next_after) for page in pages], _PATH))
 
+    @_of_one_table
     async def known_page(self, slots: Collection[int], after: str | None, limit: int) -> tuple[list[str], str | None]:
         """The paths in these slots that have a row, among the next `limit` of each disk; and where to continue."""
         wanted = frozenset(slots)
@@ -154,10 +181,12 @@ class Queries:
 
         return _merge_pages(await self._each(self._disks.all, read), str)
 
+    @_of_one_table
     async def slotlets(self, slot: int, prefix_len: int) -> list[Slotlet]:
         """Digests of a slot's heads, grouped by the first `prefix_len` hex digits of xxh3_64 of the path; in order."""
         return await self._disks.by_slot[slot].query(lambda view: slotlets_of(view.of_slot(slot), prefix_len))
 
+    @_of_one_table
     async def heads(self, slot: int, prefixes: Sequence[str]) -> list[tuple[str, Head]]:
         """The heads of a slot whose path's hash begins with one of `prefixes`."""
         wanted = tuple(prefixes)
@@ -171,15 +200,18 @@ class Queries:
 
     # -- for the archive: the registers themselves are its queue
 
+    @_of_one_table
     async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
         """The next registers that wait to be shipped, oldest write first; `after` is a time and a path."""
         rows = await self._rows(lambda view: view.unshipped(after, limit))
         return sorted(rows, key=attrgetter("since_ms", "path"))[:limit]
 
+    @_of_one_table
     async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
         """The next paths whose archived generation is not finalized, each with that generation."""
         return sorted(await self._rows(lambda view: view.unfinalized(after, limit)))[:limit]
 
+    @_of_one_table
     async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
         """The next paths whose heads the archive refuses, each with the reason."""
         return sorted(await self._rows(lambda view: view.quarantined(after, limit)), key=_PATH)[:limit]
@@ -221,6 +253,7 @@ class Queries:
         """`DiskScan.bytes_max` and `DiskScan.may_skip` for each disk; together their pages are one response."""
         return self._advanced.scan_bytes_max // len(self._disks.all), self._options.is_only_copy()
 
+    @_of_one_table
     async def _scan(self, scan: DiskScan) -> Rows:
         async def of_disk(disk: DataDisk) -> Rows:
             rows, last = await disk.query(lambda view: view.scan(scan))
@@ -235,6 +268,7 @@ class Queries:
         for disk in self._disks.all:
             await self._registers.await_published(disk, "", rows)
 
+    @_of_one_table
     async def _walk(self, read: Callable[[View], RowPage]) -> RowPage:
         async def of_disk(disk: DataDisk) -> RowPage:
             page = await disk.query(read)

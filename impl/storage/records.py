@@ -1,6 +1,6 @@
 """What belongs to a node rather than to a slot. It is written to all disks, as any one of them may be lost.
 
-- The *disk generation* is 1 at first, and rises each time the node comes back with an empty disk
+- The *disk generation* is 1 at first, and rises each time an empty disk replaces a lost one
   (impl/node/startup/bootstrap.py determines it); 0 means uninitialised. On an empty disk an acceptor has forgotten what
   it promised and accepted. So the lost slots are recorded as *behind*, and cast no votes until they have caught up.
 - The *incarnation* is one more than the highest that any disk has recorded. Each disk's events are those of the last
@@ -8,10 +8,12 @@
   trace that is already complete.
 - The *cluster version* (impl/protocol/upgrade.py) is the highest on any disk, and a start gives it to all.
 - *Ballot rounds* are reserved in blocks, above those on any disk. One durable record suffices, as a start reads all
-  disks, and `disk_labels.py` detects an empty one, which may have had the only record.
+  disks, and `disk_labels.py` detects an empty one, which may have had the only record. A start without one of the disks
+  begins a disk generation for the same reason (impl/node/startup/opening.py).
 """
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -19,25 +21,27 @@ import structlog
 
 from impl.errors import AmberioError
 from impl.protocol.upgrade import OLDEST
-from impl.storage.disk_labels import renewed
+from impl.storage.disk_labels import DiskEntry, renewed
 from impl.storage.disks import DataDisk, DiskSet
 from impl.storage.engine import (
+    ALL_EVENTS,
     BACKFILLED,
     CLUSTER_VERSION,
     DISK_GENERATION,
     INCARNATION,
+    PROMISED,
     RESTORED,
     ROUNDS,
     WATERMARK,
     Batch,
     DiskState,
 )
+from impl.storage.multidisk.mirror import OF_MIRROR
 from impl.storage.watermarks import first_watermark, highest, reset_watermarks
 
 FIRST: Final = 1
 INCARNATIONS: Final = 2**20
 """How many starts within one disk generation have distinct numbers."""
-ALL_EVENTS: Final = 2**63 - 1
 
 log = structlog.get_logger(__name__)
 
@@ -56,6 +60,7 @@ class NodeRecords:
         """The cluster version that the node has entered."""
         self.prepared_version = max(disk.state.version for disk in disks.all)
         """The cluster version whose format the disks have; never below `version`."""
+        self._begun = 0
         self._rounds = max(disk.state.number(ROUNDS) for disk in disks.all)
         for disk in disks.all:
             if 0 < disk.disk_generation < self.disk_generation:  # a crash came before all disks had recorded it
@@ -64,16 +69,16 @@ class NodeRecords:
     @property
     def incarnation(self) -> int:
         """The number of this start; no other start of the node has it."""
-        return next_incarnation(self.last_incarnation, self.disk_generation)
+        return self._begun or next_incarnation(self.last_incarnation, self.disk_generation)
 
     @property
     def is_initialised(self) -> bool:
         """Has every disk recorded a disk generation?"""
-        return all(disk.disk_generation for disk in self._disks.all)
+        return all(disk.disk_generation for disk in self._disks.all if not disk.is_failed)
 
     def is_lost(self, slot: int) -> bool:
         """Is the disk of this slot empty? For an uninitialised node."""
-        return not self._disks.by_slot[slot].disk_generation
+        return self._disks.is_serving(slot) and not self._disks.by_slot[slot].disk_generation
 
     def initialise(self, disk_generation: int, behind: Collection[int]) -> None:
         """Begin this disk generation, with the slots in `behind` recorded as lost.
@@ -81,7 +86,7 @@ class NodeRecords:
         After a crash between two disks, either one is still empty, and the node begins yet another generation, or the
         next start completes this one.
         """
-        for disk in self._disks.all:
+        for disk in self._disks.serving:
             label = disk.labelling(renewed(self._disks.numbers), is_finalized=True)
             numbers = {**label.numbers, DISK_GENERATION: disk_generation}
             if not disk.disk_generation:  # a disk with data keeps its watermark, which may yet reveal a rollback
@@ -95,12 +100,12 @@ class NodeRecords:
     @property
     def has_served(self) -> bool:
         """Does a disk with data record a start? Only then do the disks show the cluster version."""
-        return any(disk.disk_generation and disk.state.number(INCARNATION) for disk in self._disks.all)
+        return any(disk.disk_generation and disk.state.number(INCARNATION) for disk in self._disks.serving)
 
     @property
     def is_restored(self) -> bool:
         """Did this disk generation begin with a restore of the whole cluster?"""
-        return all(disk.state.is_restored for disk in self._disks.all)
+        return all(disk.state.is_restored for disk in self._disks.serving)
 
     @property
     def is_backfilled(self) -> bool:
@@ -109,7 +114,7 @@ class NodeRecords:
 
     def record_restore(self, disk_generation: int) -> None:
         """Begin this disk generation with the data on the disks. After a crash between two disks, call it again."""
-        for disk in self._disks.all:
+        for disk in self._disks.serving:
             numbers = reset_watermarks(disk.state, disk_generation)
             numbers |= {DISK_GENERATION: disk_generation, RESTORED: disk_generation}
             disk.write_before_start(Batch(numbers=numbers, disk_generations={}))
@@ -120,9 +125,15 @@ class NodeRecords:
 
         Raises ConfigError if a database is damaged.
         """
-        for disk in self._disks.all:
+        for disk in self._disks.serving:
             if disk.state.number(INCARNATION) == self.last_incarnation:
                 yield disk.number, disk.engine.events()
+
+    def earlier_events(self) -> Iterator[tuple[int, int, list[tuple[int, bytes]]]]:
+        """The same for the disks that have missed a start: each one's number, its last incarnation, and its events."""
+        for disk in self._disks.serving:
+            if 0 < (incarnation := disk.state.number(INCARNATION)) < self.last_incarnation:
+                yield disk.number, incarnation, disk.engine.events()
 
     def begin(self, version: int = OLDEST) -> None:
         """Record this start and, in the same transaction, delete the events of the last, whose trace is complete.
@@ -132,8 +143,33 @@ class NodeRecords:
         self.version, self.prepared_version = max(self.version, version), max(self.prepared_version, version)
         versioned = self.version_batch()
         numbers = {**versioned.numbers, INCARNATION: self.incarnation}
-        for disk in self._disks.all:
+        for disk in self._disks.serving:
             disk.write_before_start(Batch(prune=ALL_EVENTS, numbers=numbers, version=versioned.version))
+        self._begun = self.incarnation
+
+    def first_batch(self, disk_generation: int, behind: frozenset[int]) -> Batch:
+        """The first transaction of a disk that joins while the node serves, with the slots in `behind` as lost."""
+        state = self._disks.serving[0].state
+        numbers = {key: value for key, value in state.numbers.items() if not key.startswith(OF_MIRROR)}
+        numbers |= {DISK_GENERATION: disk_generation, WATERMARK: first_watermark(disk_generation)}
+        numbers |= {BACKFILLED: 1, PROMISED: 0, ROUNDS: self._rounds}
+        version = self.prepared_version
+        return Batch(numbers=numbers, disk_generations=self.disk_generations, behind=behind, version=version)
+
+    async def share(self, listed: Sequence[DiskEntry], disk_generation: int = 0) -> None:
+        """Give each disk this list of disks, and what another may be the only one to record; before that one leaves.
+
+        With a `disk_generation`, the next start is in that one, at least.
+        """
+
+        def change(disk: DataDisk, state: DiskState) -> Batch:
+            label = disk.labelling(listed, is_finalized=True)
+            latest = {ROUNDS: self._rounds, DISK_GENERATION: disk_generation}
+            numbers = {**label.numbers, **{key: max(value, state.number(key)) for key, value in latest.items()}}
+            others = highest((state.disk_generations, self.disk_generations))
+            return msgspec.structs.replace(label, numbers=numbers, disk_generations=others)
+
+        await self._disks.gather(disk.commit(partial(change, disk)) for disk in self._disks.serving)
 
     def version_batch(self) -> Batch:
         """The transaction that gives a disk the node's cluster version, and its format."""

@@ -5,13 +5,15 @@ without the disk. The writer of each disk takes everything queued while it was b
 The loop then publishes the whole group in order: events go to the trace, answers to the callers. No state is visible
 before it is on disk. If a commit fails, so does every step decided on top of it.
 
+While slots are handed from one disk to another, the steps of both are held back, undecided (`paused`).
+
 A path is cold (a reader thread fetches it), in flight, or neither; never both, so a read cannot be overtaken. Rows are
 the engine's (`engine.py`); the rules are in `impl/protocol/acceptor.py`.
 """
 
 import asyncio
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
 from typing import TypeVar
 
@@ -71,7 +73,9 @@ class Registers(Collector):
         self._watermarks = watermarks
         self._slot_of = options.slot_of
         # for each slot in which something was forgotten: the register of a path without a row
-        self._floors = {slot: floor for disk in disks.all for slot, floor in disk.state.floors.items()}
+        self._floors = {
+            at: of for disk in disks.all for at, of in disk.state.floors.items() if disks.by_slot[at] is disk
+        }
         self._cache = RegisterCache(options.cache_bytes)
         self._in_flight: dict[str, _Flight] = {}
         # registers whose rows are corrupt: this node does not vote on them until they are recovered (spec: Rejoin)
@@ -79,29 +83,37 @@ class Registers(Collector):
         self._on_lost: Callable[[str], None] = lambda path: None
         # each disk has its own queues, so that a slow one delays only its own slots
         self._commits: dict[DataDisk, GroupCommits] = {}
-        self._cold: dict[DataDisk, dict[str, list[OnRead]]] = {disk: {} for disk in disks.all}
+        self._cold: dict[DataDisk, dict[str, list[OnRead]]] = {}
         self._to_fetch: dict[DataDisk, list[str]] = {}
         self._rewriting: dict[DataDisk, asyncio.Task[None]] = {}
         self._commit_times = metrics.COMMIT_SECONDS.series()
         self._steps = 0
         self._corrupt_rows = 0
+        self._paused: Collection[DataDisk] = ()
+        self._held: dict[str, list[Callable[[], None]]] = {}
+        self._held_count = self._users = 0
+        self._resumed, self._unused = asyncio.Event(), asyncio.Event()
 
     def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
-        """Load the totals of the started disks, and start serving."""
+        """Prepare to serve; `attach` each disk next."""
         self._loop = loop
         self._tracer = tracer
-        for disk in self._disks.all:
-            self.backlog.load(*unless_corrupt(disk.engine.waiting, disk.repair))
-            unless_corrupt(partial(self.digests.compute, loop, disk), disk.repair)
-            self._commits[disk] = GroupCommits(
-                loop,
-                disk,
-                self._watermarks,
-                tracer,
-                publish=self._publish,
-                refuse=self._refuse,
-                advanced=self._advanced,
-            )
+
+    def attach(self, disk: DataDisk) -> None:
+        """Load the totals of a started disk, and serve its slots."""
+        if not disk.is_failed:
+            self.backlog.load(*unless_corrupt(disk.owned(disk.engine).waiting, disk.repair))
+            unless_corrupt(partial(self.digests.compute, self._loop, disk), disk.repair)
+        self._cold[disk] = {}
+        self._commits[disk] = GroupCommits(
+            self._loop,
+            disk,
+            self._watermarks,
+            self._tracer,
+            publish=self._publish,
+            refuse=self._refuse,
+            advanced=self._advanced,
+        )
 
     def follow(self, follower: Callable[[str, Register, Register], None]) -> None:
         """Call this with the path of each durable step, and its register before and after. It must not raise."""
@@ -116,9 +128,7 @@ class Registers(Collector):
         while cold or commits.jobs:  # a step that waits for a cold read is queued only when that arrives
             await commits.idle()
             if cold:
-                arrived: asyncio.Future[Register | AmberioError] = self._loop.create_future()
-                next(iter(cold.values())).append(into(arrived))
-                await arrived
+                await self._cold_read(next(iter(cold.values())))
 
     @property
     def queued(self) -> tuple[int, int]:
@@ -144,8 +154,8 @@ class Registers(Collector):
         return None if self._disks.of_path(path).is_failed else self._cache.get(path)
 
     def is_changing(self, path: str) -> bool:
-        """Is a step of this path decided, and not yet published?"""
-        return path in self._in_flight
+        """Is a step of this path decided or held back, and not yet published?"""
+        return path in self._in_flight or path in self._held
 
     async def await_published(self, disk: DataDisk, prefix: str, rows: Rows) -> None:
         """Wait until reads see all that a scan found. A reader thread can see a commit before the loop does."""
@@ -280,8 +290,10 @@ class Registers(Collector):
 
     async def await_steps(self) -> None:
         """Wait until all steps that were begun so far are durable, or have failed."""
-        for disk in self._disks.serving:
-            await self._await_steps(disk)
+        await self._until_resumed()
+        with self._unpaused():
+            for disk in self._disks.serving:
+                await self._await_steps(disk)
 
     async def _await_steps(self, disk: DataDisk) -> None:
         # a step that is not taken waits behind those of its path
@@ -305,6 +317,9 @@ class Registers(Collector):
     ) -> None:
         if isinstance(found, AmberioError) and not (isinstance(found, RegisterLost) and recover):
             done(found)
+            return
+        if self._paused and self._disks.by_slot[slot] in self._paused:
+            self._hold(path, done, partial(self.apply_then, path, slot, decide, done, recover))
             return
         flight = self._in_flight.get(path)
         if flight is not None and flight.newest is not found:
@@ -416,10 +431,12 @@ class Registers(Collector):
 
     async def raise_floors(self, floors: Mapping[int, Register]) -> None:
         """Raise the floors of slots that move here, durably; steps that were decided without them are done by then."""
-        for disk, own in self._by_disk(floors).items():
-            await disk.commit(partial(_raising, own))
-            self._publish_floors(own)
-            await self._await_steps(disk)
+        await self._until_resumed()
+        with self._unpaused():
+            for disk, own in self._by_disk(floors).items():
+                await disk.commit(partial(_raising, own))
+                self._publish_floors(own)
+                await self._await_steps(disk)
 
     async def caught_up(self, floors: Mapping[int, Register], back: events.Back) -> None:
         """Record that these slots have caught up. Each floor covers what the slot may have promised for any path.
@@ -462,6 +479,77 @@ class Registers(Collector):
             generation = floor.head.generation if floor.head else 0
             self._tracer.emit(events.Floor(path=path, ballot=floor.promised, generation=generation))
         return floor
+
+    # -- changes of the disks (impl/node/disks)
+
+    @asynccontextmanager
+    async def paused(self, disks: Collection[DataDisk]) -> AsyncIterator[None]:
+        """A context in which no register or floor of these disks changes. Reads go on, and steps follow afterwards."""
+        while self._users or self._paused:
+            await (self._resumed if self._paused else self._unused).wait()
+        self._paused = disks
+        self._resumed.clear()
+        try:
+            for disk in disks:
+                await self._commits[disk].idle()
+            yield
+        finally:
+            held, self._held, self._held_count, self._paused = self._held, {}, 0, ()
+            self._resumed.set()
+            for retries in held.values():
+                for retry in retries:
+                    retry()
+
+    async def hand_over(self, source: DataDisk, target: DataDisk, slots: Collection[int]) -> None:
+        """Serve these slots from `target`, which has their rows and floors. Both disks must be `paused`."""
+        disks, cold = self._disks, self._cold[source]
+        disks.assign(disks.all, [target.number if at in slots else its.number for at, its in enumerate(disks.by_slot)])
+        self.digests.move(self._loop, source, target, slots)
+        # a read of the source that ended after the next step would put an old register into the cache
+        for path in [path for path in cold if self._slot_of(path) in slots]:
+            if path in cold:
+                await self._cold_read(cold[path])
+
+    def forget(self, disk: DataDisk) -> None:
+        """Drop all that is known of the slots of a closed disk, which an empty one replaces."""
+        slots = self._disks.slots_of(disk)
+        self._cache.drop(lambda path: self._slot_of(path) in slots)
+        self._floors = {slot: floor for slot, floor in self._floors.items() if slot not in slots}
+        self._lost = {path: lost for path, lost in self._lost.items() if self._slot_of(path) not in slots}
+
+    async def count_backlog(self) -> None:
+        """Read the totals of the backlog again, from the disks in service."""
+        disks = self._disks.serving
+        async with self.paused(disks):
+            self.backlog.reset(await self._disks.gather(disk.query(lambda view: view.waiting()) for disk in disks))
+
+    def _hold(self, path: str, done: OnCommitted, retry: Callable[[], None]) -> None:
+        if self._held_count >= self._advanced.commit_queue_max:
+            done(Overloaded(f"{self._held_count} writes already wait for a change of the disks; slow down"))
+            return
+        self._held_count += 1
+        self._held.setdefault(path, []).append(retry)
+
+    async def _until_resumed(self) -> None:
+        while self._paused:
+            await self._resumed.wait()
+
+    @contextmanager
+    def _unpaused(self) -> Iterator[None]:
+        """A context in which no pause begins."""
+        self._users += 1
+        self._unused.clear()
+        try:
+            yield
+        finally:
+            self._users -= 1
+            if not self._users:
+                self._unused.set()
+
+    async def _cold_read(self, waiting: list[OnRead]) -> None:
+        arrived: asyncio.Future[Register | AmberioError] = self._loop.create_future()
+        waiting.append(into(arrived))
+        await arrived
 
     # -- corrupt rows
 

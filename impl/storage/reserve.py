@@ -10,7 +10,7 @@ import os
 import shutil
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -74,6 +74,14 @@ class RealSpace:
             self._file.unlink(missing_ok=True)
         elif self._file.exists() and self._file.stat().st_size > size_bytes:
             os.truncate(self._file, size_bytes)
+
+
+class Lender(Protocol):
+    """The space that is kept for the deletes of one database; see `Reserve`."""
+
+    @property
+    def log_bytes_max(self) -> int | None: ...
+    def lent(self) -> AbstractContextManager[None]: ...
 
 
 class Reserve:
@@ -151,8 +159,12 @@ class FreeSpace(Collector):
     """Which disks of a node are full, by their numbers."""
 
     def __init__(self, reserves: Mapping[int, Reserve]) -> None:
-        self._reserves = dict(sorted(reserves.items()))
         self.full: frozenset[int] = frozenset()
+        self.follow(reserves)
+
+    def follow(self, reserves: Mapping[int, Reserve]) -> None:
+        """Measure these disks from now on."""
+        self._reserves = dict(sorted(reserves.items()))
 
     def has_space_for_parts(self, directory: Path) -> bool:
         """May parts be stored on the disk with this data directory? See `Reserve`."""

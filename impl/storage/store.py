@@ -15,6 +15,7 @@ DiskFailed if a disk that it needs is out of service, and one that writes also D
 import asyncio
 from collections.abc import Sequence
 
+from impl.protocol.disks import DiskTable
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
 from impl.storage.queries import Queries
 from impl.storage.records import NodeRecords
@@ -30,9 +31,10 @@ class Store:
     `records.begin`; `start`; everything else; `close` or `abandon`.
     """
 
-    def __init__(self, disks: Sequence[DataDisk], options: StoreOptions) -> None:
-        """`disks` are in the order of the configuration. Raises ConfigError if they are not the node's; DiskFull."""
-        self.disks = DiskSet(disks, options)
+    def __init__(self, disks: Sequence[DataDisk], options: StoreOptions, table: DiskTable | None = None) -> None:
+        """`disks` are in the order of the `table`, or else of the configuration. Raises ConfigError, DiskFull."""
+        self.options = options
+        self.disks = DiskSet(disks, options, table)
         self.records = NodeRecords(self.disks)
         self.watermarks = StoredWatermarks(self.disks)
         self.registers = Registers(self.disks, self.watermarks, options)
@@ -40,18 +42,38 @@ class Store:
 
     def start(self, loop: asyncio.AbstractEventLoop, tracer: Tracer) -> None:
         """Start serving."""
-        self.disks.start(loop, self.registers.rewrite, self.registers.after_repair)
         self.registers.start(loop, tracer)
+        for disk in self.disks.all:
+            self._start(disk)
+
+    def attach(self, disk: DataDisk) -> None:
+        """Serve with one more disk, or with an empty one in place of a closed one with its number."""
+        disks, slots = self.disks, [each.number for each in self.disks.by_slot]
+        if (closed := disks.by_number.get(disk.number)) is not None:
+            disk.last_event = closed.last_event
+            self.registers.forget(closed)
+        disks.assign({**disks.by_number, disk.number: disk}.values(), slots)
+        self._start(disk)
+
+    def detach(self, disk: DataDisk) -> None:
+        """Stop using a disk that has no slots. Calls that are under way may still reach it, so close it later."""
+        disks = self.disks
+        disks.assign([each for each in disks.all if each is not disk], [each.number for each in disks.by_slot])
 
     async def close(self) -> None:
         """Finish what is queued, then close the engines."""
-        await self.disks.gather(self._close(disk) for disk in self.disks.all)
+        await self.disks.gather(self.close_disk(disk) for disk in self.disks.all)
 
     def abandon(self) -> None:
         """Close the engines without writing anything, as a kill would."""
         for disk in self.disks.all:
             disk.abandon()
 
-    async def _close(self, disk: DataDisk) -> None:
+    async def close_disk(self, disk: DataDisk) -> None:
+        """Finish what is queued for one disk, then close its engine."""
         await self.registers.drain(disk)
         await disk.close()
+
+    def _start(self, disk: DataDisk) -> None:
+        self.disks.start(disk, self.registers.rewrite, self.registers.after_repair)
+        self.registers.attach(disk)

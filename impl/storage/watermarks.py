@@ -9,6 +9,7 @@ crash never makes a disk appear rolled back, and the receiver of a vote knows th
 and its number there: `n2/1`.
 """
 
+from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
@@ -37,12 +38,13 @@ class StoredWatermarks:
         self._disks = disks
         self._schedule: WatermarkSchedule | None = None
         # for each disk: has it committed steps since its watermark last rose?
-        self._is_dirty = dict.fromkeys(disks.all, False)
+        self._is_dirty = defaultdict[DataDisk, bool](bool)
 
     @property
     def own(self) -> Mapping[int, int]:
-        """The watermark of each disk, by disk number."""
-        return {disk.number: disk.state.number(WATERMARK) for disk in self._disks.all}
+        """The watermark of each disk, by disk number; not of one that is missing since the start."""
+        opened = (disk for disk in self._disks.all if disk.disk_generation or not disk.is_failed)
+        return {disk.number: disk.state.number(WATERMARK) for disk in opened}
 
     @property
     def known(self) -> Mapping[str, int]:
@@ -52,7 +54,7 @@ class StoredWatermarks:
     @property
     def restored_at(self) -> int:
         """The first watermark of this disk generation, if it began with a restore of the whole cluster; otherwise 0."""
-        return min(first_watermark(disk.disk_generation) if disk.state.is_restored else 0 for disk in self._disks.all)
+        return min(first_watermark(at.disk_generation) if at.state.is_restored else 0 for at in self._disks.serving)
 
     def follow(self, schedule: WatermarkSchedule) -> None:
         """From now on, raise the watermark of a disk with its next commit whenever that is due."""
@@ -67,6 +69,12 @@ class StoredWatermarks:
         """Steps were committed, together with this result of `next_of`."""
         self._is_dirty[disk] = not watermark
         if watermark and self._schedule is not None:
+            self._schedule.has_risen(disk.number)
+
+    async def raise_now(self, disk: DataDisk) -> None:
+        """Raise the watermark of a disk on which no step is being committed, and report that."""
+        await disk.commit(lambda state: Batch(numbers={WATERMARK: state.number(WATERMARK) + 1}))
+        if self._schedule is not None:
             self._schedule.has_risen(disk.number)
 
     async def persist(self, known: Mapping[str, int]) -> None:

@@ -37,8 +37,8 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
 def test_any_node_reports_on_all_nodes_and_disks(nodes: Nodes) -> None:
     shown = nodes.amberio("cluster", "status", at="n3")
     assert shown.code == 0 and "is healthy, as seen from n3" in shown.out and "2048 with all replicas" in shown.out
-    wait_until(lambda: all(disk["size_bytes"] for disk in nodes.json("nodes", "disks")))
-    disks = nodes.json("nodes", "disks")
+    wait_until(lambda: all(disk["size_bytes"] for disk in nodes.json("disk", "list")))
+    disks = nodes.json("disk", "list")
     assert [disk["path"] for disk in disks] == [str(nodes.disk(node)) for node in nodes.names]
     assert all(0 < disk["free_bytes"] < disk["size_bytes"] for disk in disks)
 

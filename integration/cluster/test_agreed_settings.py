@@ -21,7 +21,7 @@ from integration.support.logged import Logged, contents, log_in_etcd
 
 MAY_DIFFER = {
     "compared by the cluster's record or its id, or by the handshake's proof": """
-        initial_cluster.nodes[]: node_id rack added
+        initial_cluster.nodes[]: node_id rack added weight
         initial_cluster.nodes[].disks[]: weight
         registry: namespace
         initial_cluster.replication: factor min_write_replicas total_slots

@@ -204,6 +204,7 @@ def test_of_several_disks_one_that_came_back_empty_is_caught_up(tmp_path: Path) 
         assert all(nodes.put("n1", path, path.encode()).status == 201 for path in paths)
         nodes.kill("n2")
         shutil.rmtree(nodes.disk("n2") / "b")
+        (nodes.disk("n2") / "b").mkdir()
         nodes.start("n2")
         wait_until_caught_up(nodes, "n2")
         assert disk_generation(nodes, "n2", "a") == disk_generation(nodes, "n2", "b") == 2

@@ -12,6 +12,7 @@ from impl.api.admin.audit import AuditAdmin
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
 from impl.api.admin.configuration import ConfigurationAdmin
+from impl.api.admin.disks import DisksAdmin
 from impl.api.admin.durability import DurabilityAdmin
 from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
@@ -81,6 +82,7 @@ SECTIONS: Final[tuple[type, ...]] = (
     ClusterAdmin,
     NodesAdmin,
     ExaminationAdmin,
+    DisksAdmin,
     MembershipAdmin,
     DurabilityAdmin,
     RecoveryAdmin,

@@ -58,7 +58,7 @@ class ClusterAdmin:
         moving = await self._moving()
         membership = self._node.membership()
         groups = Counter(membership.groups)
-        slots = count_slots(groups, reports)
+        slots = count_slots(membership.groups, reports)
         problems = [*failures.items(), *((node, text) for node, own in reports.items() for text in own.problems)]
         return ClusterStatus(
             cluster_id=self._node.cluster_id,

@@ -16,6 +16,7 @@ from impl.config.settings import Settings
 from impl.environment import Clock
 from impl.errors import AmberioError, InvalidArgument
 from impl.host.release import release
+from impl.node.disks.rebalancer import Rebalancer
 from impl.node.interface import HealerOperations, Node
 from impl.protocol.upgrade import NEWEST
 
@@ -71,6 +72,7 @@ class NodesAdmin(Job):
         node: Node,
         healer: HealerOperations,
         drainable: Drainable,
+        rebalancer: Rebalancer,
         process: Process,
         settings: Settings,
         clock: Clock,
@@ -78,6 +80,7 @@ class NodesAdmin(Job):
         self._node = node
         self._healer = healer
         self._drainable = drainable
+        self._rebalancer = rebalancer
         self._process = process
         self._settings = settings
         self._clock = clock
@@ -103,6 +106,11 @@ class NodesAdmin(Job):
             traffic=figures.traffic(),
             archive=lag,
             healing=self._healing,
+            rebalancing=self._rebalancer.progress(),
+            slots_out=self._rebalancer.slots_out(),
+            slots_behind=figures.total(metrics.REJOIN_SLOTS_BEHIND),
+            stripes_damaged=figures.total(metrics.STRIPES_DAMAGED),
+            are_stripes_unchecked=figures.total(metrics.STRIPES_UNCHECKED) > 0,
             problems=[*filter(None, problems), *self._process.problems()],
             release=release(),
             supported_version=NEWEST,
@@ -149,13 +157,21 @@ class NodesAdmin(Job):
             self._task.cancel()
 
     def _disks(self, figures: Figures) -> list[DiskReport]:
-        configured = self._settings.node(self._node.node_id).disks
-        families = (metrics.DISK_SIZE_BYTES, metrics.DISK_FREE_BYTES)
+        statuses = self._node.disks()
         return [
             DiskReport(
-                disk, str(configured[disk - 1].path), status, *(figures.total(of, disk=str(disk)) for of in families)
+                disk.number,
+                disk.path,
+                statuses[disk.number],
+                size_bytes=figures.total(metrics.DISK_SIZE_BYTES, disk=str(disk.number)),
+                free_bytes=figures.total(metrics.DISK_FREE_BYTES, disk=str(disk.number)),
+                weight=disk.weight,
+                slots=figures.total(metrics.DISK_SLOTS, disk=str(disk.number)),
+                is_draining=disk.is_draining,
+                reason=reason,
             )
-            for disk, status in self._node.disks().items()
+            for disk, reason in self._rebalancer.disks()
+            if disk.number in statuses
         ]
 
     def _verified(self, figures: Figures) -> Verified | None:

@@ -1,5 +1,6 @@
 """What nodes report of themselves, and the health of the cluster that follows from it. Pure."""
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, Literal
 
@@ -8,6 +9,7 @@ from prometheus_client import Metric
 
 from impl import metrics
 from impl.model import DiskStatus, ReplicaSet
+from impl.node.disks.rebalancer import Rebalancing
 from impl.protocol.membership import MemberState
 
 Health = Literal["healthy", "degraded", "unavailable"]
@@ -15,13 +17,17 @@ _OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "sharing_", "get", "head", "pu
 
 
 class DiskReport(msgspec.Struct, frozen=True):
-    """A disk. The sizes are those of its file system, or 0 if that does not answer."""
+    """A disk. The sizes are those of its file system, or 0 if that does not answer. `reason` says why it has failed."""
 
     disk: int
     path: str
     status: DiskStatus
     size_bytes: int
     free_bytes: int
+    weight: float = 1.0
+    slots: int = 0
+    is_draining: bool = False
+    reason: str = ""
 
 
 class Traffic(msgspec.Struct):
@@ -64,6 +70,9 @@ class Verified(msgspec.Struct, frozen=True):
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     """A node's report on itself. `requests` are those in progress, and `problems` is empty if all is well.
 
+    `slots_out` are those that it does not serve, as their disk has failed, or they are among the `slots_behind`.
+
+
     The defaults describe release 0.1, which lacks these fields. `verification` is null unless this node is the one that
     verifies the cluster continuously.
     """
@@ -78,6 +87,11 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     traffic: Traffic
     archive: ArchiveLag | None
     healing: Healing
+    rebalancing: Rebalancing | None = None
+    slots_out: list[int] = []
+    slots_behind: int = 0
+    stripes_damaged: int = 0
+    are_stripes_unchecked: bool = False
     problems: list[str]
     release: str = "0.1.0"
     supported_version: int = 1
@@ -114,7 +128,7 @@ class NodeStatus(msgspec.Struct, frozen=True):
 
 
 class Slots(msgspec.Struct, frozen=True):
-    """How many slots have all their nodes reachable, only a quorum of them, or less."""
+    """How many slots are served by all their nodes, only a quorum of them, or less."""
 
     complete: int
     degraded: int
@@ -151,12 +165,16 @@ def status_of(report: NodeReport | None) -> str:
     return "draining" if report.is_draining else "degraded" if report.problems else "healthy"
 
 
-def count_slots(groups: Mapping[ReplicaSet, int], reachable: Iterable[str]) -> Slots:
-    """The state of all slots. `groups` has the number of slots of each replica set."""
-    up = frozenset(reachable)
-    complete = sum(slots for group, slots in groups.items() if up.issuperset(group.nodes))
-    unavailable = sum(slots for group, slots in groups.items() if not group.is_quorum(up))
-    return Slots(complete, sum(groups.values()) - complete - unavailable, unavailable)
+def count_slots(groups: Sequence[ReplicaSet], reports: Mapping[str, NodeReport]) -> Slots:
+    """The state of all slots, by the replica set of each, and the reports of the nodes that answer."""
+    out = {node: frozenset(report.slots_out) for node, report in reports.items()}
+    states = Counter(
+        (group, frozenset(node for node in group.nodes if node in out and slot not in out[node]))
+        for slot, group in enumerate(groups)
+    )
+    complete = sum(slots for (group, up), slots in states.items() if up.issuperset(group.nodes))
+    unavailable = sum(slots for (group, up), slots in states.items() if not group.is_quorum(up))
+    return Slots(complete, len(groups) - complete - unavailable, unavailable)
 
 
 class Figures:
@@ -189,7 +207,7 @@ class Figures:
         if damaged := self.total(metrics.STRIPES_DAMAGED):
             yield f"{damaged} stripes lack shards"
         elif self.total(metrics.STRIPES_UNCHECKED):
-            yield "a node went up or down, and the stripes are not checked yet"
+            yield "a node or a disk went up or down, and the stripes are not checked yet"
         if lag is not None and lag.trouble is not None:
             yield f"the archive cannot be used: {lag.trouble}"
 

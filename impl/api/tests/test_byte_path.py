@@ -26,6 +26,7 @@ from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore
+from impl.storage.slot_files import SlotFiles
 
 MIB: Final = 1024 * 1024
 RECEIVED_BYTES: Final = 256_000
@@ -64,7 +65,7 @@ class OneNode:
     def __init__(self, directory: Path, part_bytes: int = 8 * MIB) -> None:
         advanced = AdvancedSettings(part_bytes=part_bytes)
         self.file = DiskLayout(directory).parts(0) / DIGEST
-        self.parts = PartStore(DiskLayout(directory), RealDisk(), advanced=advanced)
+        self.parts = PartStore(SlotFiles(DiskLayout(directory), RealDisk()), advanced=advanced)
         context = context_of(advanced, topology=seen_by("n1", GROUP), parts=self.parts, peers=None)
         self._uploads = Uploads(context, Mock(), object_bytes_max=len(BODY))
 

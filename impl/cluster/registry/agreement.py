@@ -14,6 +14,7 @@ from impl.cluster.registry.embedded import (
     Wanted,
     open_cluster,
     record_of,
+    reweighted,
     understood,
 )
 from impl.config.cluster import RegistrySettings
@@ -48,7 +49,8 @@ def agree(file: ClusterFile, registry: Registry | None, wanted: Wanted) -> Agree
     registry does not answer and there is no copy.
     """
     if registry is None:
-        return AgreedCluster(*open_cluster(file, wanted))
+        cluster, is_fresh = open_cluster(file, wanted)
+        return AgreedCluster(cluster, is_fresh, reweighted(cluster.wanted, wanted))
     copy = file.read()
     mine = None if copy is None else understood(copy, wanted)
     try:

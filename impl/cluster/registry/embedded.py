@@ -128,14 +128,27 @@ def differing(persisted: Wanted, wanted: Wanted) -> list[str]:
             )
         elif now_site is None:
             lines.append(f"node {node_id} is missing but the cluster was initialised with it; put it back")
-        else:
-            lines += [
-                f"{name} of node {node_id} is {getattr(now_site, name)} but the cluster was initialised with "
-                f"{getattr(before_site, name)}; set it back"
-                for name in ("rack", "weight")
-                if getattr(before_site, name) != getattr(now_site, name)
-            ]
+        elif before_site.rack != now_site.rack:
+            lines.append(
+                f"rack of node {node_id} is {now_site.rack} but the cluster was initialised with {before_site.rack}; "
+                "set it back"
+            )
     return lines
+
+
+def reweighted(persisted: Wanted, wanted: Wanted) -> str:
+    """A notice if the nodes' disks have other weights by now; "" if not.
+
+    The persisted ones count. But a node that has lost all disks would derive another cluster from the configuration.
+    """
+    now = {site.node_id: site.weight for site in wanted.sites}
+    changed = [f"`weight: {at.weight:g}` to {at.node_id}" for at in persisted.sites if now[at.node_id] != at.weight]
+    if not changed or len(now) == 1:
+        return ""
+    return (
+        f"the disks in the configuration have changed since the cluster was initialised; add {', '.join(changed)}, "
+        "or a node on empty disks will not recognise the cluster"
+    )
 
 
 def _cluster_id(wanted: Wanted) -> str:

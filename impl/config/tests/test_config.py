@@ -360,7 +360,6 @@ def test_nodes_that_start_apart_agree_on_cluster_and_placement(tmp_path: Path) -
         ({"sites": SITES[:2]}, "node n3 is missing but the cluster was initialised with it; put it back"),
         ({"sites": (*SITES, Site("n4", "r4"))}, "node n4 is new but the cluster was initialised without it"),
         ({"sites": (Site("n1", "r2"), *SITES[1:])}, "rack of node n1 is r2 but the cluster was initialised with r1"),
-        ({"sites": (*SITES[:2], Site("n3", "r3"))}, "weight of node n3 is 1.0 but the cluster was initialised with 2"),
     ],
 )
 def test_a_cluster_that_was_initialised_otherwise_is_refused(

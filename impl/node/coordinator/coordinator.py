@@ -166,14 +166,14 @@ class Coordinator:
         If the register may have been forgotten, `confirm` is awaited between the promises and the proposal, and may
         raise. So the change takes effect only if nothing was written here since `confirm` began.
         """
-        reason = self._context.not_ready()
+        slot, group = self._locate(path)
+        reason = self._context.not_ready(slot)
         if reason is not None:
             raise NotReady(reason)
         if (etag := change.admits) and not change.is_blind:
             self._tracer.emit(events.Admit(path=path, etag=etag))
         if self._id_base and not path.startswith(SYSTEM_START):
             change = msgspec.structs.replace(change, id_base=self._id_base)
-        slot, group = self._locate(path)
         operation = _Operation(path, slot, group, change, self._clock.monotonic_s() + self._timing.request_s)
         operation.absent_until_s, operation.confirm = absent_until_s, confirm
         await self._queues.take(path)

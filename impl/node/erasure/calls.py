@@ -57,6 +57,13 @@ class FindShards(_ShardCall, frozen=True):
     verifies: bool = False
 
 
+class LocateShards(_ShardCall, frozen=True):
+    """Answered with the number of the disk that has each shard, by index. From cluster version 2."""
+
+    slot: int
+    stripe: PartRef
+
+
 class ListShards(_ShardCall, frozen=True):
     """Answered with `ShardListing`."""
 
@@ -83,4 +90,4 @@ class GetReport(_ShardCall, frozen=True):
     """Answered with the latest `RepairReport`."""
 
 
-ShardCall = FindShards | ListShards | DenyStripes | RetireShard | GetReport
+ShardCall = FindShards | LocateShards | ListShards | DenyStripes | RetireShard | GetReport

@@ -24,6 +24,8 @@ from impl.node.erasure.calls import FoundShards, ShardListing, StripeQuery
 from impl.protocol import stripe_events as events
 
 UNREADABLE_MAX: Final = 100_000
+REBUILD_FREE_SHARE: Final = 0.25
+"""The shards of a failed disk are rebuilt on the others while this share of each is free."""
 
 
 class StripeTotals(Collector):
@@ -68,13 +70,16 @@ def causes(*ids: str) -> tuple[str, ...]:
 
 
 class ShardHolder:
-    """One node's shards. Its methods raise DiskFailed if the disk of a slot is out of service."""
+    """One node's shards. Its methods raise DiskFailed if the disk that may have a shard is out of service."""
 
     def __init__(self, context: NodeContext, totals: StripeTotals) -> None:
         self._advanced = context.settings.advanced
         self._topology = context.topology
         self._files = context.shards
         self._health = context.store.disks
+        self._directories = context.directories
+        self._spread = context.shard_files
+        self._epochs = context.epochs
         self._totals = totals
         self._tracer = context.tracer
         self._clock = context.clock
@@ -121,6 +126,12 @@ class ShardHolder:
         except (ChecksumMismatch, InternalError) as error:
             self.is_corrupt(slot, name)
             raise NeverWritten(f"the shard {found[1]} cannot be read here: {error}") from error
+        except NeverWritten:
+            if self._spread.is_spread and not self._directories.is_whole:
+                raise DiskFailed(
+                    f"the shard {found[1]} is on no disk that {self._topology.node_id} has in service"
+                ) from None
+            raise
         self._unreadable.discard((slot, name))
         self._totals.shards["read"] += 1
         return file
@@ -155,6 +166,8 @@ class ShardHolder:
 
     async def listed(self, slots: Sequence[int]) -> ShardListing:
         """All files among the shards of these slots, also those of interrupted writes."""
+        if self._spread.is_spread:
+            return ShardListing(await self._files.names(slots), list(slots) if self._awaits_disk() else [])
         failed = [slot for slot in slots if not self._health.is_serving(slot)]
         return ShardListing(await self._files.names([slot for slot in slots if slot not in failed]), failed)
 
@@ -162,6 +175,14 @@ class ShardHolder:
         """The same without those that could not be read, which repair must take for missing."""
         listed = await self.listed(slots)
         return ShardListing([key for key in listed.names if key not in self._unreadable], listed.failed)
+
+    async def disks_of(self, slot: int, stripe: PartRef) -> dict[int, int]:
+        """The number of the disk that has each shard of a stripe, by index."""
+        self._check_disk(slot)
+        try:
+            return await asyncio.to_thread(self._spread.disks_of, slot, stripe)
+        except OSError as error:
+            raise InternalError(f"the disk failed on the shards of slot {slot}: {error.strerror}") from error
 
     def mark(self, key: Key) -> GcMark | None:
         """Mark a file for a new task; None while it is relied on."""
@@ -220,8 +241,15 @@ class ShardHolder:
         stripe = traced(ask.slot, ask.stripe)
         return self._tracer.emit(kind(stripe=stripe, task=ask.task, cause=causes(ask.cause), indexes=indexes))
 
+    def _awaits_disk(self) -> bool:
+        """Should the shards of a failed disk wait for its replacement, rather than be rebuilt on the others?"""
+        reserves = [directory.reserve for directory in self._directories.serving.values()]
+        is_crowded = any(each.free_bytes < REBUILD_FREE_SHARE * each.total_bytes for each in reserves)
+        is_leaving = self._topology.node_id not in self._epochs.current.nodes("active")
+        return not self._directories.is_whole and (is_crowded or is_leaving)
+
     def _check_disk(self, slot: int) -> None:
-        if not 0 <= slot < len(self._topology.groups) or not self._health.is_serving(slot):
+        if not 0 <= slot < len(self._topology.groups) or not (self._spread.is_spread or self._health.is_serving(slot)):
             raise DiskFailed(f"{self._topology.node_id} has no disk in service for slot {slot}")
 
 

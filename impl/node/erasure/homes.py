@@ -11,20 +11,28 @@ from impl.protocol.striping import is_durable
 
 
 class StripeLayout(NamedTuple):
-    """The node of each shard, and the failure domain of each node: its rack, if the code tolerates losing one."""
+    """The node of each shard, and the failure domain of each node: its rack, if the code tolerates losing one.
+
+    `is_by_disk`: all shards are on this node, whose disks are the failure domains.
+    """
 
     nodes: tuple[str, ...]
     domain: Callable[[str], str]
     is_durable: bool
+    is_by_disk: bool = False
 
 
 class Homes:
-    """Shards belong on active nodes; those that are leaving or dead get none."""
+    """Shards belong on active nodes; those that are leaving or dead get none.
 
-    def __init__(self, epochs: Epochs, settings: BodySettings) -> None:
+    `disks` returns over how many disks this node spreads shards, if it is the only active one; else 1.
+    """
+
+    def __init__(self, epochs: Epochs, settings: BodySettings, disks: Callable[[], int] = lambda: 1) -> None:
+        self._disks = disks
         self._epochs = epochs
         self._settings = settings
-        self._members = epochs.current.members
+        self._basis = epochs.current.members, 1
         self._layouts: dict[tuple[int, Code], StripeLayout] = {}
 
     @property
@@ -41,13 +49,15 @@ class Homes:
 
     def of(self, slot: int, code: Code) -> StripeLayout:
         """Where the shards of a slot's stripes belong."""
-        members = self._epochs.current.members
-        if members is not self._members:
-            self._members, self._layouts = members, {}
+        members, disks = self._epochs.current.members, self._disks()
+        if members is not self._basis[0] or disks != self._basis[1]:
+            self._basis, self._layouts = (members, disks), {}
         if (slot, code) not in self._layouts:
             sites = [Site(each.node, each.rack, each.weight) for each in members if each.state == "active"]
             nodes, racks = homes(slot, sites, code.width), {each.node: each.rack for each in members}
             whole = [(node, index) for index, node in enumerate(nodes)]
             domain = racks.__getitem__ if is_durable(code, whole, racks.__getitem__) else str
-            self._layouts[slot, code] = StripeLayout(nodes, domain, is_durable(code, whole))
+            if disks > 1:
+                whole = [(str(index % disks), index) for index in range(code.width)]
+            self._layouts[slot, code] = StripeLayout(nodes, domain, is_durable(code, whole), disks > 1)
         return self._layouts[slot, code]

@@ -1,6 +1,7 @@
 """Writes and reads one stripe. Spec: StoreStripe.
 
 A write is done once its shards would survive the loss of any one failure domain; the others follow, or are repaired.
+On a single node these are its disks, and the write waits for all shards.
 A read fetches the data shards that hold its bytes, and decodes only if one of them cannot be fetched in time.
 """
 
@@ -99,7 +100,7 @@ class Stripes:
         stored: Seen = {}
 
         def suffice(copies: Collection[Copy]) -> bool:
-            return len(copies) == code.width if whole else is_durable(code, copies, layout.domain)
+            return len(copies) == code.width if whole or layout.is_by_disk else is_durable(code, copies, layout.domain)
 
         def check_hope(left: Collection[Copy]) -> None:
             if not suffice([*stored, *(copy for copy in left if copy not in stored and self._holders.is_up(copy[0]))]):
@@ -124,6 +125,9 @@ class Stripes:
                 left = {each: copy for each, copy in left.items() if not each.done()}
             for each in tasks:
                 each.add_done_callback(ended)
+        if layout.is_by_disk:
+            await self._check_disks(slot, stripe, task, stored)
+            return
         self._tracer.emit(
             events.StoreStripe(
                 stripe=traced(slot, stripe),
@@ -131,6 +135,23 @@ class Stripes:
                 cause=causes(*stored.values()),
                 code=shape(stripe),
                 counted=tuple(stored),
+            )
+        )
+
+    async def _check_disks(self, slot: int, stripe: PartRef, task: events.Task, stored: Seen) -> None:
+        """Raises NoQuorum unless the stripe survives the loss of any one disk (spec: StoreOnDisks)."""
+        disks = await self._holders.own.disks_of(slot, stripe)
+        on_disks = tuple((str(disk), index) for index, disk in disks.items())
+        if not is_durable(shard.code_of(stripe), on_disks):
+            raise NoQuorum(f"too few disks are in service for the shards of {stripe.code}")
+        self._tracer.emit(
+            events.StoreOnDisks(
+                stripe=traced(slot, stripe),
+                task=task,
+                cause=causes(*stored.values()),
+                code=shape(stripe),
+                counted=tuple(stored),
+                on_disks=on_disks,
             )
         )
 

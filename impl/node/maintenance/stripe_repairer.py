@@ -52,9 +52,22 @@ class RepairPacer:
 
 
 class PassSchedule:
-    """Passes are at most `every_s` apart. One that leaves work undone is repeated after `again_s`, then twice that."""
+    """Passes are at most `every_s` apart. One that leaves work undone is repeated after `again_s`, then twice that.
 
-    def __init__(self, topology: Topology, liveness: Liveness, clock: Clock, *, every_s: float, again_s: float) -> None:
+    A pass is due at once if a node has gone up or down, or the result of `disks` has changed.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        liveness: Liveness,
+        clock: Clock,
+        *,
+        every_s: float,
+        again_s: float,
+        disks: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._disks = disks
         self._topology = topology
         self._liveness = liveness
         self._clock = clock
@@ -68,7 +81,7 @@ class PassSchedule:
 
     @property
     def is_behind(self) -> bool:
-        """Has a node gone up or down since the last finished pass began?"""
+        """Has a node or a disk gone up or down since the last finished pass began?"""
         return self._passed != self._now()
 
     async def run_if_due(self, one_pass: Callable[[], Awaitable[bool]]) -> None:
@@ -94,7 +107,7 @@ class PassSchedule:
         others = [self._liveness.status(node) for node in self._topology.others]
         # the slots of a node that drains, or has a failed disk, go to others
         ranks = [self._liveness.rank(node) for node in self._topology.nodes]
-        return self._topology.epoch, ranks, others
+        return self._topology.epoch, ranks, others, self._disks()
 
 
 class Repairer:

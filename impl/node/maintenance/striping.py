@@ -67,9 +67,14 @@ class StripeStore:
     def __init__(self, context: NodeContext, respond: Callable[[calls.ShardCall], Awaitable[object]]) -> None:
         self.totals = StripeTotals()
         self.holders = Holders(context, ShardHolder(context, self.totals), respond)
-        self.homes = Homes(context.epochs, context.settings.bodies)
+        self.homes = Homes(context.epochs, context.settings.bodies, partial(_disks_if_alone, context))
         self.stripes = Stripes(context, self.holders, self.homes, self.totals)
         self.names = StripePinning(context, self.holders, self.homes, self.stripes)
+
+
+def _disks_if_alone(context: NodeContext) -> int:
+    is_alone = context.shard_files.is_spread and context.epochs.current.nodes("active") == (context.topology.node_id,)
+    return len(context.directories.table.weights) if is_alone else 1
 
 
 class Striping(Job):
@@ -92,7 +97,13 @@ class Striping(Job):
         self._stripes = store.stripes
         self._names = store.names
         self._totals = totals
-        schedule = partial(PassSchedule, context.topology, context.liveness, clock, every_s=every_s, again_s=POLL_S)
+
+        def disks() -> object:
+            return context.shard_files.is_spread, list(context.directories.serving.values()), context.disk_health()
+
+        schedule = partial(
+            PassSchedule, context.topology, context.liveness, clock, every_s=every_s, again_s=POLL_S, disks=disks
+        )
         self._repairs, self._conversions = schedule(), schedule()
         garbage, pace = (
             Garbage(context, holders, lister),
@@ -176,6 +187,8 @@ class Striping(Job):
         match call:
             case calls.FindShards(asks, verifies):
                 return await self._holder.find(asks, verifies=verifies)
+            case calls.LocateShards(slot, stripe):
+                return await self._holder.disks_of(slot, stripe)
             case calls.ListShards(slots):
                 return await self._holder.readable(slots)
             case calls.DenyStripes(asks, epoch):

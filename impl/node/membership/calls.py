@@ -72,7 +72,32 @@ class CheckPart(_MoveCall, frozen=True):
     digest: str
 
 
-MoveCall = GetProgress | GetUsage | GetLoad | GetFloors | ListPaths | ReadRows | ListParts | CheckRows | CheckPart
+class CountCopies(_MoveCall, frozen=True):
+    """Answered with the `DiskCopies` of a slot's rows together with these of its parts. From cluster version 2."""
+
+    slot: int
+    digests: tuple[str, ...]
+
+
+class DiskCopies(msgspec.Struct, frozen=True):
+    """On how many of a node's disks something is intact, and on how many it should be."""
+
+    intact: int
+    wanted: int
+
+
+MoveCall = (
+    GetProgress
+    | GetUsage
+    | GetLoad
+    | GetFloors
+    | ListPaths
+    | ReadRows
+    | ListParts
+    | CheckRows
+    | CheckPart
+    | CountCopies
+)
 Floors = list[tuple[int, Register]]
 States = dict[str, State]
 

@@ -17,6 +17,7 @@ from impl.node.replica.replica import Replica
 from impl.protocol.messages import Read, Reply, State
 from impl.protocol.tiering import may_evict
 from impl.storage import engines
+from impl.storage.multidisk.mirror import Mirror
 
 
 class Inventory:
@@ -56,6 +57,19 @@ class Inventory:
                 return await (self._at(only) if only else self._page(after))
             case calls.CheckPart(slot, digest):
                 return await self._is_good(slot, digest)
+            case calls.CountCopies(slot, digests):
+                return await self._count_copies(slot, digests)
+
+    async def _count_copies(self, slot: int, digests: Sequence[str]) -> calls.DiskCopies:
+        table, engine = self._context.directories.table, self._store.disks.by_slot[slot].engine
+        intact = sum(not directory.failure for directory in engine.copies) if isinstance(engine, Mirror) else 1
+        for digest in digests:
+            count = partial(self._context.part_files.count_intact, slot, digest, self._parts.fits(digest))
+            try:
+                intact = min(intact, await asyncio.to_thread(count))
+            except OSError:
+                intact = 0
+        return calls.DiskCopies(intact, min(table.copies, len(table.weights)))
 
     async def _report(self, read: str, rows: Sequence[tuple[str, bool]]) -> calls.States:
         """Equivalent to one read per path (spec: Report), which the store fetches with one query."""
@@ -138,9 +152,9 @@ class Inventory:
 
     def _database_bytes(self) -> int:
         context, size_bytes = self._context, 0
-        for configured in context.settings.node(context.topology.node_id).disks:
+        for directory in context.directories.serving.values():
             with suppress(OSError):  # an estimate can do without a disk that fails
                 size_bytes += engines.size_bytes(
-                    context.settings.storage.engine, configured.path, context.environment.disk
+                    context.settings.storage.engine, directory.path, context.environment.disk
                 )
         return size_bytes

@@ -2,8 +2,8 @@
 
 A copy counts if its node is a replica and not dead, its row has the right checksums and is no older than the newest
 one found, and each part of each version has its digest. A body may lack its parts where eviction is on, or if
-it is imported, provided that its copy in the origin was just read and verified. A node keeps a slot on one disk, so
-losses of disks and of nodes are the same number.
+it is imported, provided that its copy in the origin was just read and verified. An object survives the loss of more
+disks than nodes if a node has several of its shards, or keeps copies on several disks.
 
 Of a coded body, every shard is read instead. Such an object survives what both its head and its weakest stripe do.
 
@@ -14,6 +14,7 @@ A move needs only the replicas of its slots. A *full* pass also reads shards, th
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, Literal
@@ -27,24 +28,47 @@ from impl.errors import AmberioError, ChecksumMismatch, NoQuorum
 from impl.model import PartRef, ReplicaSet, replicated, slot_of
 from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
+from impl.node.erasure.calls import LocateShards
 from impl.node.erasure.holders import copies_in
 from impl.node.maintenance.striping import Striping
-from impl.node.membership.calls import CheckPart, CheckRows, MoveCalls, RowCopies, RowCopy, outcomes
+from impl.node.membership.calls import (
+    CheckPart,
+    CheckRows,
+    CountCopies,
+    DiskCopies,
+    MoveCalls,
+    RowCopies,
+    RowCopy,
+    outcomes,
+)
 from impl.node.membership.kinds import KINDS, DataKind, KindTotals, TotalsByKind, kind_of
 from impl.node.membership.throttle import Throttle
 from impl.node.node import Node, RequestHandlers
 from impl.protocol import striping
+from impl.protocol.disks import copies_for
+from impl.protocol.upgrade import Feature
 
 IN_FLIGHT_S: Final = 0.2
 """How long a write may take to reach its last replica before that copy counts as missing."""
 EXAMPLES_MAX: Final = 20
 
 
-class Survives(msgspec.Struct, frozen=True):
-    """How many nodes or disks, and how many racks, may be lost with a copy left; -1 if there is no copy."""
+class Survives(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How many nodes, and how many racks, may be lost with a copy left; -1 if there is no copy.
+
+    `disks` is the same for disks, and null if that is as many as nodes.
+    """
 
     nodes: int
     racks: int
+    disks: int | None = None
+
+    @property
+    def of_disks(self) -> int:
+        return self.nodes if self.disks is None else self.disks
+
+    def with_disks(self, disks: int) -> "Survives":
+        return replace(self, disks=None if disks == self.nodes else disks)
 
 
 class StripeHealth(msgspec.Struct, frozen=True):
@@ -70,7 +94,10 @@ class InArchive(msgspec.Struct, frozen=True):
 
 
 class LedgerEntry(msgspec.Struct, frozen=True):
-    """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets."""
+    """An object, and the replicas on which it is verified or missing. A slot that is moving has those of both sets.
+
+    `disks` are its copies on the disks of a node that holds the only replica, and keeps more than one.
+    """
 
     path: str
     slot: int
@@ -78,6 +105,7 @@ class LedgerEntry(msgspec.Struct, frozen=True):
     missing: tuple[str, ...]
     shards: StripeHealth | None = None
     archive: InArchive | None = None
+    disks: DiskCopies | None = None
 
     @property
     def lacks_shards(self) -> bool:
@@ -124,6 +152,7 @@ class Ledger:
         node: Node,
         tiering: Tiering | None,
     ) -> None:
+        self._context = context
         self._node = node
         self._tiering = tiering
         self._epochs = context.epochs
@@ -139,6 +168,8 @@ class Ledger:
         """The losses that an object survives."""
         racks = {member.rack for member in self._epochs.current.members if member.node in entry.verified}
         of_head = Survives(len(entry.verified) - 1, len(racks) - 1)
+        if entry.disks is not None and entry.verified:
+            of_head = of_head.with_disks(entry.disks.intact - 1)
         return of_head if entry.shards is None else least_of((of_head, entry.shards.survives))
 
     async def count(self, checks: Sequence[ExtraCheck]) -> None:
@@ -238,7 +269,19 @@ class Ledger:
             if repairs and archived and self.survives(entry).nodes < 0:
                 await self._spread(entry.path, lambda ref: ref.code is not None)
                 entry = replace(entry, shards=await self._shards(slot, stripes, repairs))
-        return entry
+        return await self._with_disks(entry, slot, replicated(parts))
+
+    async def _with_disks(self, entry: LedgerEntry, slot: int, parts: Sequence[PartRef]) -> LedgerEntry:
+        codes, factor = self._context.settings.bodies.codes.values(), self._epochs.current.factor
+        if (
+            len(entry.verified) != 1
+            or copies_for(factor, codes) == 1
+            or not self._context.version.has(Feature.DISK_TABLE)
+        ):
+            return entry
+        digests = {entry.slot: (), slot: tuple(ref.digest for ref in parts)}
+        counts = [await self._calls.ask(entry.verified[0], CountCopies(*each), DiskCopies) for each in digests.items()]
+        return replace(entry, disks=min(counts, key=lambda count: count.intact))
 
     async def _uploaded(self, path: str, slot: int, parts: Sequence[PartRef], repairs: bool) -> LedgerEntry:
         group = self._epochs.current.groups[slot]
@@ -334,9 +377,18 @@ class Ledger:
             # in a thread, as wide codes with local groups take long
             losses = [await asyncio.to_thread(striping.survives, code, copies, of) for of in domains]
             holders = tuple(sorted({node for node, _ in copies}))
-            found.append(StripeHealth(str(code), code.width, verified, verified - code.k, holders, Survives(*losses)))
+            on_disks = await self._on_disks(slot, stripe, copies)
+            survives = Survives(*losses).with_disks(await asyncio.to_thread(striping.survives, code, on_disks))
+            found.append(StripeHealth(str(code), code.width, verified, verified - code.k, holders, survives))
         weakest = min(found, key=lambda each: each.verified - each.width)
         return replace(weakest, survives=least_of([each.survives for each in found]))
+
+    async def _on_disks(self, slot: int, stripe: PartRef, copies: Collection[striping.Copy]) -> list[striping.Copy]:
+        """The copies, each with its disk in place of its node. A node that does not answer counts as one disk."""
+        counts = Counter(node for node, _ in copies)
+        several = [node for node in counts if counts[node] > 1 and self._context.version.has(Feature.DISK_TABLE)]
+        disks = await self._holders.ask_all(several, LocateShards(slot, stripe), dict[int, int])
+        return [(f"{node}/{disks.get(node, {}).get(index)}", index) for node, index in copies]
 
     async def _verified(self, slot: int, stripe: PartRef) -> Collection[striping.Copy]:
         async with self._throttle.batch():
@@ -381,7 +433,8 @@ def tally(kinds: TotalsByKind, entry: LedgerEntry, *, lacks_replicas: bool) -> b
     """Count an entry under each of its kinds; returns whether it is damaged."""
     archive = entry.archive
     is_unknown = archive is not None and archive.state == "unchecked" and archive.is_needed
-    damage: dict[DataKind, bool] = {kind_of(entry.path): lacks_replicas and not is_unknown}
+    lacks_disks = entry.disks is not None and entry.disks.intact < entry.disks.wanted
+    damage: dict[DataKind, bool] = {kind_of(entry.path): (lacks_replicas or lacks_disks) and not is_unknown}
     if entry.shards is not None:
         damage["shards"] = entry.lacks_shards
     for kind, is_damaged in damage.items():
@@ -403,4 +456,5 @@ def _just_before(path: str) -> str:
 
 def least_of(losses: Collection[Survives]) -> Survives:
     """The losses that all of them survive."""
-    return Survives(min(each.nodes for each in losses), min(each.racks for each in losses))
+    least = Survives(min(each.nodes for each in losses), min(each.racks for each in losses))
+    return least.with_disks(min(each.of_disks for each in losses))

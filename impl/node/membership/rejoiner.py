@@ -74,6 +74,8 @@ class Rejoiner(Job):
         self._slots = _lost(context.topology, context.store.disks.behind)
         self._informed = context.fence.confirmations
         self._limit = asyncio.Semaphore(self._advanced.job_concurrency)
+        self.recovering = asyncio.Lock()
+        """Held during a pass, and for `lose`."""
         self.rejoined = 0
         self.tasks = (BackgroundTask("rejoining", self.run_pass, every(context.clock, EVERY_S), waits_first=False),)
 
@@ -88,8 +90,31 @@ class Rejoiner(Job):
 
     async def run_pass(self) -> None:
         """Catch up, if this node is behind; raises NotReady while nodes that it needs are down."""
-        if not self._store.disks.behind:
-            return
+        async with self.recovering:
+            if self._store.disks.behind:
+                await self._catch_up()
+
+    async def lose(self, slots: Collection[int], disk_generation: int, attach: Callable[[], None]) -> None:
+        """Begin a disk generation while the node serves, as an empty disk replaces a failed one (spec: Lose).
+
+        The disks have recorded it, and that these slots are behind. `attach` puts the empty one into service. The node
+        keeps its ballot rounds, and the failed disk has been silent, so the other slots go on as before.
+        """
+        fence = self._context.fence
+        fence.is_partial = fence.is_partial or self._context.not_ready() is None
+        self._informed.clear()
+        fence.advance()
+        self._store.records.disk_generation = disk_generation
+        self._store.disks.set_behind(slots, True)
+        self._slots = _lost(self._topology, self._store.disks.behind)
+        with suppress(AmberioError):  # the next pass tries again
+            await self.trace_loss()
+        attach()
+        self.start()
+        for node in tuple(self._others):  # a link states its disk generation; one at a time, to keep a quorum
+            await self._peers.reconnect(node, self._timing.step_s)
+
+    async def _catch_up(self) -> None:
         lose = await self.trace_loss()
         await self._inform_others(lose)
         read, epoch = next(self._reads), self._topology.epoch
@@ -129,9 +154,8 @@ class Rejoiner(Job):
             await store.records.set_counter(LOSE_DISK_GENERATION, disk_generation)
         if not self._tracer.enabled:
             return ""
-        return (
-            f"{self._node_id}.{await store.records.counter(LOSE_INCARNATION)}.{await store.records.counter(LOSE_SEQ)}"
-        )
+        latest = max((disk.state for disk in store.disks.serving), key=lambda state: state.number(LOSE_DISK_GENERATION))
+        return f"{self._node_id}.{latest.number(LOSE_INCARNATION)}.{latest.number(LOSE_SEQ)}"
 
     async def _inform_others(self, lose: str) -> None:
         """Make all others discard this node's earlier replies; raises NotReady while one does not answer."""

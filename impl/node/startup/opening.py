@@ -21,13 +21,18 @@ from impl.node.context import NodeContext
 from impl.node.environment import NodeEnvironment
 from impl.node.rounds import Rounds
 from impl.node.startup.bootstrap import Uninitialised, begin_disk_generation, begin_first_disk_generation
+from impl.node.startup.disks import directories_of, may_do_without, open_by_table, table_of
 from impl.node.startup.settings_record import SettingsRecord
 from impl.node.topology import MembershipRecord
 from impl.protocol.upgrade import OLDEST
 from impl.storage import engines
 from impl.storage.disks import DataDisk, StoreOptions
+from impl.storage.layout import DirectoryInUse
 from impl.storage.memory import MemoryDisk, MemoryQuota
-from impl.storage.reserve import FreeSpace, Reserve
+from impl.storage.multidisk.databases import Databases
+from impl.storage.multidisk.directories import DataDirectory, Directories
+from impl.storage.multidisk.discovery import FoundDisks, find_disks
+from impl.storage.reserve import FreeSpace
 from impl.storage.store import Store
 from impl.trace import FileTrace, NoTrace, Tracer, complete
 
@@ -67,13 +72,21 @@ class _Startup:
         return MemoryQuota(self.settings.storage.memory_bytes_max)
 
     @cached_property
-    def reserves(self) -> dict[Path, Reserve]:
+    def found(self) -> FoundDisks:
+        return find_disks(self.me, self.environment.disk_at)
+
+    @cached_property
+    def databases(self) -> Databases:
+        return Databases(self.settings, self.budget, self.may_migrate)
+
+    @cached_property
+    def directories(self) -> Directories:
         space_at = self.environment.space_at if self.is_durable else lambda _: self.budget
-        return {configured.path: Reserve(configured.path, space_at) for configured in self.me.disks}
+        return directories_of(self.me, self.found, self.environment.disk_at, space_at)
 
     @property
     def disks(self) -> dict[Path, Disk]:
-        return {configured.path: self.environment.disk_at(configured.path) for configured in self.me.disks}
+        return {directory.path: directory.disk for directory in self.directories.serving.values()}
 
     @cached_property
     def record(self) -> MembershipRecord:
@@ -100,9 +113,9 @@ async def open_node(
     with ExitStack() as undo:
         locks = _lock(start)
         undo.callback(locks.close)
-        for reserve in start.reserves.values():
-            reserve.use()
-            undo.callback(reserve.keep)
+        for directory in start.directories.serving.values():
+            directory.reserve.use()
+            undo.callback(directory.reserve.keep)
         store = await _open_current_disks(start, undo)
         if reason := settings.log.why_not_shared(len(start.record.epochs.current.present)):
             raise ConfigError(reason)
@@ -113,7 +126,7 @@ async def open_node(
         rounds = Rounds(node_id, store.records, settings.advanced)
         await rounds.open()
         undo.pop_all()
-    free_space = FreeSpace({disk.number: start.reserves[disk.directory] for disk in store.disks.all})
+    free_space = FreeSpace({number: each.reserve for number, each in start.directories.serving.items()})
     await free_space.measure()
     bodies = environment.disk if start.is_durable else MemoryDisk(start.budget)
     if not start.is_durable:
@@ -127,6 +140,9 @@ async def open_node(
         environment,
         identity,
         store=store,
+        directories=start.directories,
+        found=start.found,
+        databases=start.databases,
         bodies=bodies,
         free_space=free_space,
         rounds=rounds,
@@ -139,8 +155,14 @@ async def open_node(
 def _lock(start: _Startup) -> ExitStack:
     """Lock the data directories of this node; raises ConfigError if another process holds one."""
     with ExitStack() as locks:
-        for configured in start.me.disks:
-            locks.callback(start.environment.lock(configured.path).release)
+        locks.callback(start.directories.release)
+        for directory in start.directories.serving.values():
+            try:
+                directory.unlock = start.environment.lock(directory.path).release
+            except ConfigError as error:
+                if isinstance(error, DirectoryInUse) or not may_do_without(start.directories, directory):
+                    raise
+                start.directories.fail(directory, str(error))
         return locks.pop_all()
 
 
@@ -158,36 +180,52 @@ def _open_disks(start: _Startup, undo: ExitStack, *, may_lose: bool = False) -> 
         advanced=settings.advanced,
     )
 
-    def open_disk(directory: Path, weight: float) -> DataDisk:
-        opening = engines.EngineOptions(
-            start.environment.disk_at(directory), start.budget, start.may_migrate, settings.advanced
-        )
-        engine = engines.open_engine(settings.storage.engine, directory, opening)
-        return DataDisk(engine, options, weight, start.reserves[directory])
+    directories = start.directories
 
-    disks = []
-    for configured in start.me.disks:
+    def open_disk(directory: DataDirectory) -> DataDisk:
+        weight = directories.table.disk(directory.number).weight
+        return DataDisk(start.databases.open(directory, directory.number), options, weight, directory.reserve)
+
+    def open_or_empty(directory: DataDirectory) -> DataDisk:
         try:
-            disk = open_disk(configured.path, configured.weight)
+            disk = open_disk(directory)
         except Damaged as error:
             if not may_lose or options.is_only_copy():
                 raise
             log.error("a disk is damaged: the node continues without its data", reason=str(error))
-            _quarantine_database(start, configured.path, "damaged")
-            disk = open_disk(configured.path, configured.weight)
+            _quarantine_database(start, directory, directory.number, "damaged")
+            disk = open_disk(directory)
         undo.callback(disk.abandon)
-        disks.append(disk)
-    return Store(disks, options)
+        return disk
+
+    if start.found.table is not None:
+        disks = open_by_table(directories, start.databases, options, open_or_empty, undo)
+        return Store(disks, options, directories.table)
+    opened = {directory: open_or_empty(directory) for directory in directories.by_number.values()}
+    store = Store(list(opened.values()), options)
+    for directory, disk in opened.items():
+        directory.number = disk.number
+    directories.adopt(table_of(start.node_id, store.disks), opened)
+    return store
 
 
 async def _open_current_disks(start: _Startup, undo: ExitStack) -> Store:
     """Open the databases of this node without rolled-back disks, and begin a new disk generation if a disk is empty."""
     while True:  # each rolled-back disk leaves an empty disk, so this ends
         store = _open_disks(start, undo, may_lose=True)
-        old = await (_rolled_back_disks(start, store) if store.records.is_initialised else _bootstrap(start, store))
+        is_current = store.records.is_initialised and not _may_lack_records(start, store)
+        old = await (_rolled_back_disks(start, store) if is_current else _bootstrap(start, store))
         if not old:
             return store
         _quarantine_disks(start, store, old)
+
+
+def _may_lack_records(start: _Startup, store: Store) -> bool:
+    """Is a disk missing that was in service until now? It may have the only record of a ballot round or an epoch."""
+    table = start.found.table
+    if table is None or start.record.epochs.current.serving == (start.node_id,):
+        return False
+    return any(disk.is_failed and not table.disk(disk.number).excluded_at for disk in store.disks.all)
 
 
 async def _rolled_back_disks(start: _Startup, store: Store) -> Collection[int]:
@@ -227,11 +265,13 @@ def _quarantine_disks(start: _Startup, store: Store, old: Collection[int]) -> No
     for disk in store.disks.all:
         if disk.number in old:
             log.warning("disk was rolled back", disk=str(disk.directory))
-            _quarantine_database(start, disk.directory, f"rolled-back-{store.watermarks.own[disk.number]}")
+            for number in set(start.directories.table.disk(disk.number).copies) & start.directories.serving.keys():
+                why = f"rolled-back-{store.watermarks.own[disk.number]}"
+                _quarantine_database(start, start.directories.by_number[number], disk.number, why)
 
 
-def _quarantine_database(start: _Startup, directory: Path, why: str) -> None:
-    kept = engines.quarantine(start.settings.storage.engine, directory, why, start.environment.disk_at(directory))
+def _quarantine_database(start: _Startup, directory: DataDirectory, number: int, why: str) -> None:
+    kept = engines.quarantine(start.settings.storage.engine, directory.of_database(number), why, directory.disk)
     log.warning("database quarantined; recovering its contents from other nodes", kept=str(kept))
 
 
@@ -302,7 +342,7 @@ def accept_copies(
     with ExitStack() as undo:
         undo.callback(_lock(start).close)
         store = _open_disks(start, undo)
-        if not store.records.is_initialised:
+        if not store.records.is_initialised or not start.directories.is_whole:
             raise ConfigError(f"a disk of {node_id} is empty: nothing was restored there; start it without --restored")
         store.records.record_restore(store.records.disk_generation + 1)
 
@@ -326,6 +366,10 @@ def _open_trace(start: _Startup, store: Store) -> Tracer:
     added = sum(
         complete(directory, node_id, store.records.last_incarnation, durable, disk)
         for disk, durable in store.records.events_left()
+    )
+    added += sum(
+        complete(directory, node_id, incarnation, durable, disk)
+        for disk, incarnation, durable in store.records.earlier_events()
     )
     if added:
         log.info("completed the trace of the last incarnation", events=added)

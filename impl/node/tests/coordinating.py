@@ -70,7 +70,7 @@ async def coordinating(
                     topology=seen_by("n1", group),
                     registers=store.registers,
                     rounds=rounds,
-                    not_ready=lambda: others.not_ready,
+                    not_ready=lambda slot=None: others.not_ready,
                     knows_its_claims=lambda: True,
                     peers=others,
                     tracer=Remembering(),

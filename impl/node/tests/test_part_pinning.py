@@ -23,6 +23,7 @@ from impl.protocol.messages import Accept, Failure, Reply, State
 from impl.protocol.tiering import on_confirm, on_invalidate
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore, sha256
+from impl.storage.slot_files import SlotFiles
 from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, disk_stalled, head, opened
 from impl.tests.waiting import until
@@ -88,7 +89,7 @@ class Node:
 @asynccontextmanager
 async def node(directory: Path) -> AsyncIterator[Node]:
     async with opened(directory) as store:
-        parts = PartStore(DiskLayout(directory), RealDisk())
+        parts = PartStore(SlotFiles(DiskLayout(directory), RealDisk()))
         others = Others(parts)
 
         topology = Mock(locate=lambda path: (SLOT, GROUP), groups=[GROUP] * (SLOT + 1), is_foreign=lambda path: False)

@@ -33,6 +33,7 @@ from impl.protocol.messages import Accept
 from impl.protocol.tiering import may_evict
 from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore
+from impl.storage.slot_files import SlotFiles
 from impl.storage.store import Store
 from impl.storage.tests.rig import BadSectors, Remembering, head
 from impl.storage.tests.several_disks import SLOTS, Opened, break_disk, places
@@ -158,7 +159,7 @@ async def running(
     opened = Opened(places(directory, "a", "b"))
     async with opened as store:
         layout, disk = MultiDiskLayout(opened.directories), BadSectors()
-        node = Node(store, PartStore(layout, disk), layout, disk, advanced)
+        node = Node(store, PartStore(SlotFiles(layout, disk)), layout, disk, advanced)
         for path in PATHS:
             await node.parts.put(slot_of(path, SLOTS), digest_of(path), [body_of(path)])
         for path in named:

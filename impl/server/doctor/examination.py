@@ -35,6 +35,7 @@ from impl.server.doctor.peers import PEERS, Dialler
 from impl.server.process import only_hosts
 from impl.services.registers import walk
 from impl.services.rules.bucket import START
+from impl.storage.multidisk.discovery import with_disks_in_use
 
 CONFIGURATION: Final = Check("configuration")
 ORIGINS_CONCURRENCY: Final = 4
@@ -47,7 +48,7 @@ async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]
     """The id of a node with this configuration, and what it would find on this machine. It may be running."""
     try:
         settings = load(file, os.environ)
-        me = settings.node(node)
+        me = with_disks_in_use(settings.node(node))
     except ConfigError as error:
         rest = CONFIGURATION("unchecked", "nothing else was checked", "correct the configuration first")
         return node or "", _finished([*CONFIGURATION.of_error(error, _FIX), rest])
@@ -57,7 +58,7 @@ async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]
     cluster_id = understood(record_of(wanted), wanted).cluster_id
     return me.node_id, await _gathered(
         CONFIGURATION.in_thread(str(file), partial(_check_configuration, lambda: settings, me.node_id)),
-        *_of_any_node(settings, me.node_id, {}),
+        *_of_any_node(settings, me.node_id, [disk.path for disk in me.disks], {}),
         _check_peers(settings, me.node_id, cluster_id, dialled, None),
     )
 
@@ -73,17 +74,19 @@ async def while_running(
     others = [member.node_id for member in node.members() if member.node_id != node.node_id]
     dialled = {name: Address(*at) for name, at in addresses(context.settings, node.membership(), others).items()}
     settings = replace(context.settings, tls=reloaded.tls, peer_tls=reloaded.peer_tls, limits=reloaded.limits)
+    disks = [directory.path for directory in context.directories.serving.values()]
     return await _gathered(
         CONFIGURATION.in_thread("the file", partial(_check_configuration, reread or (lambda: settings), node.node_id)),
-        *_of_any_node(settings, node.node_id, expiries_s),
+        *_of_any_node(settings, node.node_id, disks, expiries_s),
         _check_peers(settings, node.node_id, node.cluster_id, dialled, context.peers.unreachable()),
         _check_buckets(runtime),
     )
 
 
-def _of_any_node(settings: Settings, node_id: str, expiries_s: Mapping[str, float]) -> Iterator[Checking]:
+def _of_any_node(
+    settings: Settings, node_id: str, disks: Sequence[Path], expiries_s: Mapping[str, float]
+) -> Iterator[Checking]:
     me = settings.node(node_id)
-    disks = [disk.path for disk in me.disks]
     log_directory = settings.log.directory if settings.log.backend == "file" else None
     trace_directory = settings.trace.directory if settings.trace.enabled else None
     for directory in filter(None, (*disks, log_directory, trace_directory)):
@@ -108,7 +111,7 @@ def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator
         settings = read()
         read_keys(settings.s3.credentials_file)
         check_codes(settings.bodies)
-        for disk in settings.node(node_id).disks:
+        for disk in with_disks_in_use(settings.node(node_id)).disks:
             if (record := DirectoryFile(disk.path).read()) is not None:
                 understood(record, wanted_cluster(settings))
     except ConfigError as error:

@@ -23,6 +23,7 @@ from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Piece
 from impl.server.http_workers.link import NodeLink
 from impl.storage.parts import PartStore
+from impl.storage.slot_files import SlotFiles
 
 _LOCATED = cast("type[messages.LocalPart | None]", messages.LocalPart | None)
 
@@ -49,7 +50,7 @@ class Bodies:
         self._layout = _Layout()
         self._piece_bytes = advanced.piece_bytes
         self._request_s = settings.limits.request_s
-        self.parts = PartStore(self._layout, RealDisk(), advanced=advanced)
+        self.parts = PartStore(SlotFiles(self._layout, RealDisk()), advanced=advanced)
         self.budget = Budget(
             max(settings.limits.downloads_bytes_max // workers, advanced.part_bytes), "bytes for downloads"
         )

@@ -6,10 +6,12 @@ memory and requests continue: a key must be revocable on a full disk. Each chang
 """
 
 import asyncio
+import shutil
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
+from itertools import islice
 from pathlib import Path
 from typing import Annotated, Final, Literal, TypeVar, get_args
 
@@ -33,6 +35,7 @@ WAIT_S: Final = 2.0
 FLUSH_EVERY_S: Final = 1.0
 """How often the events are written that no response waits for."""
 PAGE_MAX: Final = 1000
+FILE: Final = "events.sqlite"
 _SOURCE: Final = "json_extract(json, '$.account', '$.operation')"
 _SCHEMA: Final = f"""
     pragma locking_mode = exclusive; pragma journal_mode = wal; pragma synchronous = full;
@@ -108,7 +111,7 @@ class AuditLog(Job):
 
     def __init__(self, directory: Path | None, events_max: int, clock: Clock) -> None:
         self.tasks = (BackgroundTask("audit", self.flush, every(clock, FLUSH_EVERY_S), waits_first=True),)
-        self._database = _Database(directory and directory / "events.sqlite", events_max)
+        self._database = _Database(directory and directory / FILE, events_max)
         self._thread = ThreadPoolExecutor(1, "audit")
         self._writing = asyncio.Lock()
         self._waiting: dict[AuditKind, list[AuditEvent]] = {kind: [] for kind in get_args(AuditKind)}
@@ -154,6 +157,21 @@ class AuditLog(Job):
         waiting = [event for events in self._waiting.values() for event in events if query.matches(event)]
         return newest(waiting + await self._in_thread(lambda: self._database.select(query)), query.limit)
 
+    async def move_to(self, directory: Path, others: Sequence[Path]) -> None:
+        """Keep the log in this directory, and merge those of the others into it. Raises DiskFailed."""
+
+        def move() -> None:
+            if self._database.file != directory / FILE:
+                with suppress(apsw.Error):  # its disk may have failed
+                    self._database.close()
+                self._database = _Database(directory / FILE, self._database.events_max)
+            for file in (other / FILE for other in others if (other / FILE).exists()):
+                self._database.absorb(file)
+                shutil.rmtree(file.parent)
+
+        async with self._writing:
+            await self._in_thread(move)
+
     async def close(self) -> None:
         """Write what waits, unless the disk hangs."""
         await super().close()
@@ -182,7 +200,7 @@ class _Database:
 
     def __init__(self, file: Path | None, events_max: int) -> None:
         self.file = file
-        self._events_max = events_max
+        self.events_max = events_max
         self._connection: apsw.Connection | None = None
         self._counts: dict[AuditKind, Counter[str]] = {}
 
@@ -203,12 +221,19 @@ class _Database:
         bound = (f"{query.since_ms:015}", query.cursor, query.kind or "", query.search, query.limit)
         return [msgspec.json.decode(text, type=AuditEvent) for (text,) in self._opened().execute(_SELECT, bound)]
 
+    def absorb(self, file: Path) -> None:
+        """Add the events of another log."""
+        with closing(_Database(file, self.events_max)) as other:
+            rows = other._opened().execute("select json from events order by id")
+            while page := list(islice(rows, PAGE_MAX)):
+                self.insert([msgspec.json.decode(text, type=AuditEvent) for (text,) in page])
+
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
 
     def _trim(self, kind: AuditKind, by_source: Counter[str]) -> None:
-        while (excess := by_source.total() - self._events_max) > 0:
+        while (excess := by_source.total() - self.events_max) > 0:
             ((source, count),) = by_source.most_common(1)
             dropped = min(excess, count // 10 + 1)  # then another source may be the largest
             self._opened().execute(_TRIM, (kind, source, dropped))

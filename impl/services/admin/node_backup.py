@@ -16,6 +16,7 @@ from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.storage.engines import ENGINES
 from impl.storage.layout import CACHE_START, LOCK, STRIPING, DirectoryLock
+from impl.storage.multidisk.discovery import find_disks, with_disks_in_use
 
 STAGING: Final = "restoring"
 _PLACES: Final = frozenset(kind.place for kind in ENGINES.values() if kind.is_durable)
@@ -40,6 +41,16 @@ def new_file(file: Path) -> Iterator[BinaryIO]:
         RealDisk().keep_names(file.absolute().parent)
     finally:
         temporary.unlink(missing_ok=True)
+
+
+def with_all_disks(node: NodeSettings) -> NodeSettings:
+    """The node with the disks that it has by now. Raises ConfigError if one is missing."""
+    found = find_disks(node, lambda _: RealDisk())
+    for number, reason in found.missing.items():
+        raise ConfigError(
+            f"disk {number} of {node.node_id}: {reason}; mount or replace it, or the backup would lack data"
+        )
+    return with_disks_in_use(node)
 
 
 def back_up(node: NodeSettings, file: Path, on_file: OnFile) -> None:
@@ -88,7 +99,9 @@ def _unpack(node: NodeSettings, file: Path, on_file: OnFile) -> None:
         with ZipFile(file) as backup:
             if backup.comment != _label(node):
                 label = backup.comment[:100].decode(errors="replace")
-                raise ConfigError(f"{file} is labelled {label!r}, not {_label(node).decode()!r}; check --node")
+                raise ConfigError(
+                    f"{file} is labelled {label!r}, not {_label(node).decode()!r}; check --node and its disks"
+                )
             for member in backup.infolist():
                 backup.extract(member, staging[member.filename.partition("/")[0]])
                 on_file(member.file_size)

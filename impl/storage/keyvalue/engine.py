@@ -107,6 +107,10 @@ class KeyValueEngine(KeyValueView):
         with suppress(DiskFull):
             self.checkpoint()
 
+    def compact(self) -> bool:
+        self.free_space()
+        return False
+
     def check_file(self, first: int, count: int) -> tuple[int, bool]:
         return 0, True  # its indexes are in memory
 

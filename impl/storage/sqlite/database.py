@@ -37,6 +37,8 @@ WAL_PAGES_MAX: Final = 2000
 FREE_PAGES_MAX: Final = 256
 FREE_SHARE_MAX: Final = 0.2
 """With more free pages than both of these, the file shrinks."""
+COMPACT_PAGES: Final = 32
+"""So many pages can be moved within the reserve of a very small disk."""
 BUSY_MS: Final = 5000
 START_BYTES: Final = 256 * 1024
 """What SQLite needs to open a database, and a node to record its start."""
@@ -171,17 +173,19 @@ def is_sparse(connection: apsw.Connection) -> bool:
     return free > FREE_SHARE_MAX * int(connection.pragma("page_count"))
 
 
-def shrink(connection: apsw.Connection) -> None:
-    """Give up to WAL_PAGES_MAX free pages back to the file system, from the next `copy_back` on."""
+def shrink(connection: apsw.Connection, count: int = WAL_PAGES_MAX) -> bool:
+    """Give up to `count` free pages back to the file system, from the next `copy_back` on; True if more can follow."""
 
     def vacuum() -> None:
-        connection.execute(f"PRAGMA incremental_vacuum({WAL_PAGES_MAX})").fetchall()
+        connection.execute(f"PRAGMA incremental_vacuum({count})").fetchall()
 
     try:
         commit(connection, vacuum)
+        return bool(connection.pragma("auto_vacuum") and connection.pragma("freelist_count"))
     except apsw.Error as error:  # a corrupt page is repaired when a query or the scrubber finds it
         if not isinstance(error, apsw.FullError) and not pages.is_damage(error):
             raise
+    return False
 
 
 def cut_log(connection: apsw.Connection) -> None:

@@ -278,6 +278,13 @@ class Sqlite(SqliteView):
         database.cut_log(self.connection)
 
     @_translated()
+    def compact(self) -> bool:
+        database.cut_log(self.connection)
+        has_more = database.shrink(self.connection, database.COMPACT_PAGES)
+        database.cut_log(self.connection)
+        return has_more
+
+    @_translated()
     def check_file(self, first: int, count: int) -> tuple[int, bool]:
         checked = pages.check_file(self.place, self._vfs, first, count)
         self.needs_structure_check |= checked.has_gaps

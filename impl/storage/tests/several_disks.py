@@ -34,7 +34,7 @@ class Opened:
         self.tracer = tracer or Remembering()
         try:
             self.node = Store(self.disks, options)
-            self.directories = self.node.disks.directories
+            self.directories = tuple(disk.directory for disk in self.node.disks.by_slot)
         except BaseException:
             self.kill()
             raise

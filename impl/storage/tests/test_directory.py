@@ -22,7 +22,7 @@ def test_a_second_process_is_refused_with_the_pid_of_the_first(tmp_path: Path) -
     refused = subprocess.run(
         [sys.executable, "-c", attempt, str(tmp_path)], capture_output=True, text=True, check=False
     )
-    assert refused.returncode == 1 and "ConfigError" in refused.stderr
+    assert refused.returncode == 1 and "DirectoryInUse" in refused.stderr
     assert f"process {os.getpid()} uses this data directory" in refused.stderr
     lock.release()
     subprocess.run([sys.executable, "-c", attempt, str(tmp_path)], check=True)

@@ -12,8 +12,7 @@ from impl.errors import DiskFailed, DiskFull, InternalError
 from impl.model import slot_of
 from impl.protocol.placement import place_on_disks
 from impl.storage.disks import DataDisk
-from impl.storage.engine import INCARNATION, ROUNDS, Batch, View
-from impl.storage.records import ALL_EVENTS
+from impl.storage.engine import ALL_EVENTS, INCARNATION, ROUNDS, Batch, View
 from impl.storage.sqlite.database import open_database
 from impl.storage.store import Store
 from impl.storage.tests.rig import Remembering, limit_pages
@@ -165,7 +164,7 @@ def test_rounds_are_reserved_while_one_disk_is_full_and_not_when_all_are(tmp_pat
         async def refuse(change: object) -> None:
             raise DiskFull("as the test wants it")
 
-        disk.commit = refuse  # type: ignore[method-assign]
+        disk.commit = refuse  # type: ignore[assignment, method-assign]
 
     async def scenario() -> None:
         full = Opened(configured)

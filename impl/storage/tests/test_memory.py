@@ -13,6 +13,7 @@ from impl.storage.layout import DiskLayout
 from impl.storage.memory import MemoryDisk, MemoryQuota
 from impl.storage.parts import PartStore, sha256
 from impl.storage.reserve import Reserve
+from impl.storage.slot_files import SlotFiles
 from impl.storage.store import Store
 from impl.storage.tests.engines import one_disk, play, slot
 from impl.storage.tests.rig import accepting, opened
@@ -55,7 +56,7 @@ def test_parts_take_their_share_of_the_budget_until_they_are_discarded(tmp_path:
     budget, first, second = MemoryQuota(150_000), b"1" * 100_000, b"2" * 100_000
 
     async def scenario() -> None:
-        parts = PartStore(DiskLayout(tmp_path), MemoryDisk(budget))
+        parts = PartStore(SlotFiles(DiskLayout(tmp_path), MemoryDisk(budget)))
         await parts.put(1, sha256([first]), [first])
         with pytest.raises(DiskFull):
             await parts.put(1, sha256([second]), [second])

@@ -16,6 +16,7 @@ from impl.environment import RealDisk
 from impl.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import BlockChecksums, PartStore
+from impl.storage.slot_files import SlotFiles
 from impl.storage.tests.rig import BadSectors
 
 PART = b"the bytes of a part" * 1000
@@ -24,7 +25,7 @@ SLOT = 3
 
 
 def parts_of(directory: Path) -> PartStore:
-    return PartStore(DiskLayout(directory), RealDisk())
+    return PartStore(SlotFiles(DiskLayout(directory), RealDisk()))
 
 
 def file_of(directory: Path) -> Path:
@@ -95,7 +96,7 @@ def test_storing_a_part_over_a_corrupt_one_heals_it(tmp_path: Path) -> None:
 def test_storing_a_part_over_one_that_cannot_be_read_heals_it(tmp_path: Path) -> None:
     async def scenario() -> None:
         disk = BadSectors()
-        parts = PartStore(DiskLayout(tmp_path), disk)
+        parts = PartStore(SlotFiles(DiskLayout(tmp_path), disk))
         await parts.put(SLOT, DIGEST, [PART])
         disk.unreadable.add(file_of(tmp_path))
         with pytest.raises(InternalError, match="the disk failed"):
@@ -132,7 +133,7 @@ class BrokenDisk(RealDisk):
 @pytest.mark.parametrize(("number", "error"), [(28, DiskFull), (122, DiskFull), (5, InternalError)])
 def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, number: int, error: type[Exception]) -> None:
     async def scenario() -> None:
-        parts = PartStore(DiskLayout(tmp_path), BrokenDisk(number))
+        parts = PartStore(SlotFiles(DiskLayout(tmp_path), BrokenDisk(number)))
         with pytest.raises(error):
             await parts.put(SLOT, DIGEST, [PART])
 
@@ -142,7 +143,7 @@ def test_a_disk_that_takes_no_part_is_named_for_what_it_is(tmp_path: Path, numbe
 def test_a_part_that_is_here_needs_no_space(tmp_path: Path) -> None:
     async def scenario() -> None:
         await parts_of(tmp_path).put(SLOT, DIGEST, [PART])
-        parts = PartStore(DiskLayout(tmp_path), RealDisk(), has_free_space=lambda _: False)
+        parts = PartStore(SlotFiles(DiskLayout(tmp_path), RealDisk(), has_free_space=lambda _: False))
         assert await parts.put(SLOT, DIGEST, [PART]), "a retry on a disk that has filled up since"
         with pytest.raises(DiskFull):
             await parts.put(SLOT + 1, DIGEST, [PART])

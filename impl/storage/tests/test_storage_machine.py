@@ -31,6 +31,7 @@ from impl.model import Register
 from impl.protocol.tests.refuting import walk
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore
+from impl.storage.slot_files import SlotFiles
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.tests.bursts import PATHS, SLOTS, STEPS, Burst, PoweredTracer, Step
 from impl.storage.tests.kept import KeptParts, KeptRegisters
@@ -252,7 +253,7 @@ class StorageMachine(RuleBasedStateMachine):
         if is_known:
             self.kept.start()
         self.store.start(asyncio.get_running_loop(), self.tracer)
-        self.parts = PartStore(DiskLayout(self.directory), self.disk)
+        self.parts = PartStore(SlotFiles(DiskLayout(self.directory), self.disk))
         self.kept_parts.start()
         self.is_open = True
 

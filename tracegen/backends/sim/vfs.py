@@ -92,6 +92,10 @@ class SimDisk:
         """Do reads and writes still succeed?"""
         return self._is_readable
 
+    def unplug(self) -> None:
+        """All calls fail, until `is_failing` is reset."""
+        self._is_failing, self._is_readable = True, False
+
     def leave_free_space(self, free_bytes: int | None) -> None:
         """Leave this much free space; None means unlimited."""
         self.free_bytes = free_bytes
@@ -266,6 +270,14 @@ class SimDisk:
 
     def names_below(self, directory: Path) -> list[str]:
         return self.names(directory)  # there are no directories here, only names with slashes
+
+    def is_directory(self, directory: Path) -> bool:
+        return self._is_readable
+
+    def remove_all(self, path: Path) -> None:
+        for name in [str(path), *(f"{path}/{name}" for name in self.names(path))]:
+            if name in self._files and not self.is_broken_off():
+                self.drop(name)
 
     def remove_if_empty(self, directory: Path) -> bool:
         return not self.names(directory)

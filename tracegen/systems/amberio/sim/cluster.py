@@ -202,7 +202,7 @@ class SimCluster:
             if origin or shape.version:
                 node.access_keys = OPERATOR_KEYS
             if shape.later_code != "same":
-                node.later_bodies = body_settings(shape.later_code, shape.nodes)
+                node.later_bodies = body_settings(shape.later_code, shape)
         self.has_origin_faults = self._is_cache
         """Do the faults of an archive hit the routes to `origin`?"""
         self.origin = self._bucket or SimBucket(loop, random.Random(f"{seed}/archive"), self._names)

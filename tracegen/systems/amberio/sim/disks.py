@@ -171,7 +171,8 @@ class SimDisks:
         return self._of(file).read_spans(file, spans)
 
     def size_bytes(self, file: Path) -> int | None:
-        return self._of(file).size_bytes(file)
+        is_on_disk = any(str(file).startswith(start) for start, _ in self._below)
+        return self._of(file).size_bytes(file) if is_on_disk else None
 
     def move(self, file: Path, to: Path) -> None:
         assert self._of(file) is self._of(to), "a file is not moved from disk to disk"
@@ -182,6 +183,12 @@ class SimDisks:
 
     def names_below(self, directory: Path) -> list[str]:
         return self._of(directory).names_below(directory)
+
+    def is_directory(self, directory: Path) -> bool:
+        return self._of(directory).is_directory(directory)
+
+    def remove_all(self, path: Path) -> None:
+        self._of(path).remove_all(path)
 
     def remove_if_empty(self, directory: Path) -> bool:
         return self._of(directory).remove_if_empty(directory)
@@ -196,5 +203,5 @@ class SimDisks:
         self._all[0].flush_trace()
 
     def _of(self, file: Path) -> SimDisk:
-        name = str(file)
+        name = f"{file}/"
         return next(disk for start, disk in self._below if name.startswith(start))

@@ -21,6 +21,8 @@ from impl.storage.disks import DataDisk
 from impl.storage.engine import INCARNATION, CorruptRows, Engine
 from impl.storage.keyvalue.engine import KeyValueEngine
 from impl.storage.memory import ENTRY_BYTES, MemoryQuota
+from impl.storage.multidisk.mirror import Mirror
+from impl.storage.reserve import Reserve
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.uses import Part
 
@@ -108,7 +110,7 @@ class Inside:
     def uncached_engine(self) -> Engine:
         """The engine of its first disk, whose cache is emptied, as other requests would do in time."""
         self._registers._cache.drop(lambda _: True)
-        return self._all[0].engine
+        return _engine_of(self._all[0])
 
     def cached(self, path: str) -> Register | None:
         """The register of a path, if it is in memory."""
@@ -151,7 +153,8 @@ class Inside:
             yield CachedValue(f"slot digests of disk {disk.number}", digests, slot_digests(disk.engine.accepted()))
             state = disk.engine.state()
             slots = {slot for slot, its in enumerate(self.store.disks.by_slot) if its is disk}
-            yield CachedValue(f"floors of disk {disk.number}", dict(self._registers.floors(slots)), state.floors)
+            floors = {slot: floor for slot, floor in state.floors.items() if slot in slots}
+            yield CachedValue(f"floors of disk {disk.number}", dict(self._registers.floors(slots)), floors)
             yield CachedValue(
                 f"start that disk {disk.number} counts", self.running.node.incarnation, state.number(INCARNATION)
             )
@@ -165,9 +168,10 @@ class Inside:
     def misplaced(self) -> Iterator[str]:
         """What it keeps where it does not look for it, or without counting it."""
         for disk in self._all:
-            foreign = [slot for slot in disk.state.floors if self.disk_of(slot) != disk.number]
+            has_moved = self.running.context.directories.table.last_number > 0  # floors stay behind, unused
+            foreign = [slot for slot in disk.state.floors if self.disk_of(slot) != disk.number and not has_moved]
             yield from (f"the floor of slot {slot} on disk {disk.number}" for slot in foreign)
-            budget = disk.reserve._space if disk.reserve else None
+            budget = disk.reserve._space if isinstance(disk.reserve, Reserve) else None
             least_bytes = len(self.rows) * ENTRY_BYTES
             if isinstance(budget, MemoryQuota) and budget._used_bytes - budget._reserved_bytes < least_bytes:
                 yield "more in memory than its budget has counted"
@@ -203,7 +207,7 @@ class Inside:
                 queue.jobs,
                 queue.size_bytes,
             )
-            if isinstance(engine := disk.engine, Sqlite):
+            if isinstance(engine := _engine_of(disk), Sqlite):
                 excess = engine._log_pages - engine._log_pages_max - COMMIT_PAGES_MAX
                 held[f"pages of the log of disk {disk.number}"] = max(excess, 0)
             held[f"paths of disk {disk.number}"] = len(self._registers._flights(disk)) + len(
@@ -218,22 +222,28 @@ def _rows(disk: DataDisk, slot: int | None = None) -> list[StoredRow]:
     if disk.is_failed:
         return []
     try:
-        return [StoredRow(path, at, _read(disk, path)) for path, at in _paths(disk) if slot in (None, at)]
+        own = (row for row in _paths(disk) if disk.own_slots is None or row[1] in disk.own_slots)
+        return [StoredRow(path, at, _read(disk, path)) for path, at in own if slot in (None, at)]
     except (apsw.Error, InternalError):
         return []
 
 
+def _engine_of(disk: DataDisk) -> Engine:
+    """Of a database with several copies, the one that is read."""
+    return next(iter(disk.engine.copies.values())) if isinstance(disk.engine, Mirror) else disk.engine
+
+
 def _paths(disk: DataDisk) -> list[tuple[str, int]]:
     """Each path with its slot, in order, without reading its register."""
-    if isinstance(disk.engine, Sqlite):
-        return list(disk.engine.connection.execute("SELECT path, slot FROM registers ORDER BY path"))
-    assert isinstance(disk.engine, KeyValueEngine)
-    return [(path, disk._options.slot_of(path)) for path in disk.engine._index.all.after(None)]
+    if isinstance(engine := _engine_of(disk), Sqlite):
+        return list(engine.connection.execute("SELECT path, slot FROM registers ORDER BY path"))
+    assert isinstance(engine, KeyValueEngine)
+    return [(path, disk._options.slot_of(path)) for path in engine._index.all.after(None)]
 
 
 def _read(disk: DataDisk, path: str) -> Register | None:
     try:
-        return disk.engine.read_all([path]).get(path)
+        return _engine_of(disk).read_all([path]).get(path)
     except CorruptRows:
         return None
 

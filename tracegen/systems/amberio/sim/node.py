@@ -472,7 +472,8 @@ class SimNode:
             return
         before, self._now.marks = self._now.marks, inside.marks
         for disk, mark in before.items():
-            if self._now.marks.get(disk, 0) < mark:
+            is_drained = disk not in self._now.marks and disk.startswith(f"{self.name}/")
+            if self._now.marks.get(disk, 0) < mark and not is_drained:
                 self.violations[f"{self.name} has lowered its known watermark of disk {disk}"] = None
 
     def check_parts(self, paths: Iterable[str], is_excused: Callable[[str, str, int], bool]) -> None:
@@ -492,6 +493,8 @@ class SimNode:
 
     def _removed(self, file: str) -> None:
         """The node has deleted a file. If that was a part, only bodies that are in the archive may have needed it."""
+        if "/slots/" in file and any(self.disk.files(file[file.rindex("/slots/") :])):
+            return  # it has moved to another disk, or has a copy there
         self._removed_s = self._loop.time()
         self.on_removed(file)
         inside, part = self.inside(), part_in(file)

@@ -79,7 +79,7 @@ def settings_of(
         limits=msgspec.structs.replace(limits, lame_duck_s=0.0, drain_s=DRAIN_S),
         storage=StorageSettings(cast(EngineName, shape.engine)),
         healing=_healing(shape),
-        bodies=body_settings(shape.code, shape.nodes),
+        bodies=body_settings(shape.code, shape),
         trace=TraceSettings(traces is not None, traces),
         logging=LoggingSettings(),
         jobs=JobSettings(key_rotation=False, upload_metrics=False),
@@ -137,11 +137,11 @@ def _archive_settings(shape: ArchiveShape) -> ArchiveSettings:
         return read(ArchiveSettings, source)
 
 
-def body_settings(code: str, nodes: int) -> BodySettings:
+def body_settings(code: str, shape: ClusterShape) -> BodySettings:
     """The section `bodies`, parsed as from a file. Raises HarnessError for what the server would refuse."""
     with _parsing("bodies", {**codes.node_config(code), "repair_bytes_per_s": REPAIR_BYTES_PER_S}) as source:
         settings = read(BodySettings, source)
-        settings.check_cluster(source, nodes)
+        settings.check_cluster(source, shape.nodes, shape.disks_per_node)
         check_codes(settings)
         return settings
 

@@ -97,6 +97,15 @@ def abandon_master_key(request: Request) -> None:
     request.fail(INVALID)
 
 
+@rule("admin:AddDisk", "admin:DrainDisk", "admin:ReplaceDisk")
+def change_disks(request: Request) -> None:
+    """Steps ask for what must be refused; the incidents of `targets/incidents/disks.py` make valid changes."""
+    _authorize(request)
+    request.may_fail("409 DiskConflict")  # the node keeps its data in memory
+    request.may_fail(INVALID)  # the same, relayed by another node
+    request.fail(INVALID if request.step.name == "AddDisk" else NOT_FOUND)
+
+
 @rule("admin:GetVerificationReport")
 def get_verification_report(request: Request) -> object:
     """Steps start a verification only on a single node, and only a real one has traces."""

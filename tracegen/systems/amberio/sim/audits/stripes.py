@@ -35,17 +35,18 @@ def shard_in(file: str) -> tuple[Named, int] | None:
 
 
 def is_durable(disks: Disks, digest: str, *, may_be_collected: bool) -> bool:
-    """Are the bytes with this digest stored as a stripe that survives any one loss?
+    """Is this digest stored as a stripe that survives the loss of any one node, or of any disk of the only one?
 
     What a node has deleted on purpose counts, as the object may be gone again. Each disk that was lost makes up for one
     shard. If shards `may_be_collected` during a write, it need only be decodable.
     """
     copies: dict[PartRef, list[Copy]] = defaultdict(list)
     for node, disk in disks.items():
-        names = {PurePath(file).name for file, _ in disk.files(f"/{digest}.")} | disk.removed
+        directories = {PurePath(file).name: file.partition("/slots/")[0] for file, _ in disk.files(f"/{digest}.")}
+        names = directories.keys() | disk.removed
         for name in sorted(name for name in names if name.startswith(f"{digest}.")):
             if disk.is_durable(name) and (found := shard.named(name)):
-                copies[found[0]].append((node, found[1]))
+                copies[found[0]].append((node if len(disks) > 1 else directories.get(name, name), found[1]))
     lost = sum(disk.is_replaced for disk in disks.values())
     for stripe, held in copies.items():
         code = shape_of_stripe(stripe)

@@ -26,6 +26,7 @@ from impl.storage.engines import EngineOptions, open_engine
 from impl.storage.layout import DirectoryLock, DiskLayout
 from impl.storage.memory import MemoryQuota
 from impl.storage.parts import PartStore
+from impl.storage.slot_files import SlotFiles
 from impl.storage.sqlite import migrate, pages
 from impl.storage.sqlite.rows import row_of
 from impl.storage.steps import Decide
@@ -68,7 +69,7 @@ class NodeStorage:
         except BaseException:
             self._lock.release()
             raise
-        self.parts = PartStore(layout, RealDisk())
+        self.parts = PartStore(SlotFiles(layout, RealDisk()))
 
     async def close(self) -> None:
         await self.parts.close()

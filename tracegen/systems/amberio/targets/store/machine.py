@@ -202,7 +202,7 @@ class StoreMachine:
             each = self.open(self.setup, budget, undo, reserves)
             with _killed_after(commits_max, [disk.engine for disk in each.values()]):
                 store = self.join(self.setup, each)
-                directories = store.disks.directories
+                directories = tuple(disk.directory for disk in store.disks.by_slot)
                 self._begin_disk_generation(store, each, directories)
                 trace = self._begin_trace(store, each)
             store.start(asyncio.get_running_loop(), trace)

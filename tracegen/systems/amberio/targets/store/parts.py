@@ -11,6 +11,7 @@ from impl.environment import Disk
 from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, NeverWritten
 from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore, sha256
+from impl.storage.slot_files import SlotFiles
 from impl.storage.uses import Part
 from tracegen.systems.amberio.targets.store.machine import StoreMachine, StoreProcess
 
@@ -68,9 +69,11 @@ class PartCalls:
         self._layout = MultiDiskLayout(process.directories)
         self._disk = _Shared(process.bodies)
         self.store = PartStore(
-            self._layout,
-            cast(Disk, self._disk),
-            lambda slot: process.free_space.has_space_for_parts(process.directories[slot]),
+            SlotFiles(
+                self._layout,
+                cast(Disk, self._disk),
+                lambda slot: process.free_space.has_space_for_parts(process.directories[slot]),
+            ),
             process.advanced,
         )
         self._disk.before_removal = lambda: self._model.expect(

@@ -1,0 +1,186 @@
+"""Moves the registers of slots between two databases of a node. Spec: spec/handover/Handover.tla.
+
+The rows are copied while the source serves them, and the target hides them. Then the steps of both disks are held back
+for a moment: the rows that have changed meanwhile are copied again, and a new disk table names the target. Only then
+does the target serve the slots, and the source delete its rows. After a crash, the table says whose rows count, and the
+others are deleted. The node as an acceptor never changes, so the trace has no event for any of this.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.errors import AmberioError, DiskFull, NotReady
+from impl.model import Register
+from impl.node.context import NodeContext
+from impl.protocol.acceptor import raised_floors
+from impl.protocol.disks import Handover, handed_over
+from impl.storage.cache import content_bytes
+from impl.storage.disks import DataDisk, listed_in
+from impl.storage.engine import BACKFILLED, PROMISED, Batch, CorruptRow, CorruptRows, DiskState, Put, View
+
+ROUNDS_MAX: Final = 8
+"""How often the rows that have changed are copied before the pause, if there are many."""
+Spend = Callable[[int], Awaitable[None]]
+"""Accounts for bytes that were moved, and waits until the rate allows more."""
+
+
+class RowMover:
+    """Moves one set of slots at a time. Its coroutines raise AmberioError."""
+
+    def __init__(self, context: NodeContext, spend: Spend) -> None:
+        self._page_rows = context.settings.advanced.job_page_rows
+        self._context = context
+        self._store = context.store
+        self._directories = context.directories
+        self._slot_of = context.store.options.slot_of
+        self._spend = spend
+        self._slots: set[int] = set()
+        self._changed: dict[str, None] = {}
+        self._corrupt: list[str] = []
+        self._flipping: asyncio.Task[None] | None = None
+        context.store.registers.follow(self._on_step)
+
+    async def move(self, handover: Handover) -> None:
+        """Hand over these slots. Those with a corrupt row stay, and NotReady says so."""
+        source, target = (self._store.disks.by_number[number] for number in handover[:2])
+        await self.purge(target)  # rows from an earlier attempt may have been deleted at the source since
+        await self._store.records.share(listed_in(self._directories.table))
+        await asyncio.to_thread(self._directories.change, lambda table: replace(table, has_foreign_rows=True))
+        for disk in (source, target):
+            disk.own_slots = self._store.disks.slots_of(disk)
+            await disk.query(lambda _: None)  # queries that began before would see all rows
+        self._slots, self._changed, self._corrupt = set(handover.slots), {}, []
+        try:
+            await self._copy_all(source, target)
+            # a flip that is cancelled might still reach the disks, while the source went on serving
+            self._flipping = asyncio.create_task(self._flip(source, target))
+            await asyncio.shield(self._flipping)
+        finally:
+            if self._flipping is None or self._flipping.done():
+                self._slots = set()
+        if self._corrupt:
+            raise NotReady(f"the row of {self._corrupt[0]!r} is corrupt; unless it is recovered, write or delete it")
+
+    async def purge(self, disk: DataDisk) -> None:
+        """Delete the rows of other disks' slots, and give their space back."""
+        if (own := disk.own_slots) is None:
+            return
+        if not self._directories.is_current or any(each.is_failed for each in self._store.disks.all):
+            raise NotReady("rows of other disks are kept while one is out of service, which may have a later table")
+        after: str | None = ""
+        while after is not None:
+            paths, after = await self._paths(disk, after, with_foreign=True)
+            await self._delete(disk, [path for path in paths if self._slot_of(path) not in own])
+        disk.own_slots = None
+        while await disk.between_commits(partial(_compact, disk)):
+            pass
+
+    async def close(self) -> None:
+        """Wait for a flip in progress."""
+        if self._flipping is not None:
+            await asyncio.gather(self._flipping, return_exceptions=True)
+
+    def _on_step(self, path: str, before: Register, after: Register) -> None:
+        if self._slots and self._slot_of(path) in self._slots:
+            self._changed[path] = None
+
+    async def _copy_all(self, source: DataDisk, target: DataDisk) -> None:
+        after: str | None = ""
+        while after is not None:
+            paths, after = await self._paths(source, after, with_foreign=False)
+            await self._spend(await self._copy(source, target, paths))
+        for _ in range(ROUNDS_MAX):
+            if len(self._changed) > self._page_rows:
+                await self._copy_changed(source, target)
+
+    async def _flip(self, source: DataDisk, target: DataDisk) -> None:
+        directories, registers = self._directories, self._store.registers
+        async with registers.paused((source, target)):
+            await self._copy_changed(source, target)
+            if not (slots := frozenset(self._slots)):
+                return
+            self._context.tracer.flush()  # the events of the source's last steps, should that be lost
+            await target.commit(partial(_taking_over, source.state, slots))
+            for disk in (source, target):  # a copy of either from before now must count as rolled back
+                await self._store.watermarks.raise_now(disk)
+            edit = partial(handed_over, handover=Handover(source.number, target.number, slots))
+            try:
+                await asyncio.to_thread(directories.change, edit, first=source.number)
+            except AmberioError as error:
+                if not directories.is_current:  # a start might find either table
+                    for disk in (source, target):
+                        disk.fail(f"it is unknown which disk has some slots: {error}")
+                raise
+            finally:
+                if directories.table.slots[min(slots)] == target.number:
+                    await registers.hand_over(source, target, slots)
+
+    async def _copy_changed(self, source: DataDisk, target: DataDisk) -> None:
+        paths, self._changed = list(self._changed), {}
+        for first in range(0, len(paths), self._page_rows):
+            await self._copy(source, target, paths[first : first + self._page_rows])
+
+    async def _copy(self, source: DataDisk, target: DataDisk, paths: Sequence[str]) -> int:
+        """Make the target equal to the source in those of these paths that move; returns the bytes."""
+        if not (paths := [path for path in paths if self._slot_of(path) in self._slots]):
+            return 0
+        found, corrupt = await source.query(partial(_read_intact, paths))
+        source.report_corrupt(corrupt)
+        self._corrupt += (row.path for row in corrupt)
+        self._slots -= {self._slot_of(row.path) for row in corrupt}
+        puts = [Put(path, self._slot_of(path), register) for path, register in found.items()]
+        batch = Batch(puts=puts, gone=[path for path in paths if path not in found])
+        await target.commit(lambda _: batch, may_use_reserve=False)
+        return sum(len(put.path) + (content_bytes(put.register.head) if put.register.head else 0) for put in puts)
+
+    async def _paths(self, disk: DataDisk, after: str, *, with_foreign: bool) -> tuple[list[str], str | None]:
+        """The next paths that have a row, and where to continue."""
+        limit = self._page_rows
+        rows = await disk.run(
+            lambda: disk.in_reader(lambda view: view.page(after, limit, with_bodies=False), with_foreign=with_foreign)
+        )
+        if wrong := [row for row in rows if isinstance(row, CorruptRow) and not row.is_path_right]:
+            disk.report_corrupt(wrong)
+            raise NotReady(f"disk {disk.number} has failed")
+        return [row.path for row in rows], rows[-1].path if len(rows) == limit else None
+
+    async def _delete(self, disk: DataDisk, paths: Sequence[str]) -> None:
+        """A full disk takes only small commits."""
+        try:
+            if paths:
+                await disk.commit(lambda _: Batch(gone=paths))
+        except DiskFull:
+            if len(paths) == 1:
+                raise
+            await self._delete(disk, paths[: len(paths) // 2])
+            await self._delete(disk, paths[len(paths) // 2 :])
+
+
+def _read_intact(paths: Sequence[str], view: View) -> tuple[dict[str, Register], list[CorruptRow]]:
+    try:
+        return view.read_all(paths), []
+    except CorruptRows as error:
+        if len(paths) == 1:
+            return {}, list(error.rows)
+    each = [_read_intact([path], view) for path in paths]
+    return {path: register for found, _ in each for path, register in found.items()}, [r for _, of in each for r in of]
+
+
+def _taking_over(source: DiskState, slots: frozenset[int], state: DiskState) -> Batch:
+    """What the source records about these slots outside their rows."""
+    floors = raised_floors(state.floors, ((slot, floor) for slot, floor in source.floors.items() if slot in slots))
+    numbers = {
+        PROMISED: max(source.number(PROMISED), state.number(PROMISED)),
+        BACKFILLED: min(source.number(BACKFILLED), state.number(BACKFILLED)),
+    }
+    return Batch(floors=floors, numbers=numbers)
+
+
+def _compact(disk: DataDisk) -> bool:
+    assert disk.reserve is not None, "a node's disks have one"
+    with disk.reserve.lent():
+        return disk.engine.compact()

@@ -1,0 +1,166 @@
+"""Finds a node's disks: those in its configuration, and those that the disk table on any of them names.
+
+Each disk has a *label*: its number, and a copy of the table. So a disk is recognised wherever it is mounted, and the
+table, not the configuration, says which disks a node has. A node without a table has never served in cluster version 2;
+its disks are those of the configuration (impl/storage/disk_labels.py).
+"""
+
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import xxhash
+
+from impl.config.cluster import DiskSettings, NodeSettings
+from impl.environment import Disk, RealDisk
+from impl.errors import ConfigError
+from impl.protocol.disks import DiskRecord, DiskTable, newest, was_used_apart
+from impl.storage.layout import DISK_TABLE
+
+NO_MEMBER: Final = 0
+"""The number in the label of a disk that was drained, or is about to be added. It holds nothing of value."""
+
+
+class Label(msgspec.Struct, frozen=True):
+    """The content of a disk's file `disk-table`, after a line with its checksum."""
+
+    number: int
+    table: DiskTable
+
+    def encoded(self) -> bytes:
+        content = msgspec.json.encode(self) + b"\n"
+        return _checksum_line(content) + content
+
+
+class FoundDisks(msgspec.Struct, frozen=True):
+    """`usable` has the directory of each disk that can be used, by number; those of the configuration come first.
+
+    Those without an entry in `labels` take the place of a disk. `missing` says why each other disk cannot be used.
+    `new` are the directories of the configuration that the node does not have yet.
+    """
+
+    table: DiskTable | None
+    usable: Mapping[int, Path]
+    labels: Mapping[int, Label] = {}
+    missing: Mapping[int, str] = {}
+    new: tuple[DiskSettings, ...] = ()
+
+
+def read_label(directory: Path, disk: Disk) -> Label | None:
+    """None if there is none, or it is corrupt. Raises OSError."""
+    try:
+        line, _, content = disk.read(directory / DISK_TABLE).partition(b"\n")
+    except FileNotFoundError:
+        return None
+    return msgspec.json.decode(content, type=Label) if line + b"\n" == _checksum_line(content) else None
+
+
+def with_disks_in_use(node: NodeSettings) -> NodeSettings:
+    """The node with the disks that it can use, in place of those of its configuration. Raises as `find_disks`."""
+    found = find_disks(node, lambda _: RealDisk())
+    if found.table is None:
+        return node
+    disks = tuple(DiskSettings(path, found.table.disk(number).weight) for number, path in found.usable.items())
+    return msgspec.structs.replace(node, disks=disks)
+
+
+def find_disks(node: NodeSettings, disk_at: Callable[[Path], Disk]) -> FoundDisks:
+    """Changes nothing. Raises ConfigError for a disk of another node or one that is there twice, or if none is left."""
+    search = _Search(node.node_id, disk_at)
+    configured = {disk.path.absolute(): disk for disk in node.disks}
+    for path in configured:
+        if owner := search.visit(path):
+            raise ConfigError(f"{path}: holds the data of node {owner}, not of {node.node_id}; check disks[].path")
+    table = search.follow_tables()
+    if table is None:
+        return FoundDisks(None, {number: disk.path for number, disk in enumerate(node.disks, 1)})
+    members = search.members(table)
+    labels = {number: search.labels[path] for number, path in members.items()}
+    known = {*table.retired_paths, *(disk.path for disk in table.disks)}
+    new = [disk for path, disk in configured.items() if str(path) not in known and search.is_blank(path)]
+    missing = {}
+    for record in (disk for disk in table.disks if disk.number not in members):
+        path = Path(record.path)
+        if search.is_blank(path) and disk_at(path).is_directory(path):
+            members[record.number] = path
+        elif new and path not in configured:
+            new.remove(chosen := next((disk for disk in new if disk.weight == record.weight), new[0]))
+            members[record.number] = chosen.path.absolute()
+        else:
+            missing[record.number] = search.why_missing(path)
+    if not members:
+        reasons = "; ".join(f"{table.disk(number).path}: {reason}" for number, reason in missing.items())
+        raise ConfigError(f"no disk of {node.node_id} can be used: {reasons}; mount one")
+    order = sorted(members, key=lambda number: (table.disk(number).is_draining, members[number] not in configured))
+    return FoundDisks(table, {number: members[number] for number in order}, labels, missing, tuple(new))
+
+
+class _Search:
+    """The directories that were looked at so far."""
+
+    def __init__(self, node_id: str, disk_at: Callable[[Path], Disk]) -> None:
+        self._node_id = node_id
+        self._disk_at = disk_at
+        self._visited: set[Path] = set()
+        self._errors: dict[Path, str] = {}
+        self.labels: dict[Path, Label] = {}
+
+    def visit(self, path: Path) -> str | None:
+        """Read a directory's label; returns its owner if that is another node."""
+        self._visited.add(path)
+        try:
+            label = read_label(path, self._disk_at(path))
+        except OSError as error:
+            self._errors[path] = f"cannot be read: {error.strerror}"
+            return None
+        if label is not None and label.table.node_id != self._node_id:
+            self._errors[path] = f"holds the data of node {label.table.node_id}"
+            return label.table.node_id
+        if label is not None:
+            self.labels[path] = label
+        return None
+
+    def follow_tables(self) -> DiskTable | None:
+        """The newest table, after a look wherever one expects a disk that was not found elsewhere."""
+        while (table := newest(label.table for label in self.labels.values())) is not None:
+            unfound = (Path(disk.path) for disk in table.disks if not self._paths_of(disk))
+            if not (paths := [path for path in unfound if path not in self._visited]):
+                break
+            for path in paths:
+                self.visit(path)
+        return table
+
+    def members(self, table: DiskTable) -> dict[int, Path]:
+        """The directory of each disk that was found, in the order of the search."""
+        found: dict[Path, int] = {}
+        for record in table.disks:
+            paths = self._paths_of(record)
+            if len(paths) > 1:
+                raise ConfigError(f"{paths[1]}: is the same disk as {paths[0]}, or a copy of it; remove one")
+            if paths and was_used_apart(table, record.number, self.labels[paths[0]].table):
+                raise ConfigError(
+                    f"{paths[0]}: was used without the other disks, and they without it, so their data differs; "
+                    "remove either this disk or the others (docs/operate/disks.md)"
+                )
+            found |= {path: record.number for path in paths}
+        return {found[path]: path for path in self.labels if path in found}
+
+    def is_blank(self, path: Path) -> bool:
+        return path not in self._errors and (path not in self.labels or self.labels[path].number == NO_MEMBER)
+
+    def why_missing(self, path: Path) -> str:
+        if path in self.labels and not self.is_blank(path):
+            return "holds another disk, or one that was replaced and is out of date"
+        return self._errors.get(path, "does not exist")
+
+    def _paths_of(self, record: DiskRecord) -> Sequence[Path]:
+        return [
+            path
+            for path, label in self.labels.items()
+            if label.number == record.number and label.table.disk(label.number).generation == record.generation
+        ]
+
+
+def _checksum_line(content: bytes) -> bytes:
+    return xxhash.xxh3_64_hexdigest(content).encode() + b"\n"
