@@ -1,0 +1,207 @@
+"""Incidents in which an operator adds, drains and replaces disks, while disks fail and the node crashes.
+
+All are one random walk, on different clusters. A client writes, deletes, reads and lists throughout.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, Final
+
+from impl.node.runtime import NodeRuntime
+from tracegen.core.errors import HarnessError
+from tracegen.systems.amberio.scenario import ClusterShape
+from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.targets.incidents.site import LARGE, Incident, IncidentSite
+
+NODE: Final = "n1"
+PATHS: Final = tuple(f"key-{number}" for number in range(12))
+STEPS: Final = 5
+CRASH_SHARE: Final = 0.6
+CRASH_AFTER_S: Final = (0.01, 0.05, 0.1, 0.3, 1.0)
+"""The crash comes at a random time up to one of these after a change was asked for."""
+WAIT_S: Final = 120.0
+
+
+class _Walk:
+    """The node keeps at least `least` disks. All data must survive the loss of `tolerance` of them."""
+
+    def __init__(self, site: IncidentSite, least: int, tolerance: int) -> None:
+        self._site = site
+        self._rng = site.rng
+        self._least = least
+        self._tolerance = tolerance
+        self._node = site.cluster.sim_node(NODE)
+        self._disks = {each.path: self._node.disk.at(each.path) for each in self._node.settings.node(NODE).disks}
+        self._client_may_run = asyncio.Lock()
+
+    async def run(self) -> None:
+        await self._site.put(*PATHS[:8], size_bytes=LARGE)
+        client = asyncio.ensure_future(self._be_client())
+        try:
+            for _ in range(STEPS):
+                steps = [self._drain] * (len(self._used) > self._least) + [self._add] * (
+                    len(self._used) < len(self._disks)
+                )
+                await self._rng.choice(2 * steps + [self._lose] * (2 if self._tolerance else 0))()
+                await self._until_whole()
+                if client.done():
+                    client.result()
+        finally:
+            async with self._client_may_run:
+                client.cancel()
+
+    async def _be_client(self) -> None:
+        site = self._site
+        for _ in range(100_000):
+            async with self._client_may_run:
+                path, draw = self._rng.choice(PATHS), self._rng.random()
+                if draw < 0.5:
+                    site.bodies[path] = body = self._rng.randbytes(LARGE if draw < 0.04 else 10)
+                    await site.must(201, "PUT", path, body)
+                elif draw < 0.7:
+                    site.bodies[path] = None
+                    await site.must((200, 404, 410), "DELETE", path)
+                elif draw < 0.95:
+                    await site.read(*site.bodies.keys() & {path})
+                else:
+                    await self._check_list()
+            await asyncio.sleep(self._rng.uniform(0, 0.02 if self._is_moving else 0.5))
+
+    @property
+    def _running(self) -> NodeRuntime:
+        return self._site.running(NODE)
+
+    @property
+    def _is_moving(self) -> bool:
+        work = (inside := self._node.inside()) and inside.running.rebalancer.progress()
+        return bool(work and work.slots and not work.obstacles)
+
+    @property
+    def _used(self) -> dict[Path, int]:
+        """The number of the disk in each directory."""
+        return {each.path: number for number, each in self._running.context.directories.by_number.items()}
+
+    async def _drain(self) -> None:
+        path, number = self._rng.choice(list(self._used.items()))
+        await self._change(lambda: self._running.disk_operations.drain(number, self._disks, force=False))
+        if path not in self._used:
+            expect(f"the files left in {path.name}", [name for name, _ in self._disks[path].files("/slots/")], [])
+            self._disks[path].empty()
+
+    async def _add(self) -> None:
+        path = self._rng.choice([path for path in self._disks if path not in self._used])
+        await self._change(lambda: self._running.disk_operations.add(str(path), self._rng.choice((1.0, 3.0))))
+
+    async def _change(self, operation: Callable[[], Coroutine[Any, Any, object]]) -> None:
+        """After a crash, a disk may be missing for one start."""
+        before = list(self._used)
+        asked = asyncio.ensure_future(self._node.run(operation()))
+        if self._rng.random() < CRASH_SHARE:
+            await asyncio.sleep(self._rng.uniform(0, self._rng.choice(CRASH_AFTER_S)))
+            await self._crash()
+            if self._rng.random() < 0.5:
+                await self._start_without(self._rng.choice(before))
+            await self._site.start(NODE, wait_s=0.2)
+        await asked
+        await self._until_whole()
+
+    async def _start_without(self, path: Path) -> None:
+        """Whatever the node answers meanwhile must be right, and still hold when the disk is back."""
+        site = self._site
+        with self._unplugged(path):
+            try:
+                await site.cluster.start_node(NODE)
+            except HarnessError as error:
+                expect(f"whether `{error}` is about its last disk", "no disk of" in str(error), True)
+                return
+            await asyncio.sleep(1.0)
+            await self._crash()
+
+    async def _lose(self) -> None:
+        """While the node serves, or is down; at once, or one after the other."""
+        site, lost = self._site, dict(self._rng.sample(list(self._used.items()), self._tolerance))
+        is_live = self._rng.random() < 0.5
+        if not is_live:
+            await self._crash()
+        for path in lost:
+            self._disks[path].unplug()
+            await asyncio.sleep(self._rng.choice((0.0, 0.0, 1.5)) * is_live)
+        if not is_live:
+            await site.start(NODE)
+        await until(
+            "the loss is noticed", lambda: list(self._running.node.disks().values()).count("failed") == len(lost)
+        )
+        await self._check_all()
+        await until("the links are up", lambda: not self._running.context.peers.unreachable())
+        for path, number in lost.items():
+            self._disks[path].empty()
+            self._disks[path].is_failing = False
+            await self._node.run(self._running.disk_operations.replace(number, None))
+        if self._rng.random() < CRASH_SHARE:
+            await asyncio.sleep(self._rng.uniform(0, self._rng.choice(CRASH_AFTER_S)))
+            await self._crash()
+            await site.start(NODE, wait_s=0.2)
+
+    async def _crash(self) -> None:
+        cluster = self._site.cluster
+        await self._rng.choice((cluster.kill, cluster.cut_power))(NODE)
+
+    @contextmanager
+    def _unplugged(self, path: Path) -> Iterator[None]:
+        self._disks[path].unplug()
+        yield
+        self._disks[path].is_failing = False
+
+    async def _until_whole(self) -> None:
+        site = self._site
+
+        def is_done() -> bool:
+            is_repaired = not site.metric("stripes_damaged") and not site.metric("stripes_unchecked")
+            return is_repaired and self._running.rebalancer.progress() is None and NODE in site.ready()
+
+        await until("the disks are rebalanced", is_done, timeout_s=WAIT_S)
+        expect("the disks out of service", set(self._running.node.disks().values()), {"healthy"})
+        async with self._client_may_run:
+            found = await site.durability(NODE)
+        expect("the objects that lack copies", (found.trouble, found.examples), ("", []))
+        survived = min((each.of_disks for each in found.slots.values()), default=self._tolerance)
+        expect(f"whether all survives {self._tolerance} lost disks, by {survived}", survived >= self._tolerance, True)
+        await self._check_all()
+
+    async def _check_all(self) -> None:
+        async with self._client_may_run:
+            await self._site.read(*self._site.bodies)
+            await self._check_list()
+
+    async def _check_list(self) -> None:
+        there = sorted(path for path, body in self._site.bodies.items() if body is not None)
+        expect("the list", await self._site.listed(), there)
+
+
+async def slots_move(site: IncidentSite) -> None:
+    """Slots move between the disks of a node that has the only copy. No crash loses a write, or brings one back."""
+    await _Walk(site, least=1, tolerance=0).run()
+
+
+async def two_disks_are_lost(site: IncidentSite) -> None:
+    """One node with six disks or more and a code of 4+2 loses any two, again and again, and no data."""
+    await _Walk(site, least=6, tolerance=2).run()
+
+
+async def disks_change_in_a_cluster(site: IncidentSite) -> None:
+    """One of three nodes gains, drains and loses disks. A replacement needs no restart, and is recovered in full."""
+    await _Walk(site, least=2, tolerance=1).run()
+
+
+ALONE: Final = ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=8, disks_per_node=3)
+INCIDENTS: Final = {
+    "slots-move-between-disks": Incident(slots_move, ALONE),
+    "slots-move-between-disks-of-files": Incident(slots_move, replace(ALONE, engine="files"), seeds=range(1, 2)),
+    "two-of-six-disks-are-lost": Incident(two_disks_are_lost, replace(ALONE, disks_per_node=7, code="rs 4+2")),
+    "disks-change-in-a-cluster": Incident(
+        disks_change_in_a_cluster, ClusterShape(slots=8, disks_per_node=3, code="rs 4+2"), seeds=range(1, 2)
+    ),
+}
