@@ -49,6 +49,7 @@ nav:
       - Use more cores: operate/workers.md
       - Restart and reload: operate/restarts.md
       - Upgrades: operate/upgrades.md
+      - Disks: operate/disks.md
       - Cache a cloud bucket: operate/cache.md
       - Use an archive: operate/origins.md
       - Back up and restore: operate/backup.md
