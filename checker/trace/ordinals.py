@@ -176,7 +176,7 @@ class Ordinals:
     def _table(self, domain: Domain) -> dict[object, int]:
         match domain.type:
             case "int" | "list":
-                table = _Integers() if domain.type == "int" else self.lists
+                table: dict[object, int] = _Integers() if domain.type == "int" else self.lists
                 table = _Periodic(table, domain.period) if domain.period else table
                 return _Saturating(table, domain.period) if domain.saturates else table
             case "bool":
