@@ -377,7 +377,7 @@ class Coordinator:
         operation.sent_at_generation = None
 
     async def _claim(self, operation: _Operation) -> Chosen | None:
-        """Propose at the register's lowest ballot; None if our own replica has already promised, or lacks parts."""
+        """Propose at the register's lowest ballot; None if our own replica has promised, or lacks parts or space."""
         if not operation.group.is_claimable:
             return None
         ballot = Ballot(0, self._node_id)
@@ -398,6 +398,10 @@ class Coordinator:
                 committed = await self._registers.apply(operation.path, operation.slot, decide)
         except NotReady:
             return None  # parts are missing here; others may have them, and accept the head
+        except DiskFull:
+            if operation.group.write_quorum == len(operation.group.nodes):
+                raise
+            return None  # the others are a quorum
         if not committed.taken:
             return None
         proposal = Proposal(ballot, following, result, None, (), ())
