@@ -1,5 +1,7 @@
 """Nodes with two disks each: objects, restarts, kills, a full disk, and one that came back empty; row R3."""
 
+import itertools
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -9,6 +11,7 @@ import pytest
 
 from impl.storage.tests.test_disk_failures import _mount
 from integration.support.cluster import Nodes, running, wait_until
+from integration.support.disks import fill
 
 pytestmark = pytest.mark.deep
 
@@ -84,3 +87,19 @@ def test_one_full_disk_takes_nothing_from_the_other(tmp_path: Path) -> None:
             assert {item["path"] for item in nodes.page("n1", limit="1000")["items"]} == set(statuses)
     finally:
         subprocess.run(["umount", "--lazy", str(small)], check=True)
+
+
+def test_a_node_with_a_full_disk_still_coordinates_the_first_write_of_a_path(small_disk: Path, tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 3, disks={"n1": small_disk})) as nodes:
+        fill(small_disk)
+        assert {nodes.put("n1", f"new/{n}", n.to_bytes() * 100_000).status for n in range(20)} == {201}
+
+
+def test_a_client_that_meets_a_failed_disk_retries_on_a_new_connection(tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, disk_names=("a", "b"), s3={"anonymous": True})) as nodes:
+        assert nodes.ask("n1", "PUT", "/bucket").status == 200
+        shutil.rmtree(nodes.disk("n1") / "b")
+        numbers = itertools.count()
+        wait_until(lambda: nodes.put("n1", f"p/{next(numbers)}").status == 503)
+        replies = [nodes.ask("n1", "PUT", f"/bucket/{n}", b"x") for n in range(20)]
+        assert {reply.headers.get("connection") for reply in replies if reply.status == 503} == {"close"}

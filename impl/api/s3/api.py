@@ -31,7 +31,7 @@ from impl.api.s3.wire import control, forms, lock_headers
 from impl.api.s3.wire.error_responses import describe, error_xml
 from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
 from impl.config.apis import S3Settings
-from impl.errors import AmberioError
+from impl.errors import AmberioError, DiskFailed
 from impl.node.cache.clean import Cache
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.s3_errors import AccessDenied, S3Error
@@ -139,6 +139,8 @@ class S3Api:
         self._verifier.add_reference(error, request.request_id)
         reply = describe(error)
         request.error_code = reply.code
+        if isinstance(error, DiskFailed):
+            request.keep_alive = False  # so that a load balancer can send the retry to another node
         headers = tuple((name.title() if not name.startswith("x-") else name, value) for name, value in reply.headers)
         if reply.status in (204, 304):
             return Response(reply.status, headers)
