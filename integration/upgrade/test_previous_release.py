@@ -1,10 +1,15 @@
 """This release beside the real previous one, which is taken from the git history."""
 
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from impl.protocol.upgrade import NEWEST
+from impl.storage.engine import Batch
+from impl.storage.layout import DATABASE
+from impl.storage.sqlite.engine import Sqlite
 from integration.support.cluster import running, wait_until
 from integration.support.packages import ROOT
 from integration.support.presets import ADMINISTERED
@@ -45,6 +50,21 @@ def test_nothing_keeps_the_previous_release_out_until_finalize_and_then_everythi
         nodes.previous.clear()
         nodes.start("n3")
         assert nodes.get("n3", "large").body == large and nodes.total("cluster_version") == 6
+
+
+def test_a_finalization_that_a_rollback_has_overtaken_waits_for_that_node_and_then_completes(tmp_path: Path) -> None:
+    with running(Mixed(tmp_path, 3, preset=ADMINISTERED, previous={"n2", "n3"})) as nodes:
+        nodes.stop("n1")
+        with closing(Sqlite(nodes.disk("n1") / DATABASE)) as engine:
+            engine.commit(Batch(version=NEWEST))  # all that n1 had done when the others went back
+        nodes.start("n1")
+        assert "finalizing has begun" in nodes.amberio("cluster", "status").out
+        assert "do not roll back, but n2 runs a release before" in nodes.amberio("cluster", "finalize").err
+        assert nodes.put("n1", "kept", b"1").status == 201 and nodes.total("cluster_version", "n1") == 1
+        for node in ("n2", "n3"):
+            nodes.restart(node, is_previous=False)
+        wait_until(lambda: nodes.total("cluster_version") == 3 * NEWEST)
+        assert nodes.get("n3", "kept").body == b"1"
 
 
 @pytest.mark.containers
