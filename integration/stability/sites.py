@@ -1,4 +1,4 @@
-"""Two small sites that a release writes, and that later ones must read: a cluster, and a node with archive and log."""
+"""Two small sites that a release writes, and that later ones must read: a cluster, and a node with two disks."""
 
 import hashlib
 import json
@@ -22,6 +22,7 @@ CLUSTER: Final = SMALL.plus(
     bodies={"rules": [{"prefix": "coded/", "rs": {"k": 2, "m": 1}}]},
     trace={"enabled": True, "directory": "$ROOT/traces"},
 )
+# its archive has a checkpoint, the records of versions, and the runs of a log
 SINGLE: Final = SMALL.plus(
     storage={"engine": "files"},
     archive=DIRECTORY_ARCHIVE | {"mode": "write_through"},
@@ -46,7 +47,7 @@ class Site(Nodes):
 
 def site(name: str, root: Path, source: Path | None = None) -> Site:
     count, preset = SITES[name]
-    return Site(root, count, preset=preset, source=source)
+    return Site(root, count, preset=preset, source=source, disk_names=("",) if count > 1 else ("a", "b"))
 
 
 def record(name: str, root: Path, folder: Path, source: Path | None) -> None:

@@ -18,12 +18,12 @@ from integration.upgrade.mixed import Mixed
 pytestmark = pytest.mark.deep
 
 
-@pytest.mark.parametrize("engine", ["sqlite", "files"])
+@pytest.mark.parametrize(("engine", "disks"), [("sqlite", ("a", "b")), ("files", ("",))])
 def test_nothing_keeps_the_previous_release_out_until_finalize_and_then_everything_does(
-    engine: str, tmp_path: Path
+    engine: str, disks: tuple[str, ...], tmp_path: Path
 ) -> None:
     with running(
-        Mixed(tmp_path, 3, preset=ADMINISTERED, more={"storage": {"engine": engine}}, previous={"n3"})
+        Mixed(tmp_path, 3, preset=ADMINISTERED, more={"storage": {"engine": engine}}, disk_names=disks, previous={"n3"})
     ) as nodes:
         assert nodes.total("cluster_version", "n1", "n2") == 2, "a new cluster with an old node has the old version"
         assert nodes.put("n1", "large", large := bytes(range(256)) * 400).status == 201
@@ -33,6 +33,7 @@ def test_nothing_keeps_the_previous_release_out_until_finalize_and_then_everythi
 
         nodes.json("members", "limit", "32M")  # writes the record of the membership
         nodes.restart("n2", is_previous=False, is_emptied=True)
+        nodes.json("cluster", "heal")
         nodes.restart("n2", is_previous=True)
         assert nodes.get("n2", "large").body == large
         for node in ("n2", "n3"):
