@@ -14,7 +14,7 @@ from impl.node.runtime import NodeRuntime
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.targets.incidents.site import LARGE, Incident, IncidentSite
+from tracegen.systems.amberio.targets.incidents.site import FAST_POLL_S, LARGE, Incident, IncidentSite
 
 NODE: Final = "n1"
 PATHS: Final = tuple(f"key-{number}" for number in range(12))
@@ -23,6 +23,11 @@ CRASH_SHARE: Final = 0.6
 CRASH_AFTER_S: Final = (0.01, 0.05, 0.1, 0.3, 1.0)
 """The crash comes at a random time up to one of these after a change was asked for."""
 WAIT_S: Final = 120.0
+BUSY_S: Final = 0.02
+IDLE_STEPS: Final = 12
+"""The client pauses for up to BUSY_S between requests while slots move, and otherwise this many times as long."""
+INLINE_BYTES: Final = 16_000
+"""At the simulator's rate of repair, several requests arrive while such a row is copied."""
 
 
 class _Walk:
@@ -59,7 +64,7 @@ class _Walk:
             async with self._client_may_run:
                 path, draw = self._rng.choice(PATHS), self._rng.random()
                 if draw < 0.5:
-                    site.bodies[path] = body = self._rng.randbytes(LARGE if draw < 0.04 else 10)
+                    site.bodies[path] = body = self._rng.randbytes(LARGE if draw < 0.04 else INLINE_BYTES)
                     await site.must(201, "PUT", path, body)
                 elif draw < 0.7:
                     site.bodies[path] = None
@@ -68,7 +73,9 @@ class _Walk:
                     await site.read(*site.bodies.keys() & {path})
                 else:
                     await self._check_list()
-            await asyncio.sleep(self._rng.uniform(0, 0.02 if self._is_moving else 0.5))
+            await asyncio.sleep(self._rng.uniform(0, BUSY_S))
+            for _ in range(IDLE_STEPS):
+                await asyncio.sleep(0 if self._is_moving else BUSY_S)
 
     @property
     def _running(self) -> NodeRuntime:
@@ -123,7 +130,7 @@ class _Walk:
     async def _lose(self) -> None:
         """While the node serves, or is down; at once, or one after the other."""
         site, lost = self._site, dict(self._rng.sample(list(self._used.items()), self._tolerance))
-        is_live = self._rng.random() < 0.5
+        is_live, rows = self._rng.random() < 0.5, {path for path, generation in site.rows(NODE).items() if generation}
         if not is_live:
             await self._crash()
         for path in lost:
@@ -143,7 +150,9 @@ class _Walk:
         if self._rng.random() < CRASH_SHARE:
             await asyncio.sleep(self._rng.uniform(0, self._rng.choice(CRASH_AFTER_S)))
             await self._crash()
-            await site.start(NODE, wait_s=0.2)
+            await site.start(NODE, wait_s=0)
+        await until("the node has recovered", lambda: NODE in site.ready(), FAST_POLL_S)
+        expect("the rows that it lacks when it is ready", rows - site.rows(NODE).keys(), set())
 
     async def _crash(self) -> None:
         cluster = self._site.cluster
