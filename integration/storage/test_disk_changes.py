@@ -116,9 +116,12 @@ def assert_traces_are_accepted(nodes: Nodes) -> None:
     assert verdict.status == "accepted", verdict
 
 
-@pytest.mark.parametrize("engine", ["sqlite", pytest.param("files", marks=pytest.mark.deep)])
-def test_a_node_that_began_with_one_disk_moves_to_another_while_it_serves(tmp_path: Path, engine: str) -> None:
-    with running(cluster(tmp_path, 1, "a", more={"storage": {"engine": engine}})) as nodes:
+@pytest.mark.parametrize(("engine", "workers"), [("sqlite", 1), pytest.param("files", 2, marks=pytest.mark.deep)])
+def test_a_node_that_began_with_one_disk_moves_to_another_while_it_serves(
+    tmp_path: Path, engine: str, workers: int
+) -> None:
+    sections = {"storage": {"engine": engine}, "limits": {"http_workers": workers}}
+    with running(cluster(tmp_path, 1, "a", more=sections)) as nodes:
         objects, first, second = Objects(nodes), nodes.disk("n1") / "a", nodes.disk("n1") / "b"
         objects.write(30)
         assert "is the last one" in refusal(nodes, "drain", "n1", 1)
@@ -232,6 +235,56 @@ def test_any_two_of_six_disks_may_be_lost_after_a_kill(tmp_path: Path) -> None:
             objects.check()
             nodes.kill("n1")
             shutil.rmtree(home)
+
+
+@pytest.mark.deep
+def test_data_stays_where_it_was_until_the_upgrade_is_finalized_and_is_then_spread(tmp_path: Path) -> None:
+    with running(cluster(tmp_path, 1, *SIX, more=RS_4_2 | {"initial_cluster_version": 1})) as nodes:
+        objects, home = Objects(nodes), nodes.disk("n1")
+        objects.write(20)
+        assert "amberio cluster finalize" in refusal(nodes, "add", "n1", home / "g")
+        assert not [
+            file for pattern in ("*/disk-table", "*/mirrors", "*/slots/*/shards") for file in home.glob(pattern)
+        ]
+        assert survived_disks(nodes)[1] == 0
+        nodes.json("cluster", "finalize")
+        wait_until(lambda: survived_disks(nodes) == (0, 2), every_s=1)
+        nodes.kill("n1")
+        unplug(home / "d")
+        unplug(home / "e")
+        nodes.start("n1")
+        objects.check()
+
+
+@pytest.mark.deep
+def test_a_backup_has_the_disks_that_were_added(tmp_path: Path) -> None:
+    with running(cluster(tmp_path, 1, "a")) as nodes:
+        objects, backup = Objects(nodes), tmp_path / "n1.zip"
+        objects.write(20)
+        disk(nodes, "add", "n1", nodes.disk("n1") / "b")
+        nodes.stop("n1")
+        nodes.json("backup", "node", backup, "--conf", nodes.config("n1"))
+        shutil.rmtree(nodes.disk("n1"))
+        nodes.disk_names = ("x", "y")
+        nodes.json("restore", "node", backup, "--conf", nodes.config("n1"))
+        nodes.start("n1")
+        objects.check()
+        nodes.wait_for("healthy")
+
+
+@pytest.mark.deep
+def test_a_node_that_has_joined_starts_again_with_the_disk_that_it_gained(tmp_path: Path) -> None:
+    with running(cluster(tmp_path, 1, "a")) as nodes:
+        objects = Objects(nodes)
+        nodes.json("members", "add", "n2", "--address", nodes.address("n2"))
+        nodes.start("n2")
+        nodes.wait_until_moved()
+        objects.write(20, "n2")
+        disk(nodes, "add", "n2", tmp_path / "more")
+        nodes.kill("n2")
+        nodes.start("n2")
+        assert [each["status"] for each in disks_of(nodes, "n2").values()] == ["healthy", "healthy"]
+        objects.check("n2")
 
 
 @pytest.mark.deep

@@ -64,6 +64,7 @@ class RowMover:
                 self._slots = set()
         if self._corrupt:
             raise NotReady(f"the row of {self._corrupt[0]!r} is corrupt; unless it is recovered, write or delete it")
+        target.own_slots = None  # all that was copied is its own now
 
     async def purge(self, disk: DataDisk) -> None:
         """Delete the rows of other disks' slots, and give their space back."""

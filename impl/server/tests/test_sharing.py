@@ -61,5 +61,7 @@ def test_data_may_lie_elsewhere_on_the_machine_of_the_node_that_joins() -> None:
     changed = with_data(TREE, settings.node("n2"), ["/elsewhere"])
     disks = [disk for node in settings_of(changed, {}, "shared").nodes for disk in node.disks]
     assert [(str(disk.path), disk.weight) for disk in disks] == [("/data/n1", 2.0), ("/elsewhere", 2.0)]
-    with pytest.raises(ConfigError, match="--data is given 2 times but node n2 has 1 disk; give one"):
-        with_data(TREE, settings.node("n2"), ["/a", "/b"])
+    more = settings_of(with_data(TREE, settings.node("n2"), ["/a", "/b", "/c"]), {}, "shared").node("n2")
+    assert (len(more.disks), more.weight) == (3, 2.0), "its weight in the cluster is that of the configuration"
+    with pytest.raises(ConfigError, match="--data is given 2 times but node n2 has 3 disks; give one"):
+        with_data(TREE, more, ["/a", "/b"])
