@@ -16,6 +16,7 @@ from tracegen.cli.options import AsJson, Seed
 from tracegen.core.errors import HarnessError
 from tracegen.faults.schedule import plan
 from tracegen.runner.backends import can_do
+from tracegen.runner.scenario_file import SCENARIOS, read_toml
 from tracegen.search.coverage import branches_of, describe, never_reached
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio import scenario as scenarios
@@ -38,24 +39,30 @@ def scenarios_command(
              tracegen scenarios kill-one --seed 7
              tracegen scenarios kill-one disk-lost --coverage
     """
+    if not names and not coverage:
+        _list(as_json)
+        return
     chosen = [scenarios.find(name) for name in names or scenarios.names()]
     if coverage:
         _coverage(chosen, seed, as_json)
     elif as_json:
         echo_json({scenario.name: scenario.description for scenario in chosen})
-    elif names:
+    else:
         for scenario in chosen:
             echo("\n".join(_description(scenario, scenario.seed if seed is None else seed)))
-    else:
-        _list(sorted(chosen, key=lambda scenario: scenario.path))
 
 
-def _list(chosen: Sequence[AmberioScenario]) -> None:
-    width = max(len(scenario.name) for scenario in chosen)
-    for area, members in groupby(chosen, key=lambda scenario: scenario.path.parent.name):
+def _list(as_json: bool) -> None:
+    """All that `tracegen run` knows by name, also those of another plug-in."""
+    descriptions = {file: read_toml(file)["description"] for file in sorted(SCENARIOS.glob("*/*.toml"))}
+    if as_json:
+        echo_json({file.stem: description for file, description in descriptions.items()})
+        return
+    width = max(len(file.stem) for file in descriptions)
+    for area, files in groupby(descriptions, key=lambda file: file.parent.name):
         echo(area)
-        for scenario in members:
-            echo(f"  {scenario.name:{width}}  {scenario.description}")
+        for file in files:
+            echo(f"  {file.stem:{width}}  {descriptions[file]}")
     echo("\ntracegen scenarios NAME describes one; tracegen run NAME runs it")
 
 
