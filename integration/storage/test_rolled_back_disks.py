@@ -127,6 +127,7 @@ def test_a_rolled_back_disk_beside_an_empty_disk_is_recognised(tmp_path: Path) -
         nodes.kill("n2")
         shutil.rmtree(nodes.disk("n2"))
         shutil.copytree(copy / "b", nodes.disk("n2") / "b")
+        (nodes.disk("n2") / "a").mkdir()
         nodes.start("n2")
         assert list((nodes.disk("n2") / "b").glob("registers.db.rolled-back-*")), "it is quarantined"
         wait_until_caught_up(nodes, "n2")

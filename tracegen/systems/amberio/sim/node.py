@@ -261,6 +261,8 @@ class SimNode:
         if (now := self._now) is not None and now.owner.last_result_s > self._loop.time():
             now.errors_until_s = now.owner.last_result_s + MOMENT_S  # it may not know yet
             await asyncio.wait((now.ended,), timeout=now.errors_until_s - self._loop.time())
+        if now is not None and now is self._now and now.server is None and isinstance(self.disk, SimDisks):
+            self.kill(power_cut=False)  # it may be starting without that disk
         if now is None or now is not self._now or now.server is None:
             return
         if now.server.runtime.failed.is_set():
