@@ -12,6 +12,7 @@ import pytest
 from impl.storage.tests.test_disk_failures import _mount
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.disks import fill
+from integration.support.presets import DIRECTORY_ARCHIVE
 
 pytestmark = pytest.mark.deep
 
@@ -89,8 +90,11 @@ def test_one_full_disk_takes_nothing_from_the_other(tmp_path: Path) -> None:
         subprocess.run(["umount", "--lazy", str(small)], check=True)
 
 
-def test_a_node_with_a_full_disk_still_coordinates_the_first_write_of_a_path(small_disk: Path, tmp_path: Path) -> None:
-    with running(Nodes(tmp_path, 3, disks={"n1": small_disk})) as nodes:
+def test_a_node_with_a_full_disk_still_coordinates_first_writes_through_to_the_origin(
+    small_disk: Path, tmp_path: Path
+) -> None:
+    with running(Nodes(tmp_path, 3, disks={"n1": small_disk}, more={"archive": DIRECTORY_ARCHIVE})) as nodes:
+        assert nodes.put("n1", "before").status == 201
         fill(small_disk)
         assert {nodes.put("n1", f"new/{n}", n.to_bytes() * 100_000).status for n in range(20)} == {201}
 

@@ -24,6 +24,7 @@ from impl.errors import (
     AmberioError,
     ArchiveChanged,
     ArchiveUnavailable,
+    DiskFull,
     NotInArchive,
     ObjectRefused,
     OriginConflict,
@@ -117,6 +118,7 @@ class Shipper:
         self.stager = stager
         self.order = ShipmentOrder(self, resolver, assigner, reader, flush_all)
         self.records = RecordStore(self._site, reader, stager, context.clock)
+        self._awaited_by_clients: set[str] = set()
         self._shipped_for_others: OrderedDict[str, int] = OrderedDict()
         """The generations of the last versions that this node has shipped without being their replica."""
         self._shipped_max = context.settings.advanced.shipment_timers_max
@@ -172,7 +174,11 @@ class Shipper:
         Raises what `ship` does.
         """
         async with self._turn(path):
-            shipped = await self._ship(path, known, may_send=True)
+            self._awaited_by_clients.add(path)
+            try:
+                shipped = await self._ship(path, known, may_send=True)
+            finally:
+                self._awaited_by_clients.remove(path)
             assert shipped is not None  # it may send
             if shipped.is_imported:  # as a copy that has replaced the head (spec: WriteCopy of Staging.tla)
                 return
@@ -570,7 +576,12 @@ class Shipper:
             decide = partial(
                 on_confirm, path=path, generation=head.generation, by=by, cause=event, is_finalized=is_first(head)
             )
-            committed = await self._registers.apply(path, slot, decide)
+            try:
+                committed = await self._registers.apply(path, slot, decide)
+            except DiskFull:
+                if path not in self._awaited_by_clients:
+                    raise
+                return ShipResult(head.generation, event)  # the origin has it, as the other replicas find by a probe
             if committed.taken:
                 self._report(path, committed)
         elif is_version(path):
