@@ -111,14 +111,14 @@ class Reserve:
             self._space.shrink(0)
 
     @contextmanager
-    def lent(self) -> Iterator[None]:
-        """Free half of the reserve for the duration; the other half is for the next start.
+    def lent(self, share: float = 1 / 2) -> Iterator[None]:
+        """Free a share of the reserve for the duration; the rest is for the next start.
 
         No parts are stored meanwhile.
         """
         with self._lock:
             self._is_whole, self._was_lent = False, True
-            self._space.shrink(self._wanted_bytes // 2)
+            self._space.shrink(int(self._wanted_bytes * (1 - share)))
             try:
                 yield
             finally:

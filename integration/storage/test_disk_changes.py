@@ -1,5 +1,6 @@
 """Disks are added, drained, lost and replaced while real nodes serve; rows R3, S2, O2, O3 and O7."""
 
+import os
 import random
 import shutil
 import subprocess
@@ -17,6 +18,7 @@ from checker.resources import spec_file
 from checker.verify import Options, verify
 from impl.storage.tests.test_disk_failures import _mount
 from integration.support.cluster import Nodes, running, wait_until
+from integration.support.disks import fill
 from integration.support.presets import ADMINISTERED
 from tracegen.systems.amberio import MANIFEST_NAME
 
@@ -339,6 +341,16 @@ def test_tlc_accepts_a_cluster_whose_disks_are_added_lost_replaced_and_drained_u
         nodes.kill("n1")
         objects.check("n2")
         assert_traces_are_accepted(nodes)
+
+
+@pytest.mark.deep
+def test_a_node_moves_off_a_disk_that_another_program_has_filled(tmp_path: Path, small_disk: Path) -> None:
+    with running(cluster(tmp_path, 1, "", disks={"n1": small_disk})) as nodes:
+        (objects := Objects(nodes)).write(20)
+        os.truncate(small_disk / "reserve", (small_disk / "reserve").stat().st_size // 2)  # as lent to a delete
+        fill(small_disk)
+        disk(nodes, "add", "n1", tmp_path / "large", "--weight", 3, "--wait", 60)
+        objects.check()
 
 
 @pytest.mark.deep

@@ -25,6 +25,8 @@ from impl.storage.reserve import Reserve
 NEXT_TABLE: Final = f"{DISK_TABLE}.next"
 NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 _NOT_OF_THE_DISK: Final = (*NO_SPACE, errno.EMFILE, errno.ENFILE, errno.ENOMEM)
+RESERVE_FOR_TABLE: Final = 3 / 4
+"""The share of a full disk's reserve that its table may use. Deletes get half, which another program may have taken."""
 Edit = Callable[[DiskTable], DiskTable]
 
 log = structlog.get_logger(__name__)
@@ -191,7 +193,14 @@ class Directories:
     ) -> list[DataDirectory]:
         def write(directory: DataDirectory) -> None:
             directory.check()
-            directory.disk.write_durably(directory.path / NEXT_TABLE, [Label(directory.number, table).encoded()])
+            file, label = directory.path / NEXT_TABLE, [Label(directory.number, table).encoded()]
+            try:
+                directory.disk.write_durably(file, label)
+            except OSError as error:
+                if error.errno not in NO_SPACE:
+                    raise
+                with directory.reserve.lent(RESERVE_FOR_TABLE):
+                    directory.disk.write_durably(file, label)
 
         try:
             return self._on_each(order, first, write, self.fail_on)
