@@ -193,7 +193,7 @@ def test_an_object_whose_master_key_is_gone_is_reported(nodes: Everything) -> No
     for secret, expected in (("another master key", (1, {"keys"})), (nodes.secret, (0, set[str]()))):
         nodes.secret = secret
         nodes.config("n1")
-        nodes.json("cluster", "reload")
+        assert nodes.amberio("cluster", "reload").code == expected[0]
         assert nodes.report() == nodes.report("plain/secret") == expected
         nodes.wait_for("degraded" if expected[0] else "healthy")
 
