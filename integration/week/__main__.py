@@ -61,7 +61,7 @@ def main() -> int:
         signal.signal(number, _interrupt)
     options.out.mkdir(parents=True)
     report = run(options.minutes, only, options.out.resolve(), options.wheel, options.previous)
-    (options.out / "report.md").write_text(str(report))
+    (options.out / "report.txt").write_text(str(report))
     print(f"\n{report}\nThe transcript and the logs are in {options.out}.")
     return int(bool(report.failures))
 

@@ -51,7 +51,7 @@ class Machine:
         new.rename(self.home / name)
 
     def mount(self, disk: str) -> str:
-        """Mount an empty disk, in the place of any former one of that name. Returns its path on the machine."""
+        """Mount an empty disk, in the place of any former one of that name. Returns a path on it, for a node."""
         place, image = self.home / disk, self.home / f"{disk}.img"
         if place.is_mount():
             run("umount", "--lazy", place)
@@ -59,7 +59,7 @@ class Machine:
         run("mkfs.ext4", "-q", "-m", "0", image, f"{DISK_BYTES // 1024}k")
         run("mount", "-o", "loop", image, place)
         image.unlink()  # its space is freed with the mount
-        return f"/machine/{disk}"
+        return f"/machine/{disk}/amberio"
 
     @contextmanager
     def filling(self, disk: str, name: str) -> Iterator[None]:

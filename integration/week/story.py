@@ -194,27 +194,29 @@ def rotate_the_cluster_secret(week: Week) -> None:
 
 @step()
 def fill_a_disk(week: Week) -> None:
-    """The log of another program takes all space on one disk."""
+    """The log of another program takes all space on one disk, and the node moves to a new one."""
     machine = week.nodes["n1"]
     with week.incident("AmberioDiskFull") as incident:
         with machine.filling("disk1", "debug.log"):
             runbook = incident.runbook(machine)
             time.sleep(OUTAGE_S)
-            assert "debug.log" in runbook.check(DISK="/machine/disk1")
-        week.ssh(machine, "rm /machine/disk1/debug.log")
+            assert "debug.log" in runbook.check(MOUNT="/machine/disk1")
+        runbook.follow("To move to a larger disk", NEW_PATH=machine.mount("disk3"))
         runbook.until_over()
 
 
-@step()
+@step(may_fail_requests=True)
 def lose_a_disk(week: Week) -> None:
     """A disk returns nothing but errors, and is swapped for an empty one."""
     machine = week.nodes["n2"]
     with week.incident("AmberioDiskFailed") as incident:
         machine.break_disk("disk2")
         runbook = incident.runbook(machine)
-        time.sleep(OUTAGE_S)
         assert "failed" in runbook.check()
-        runbook.follow("To replace it", DISK=machine.mount("disk2"))
+        runbook.follow("Until you have a new disk")
+        time.sleep(OUTAGE_S)
+        machine.mount("disk2")
+        runbook.follow("To replace it")
         runbook.until_over()
 
 
@@ -224,7 +226,7 @@ def lose_a_disk(week: Week) -> None:
 @step(may_fail_requests=True)
 def lose_the_uplink(week: Week) -> None:
     """Nothing reaches the cloud. Writes to the buckets with write-through fail meanwhile."""
-    with week.incident("AmberioArchiveDown", "AmberioOriginUnreachable") as incident:
+    with week.incident("AmberioArchiveDown") as incident:
         week.uplink.cut()
         runbook = incident.runbook()
         runbook.check()

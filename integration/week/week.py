@@ -28,7 +28,7 @@ CLOUD_BUCKET = "acme"
 CLOUD_KEY = {"AWS_ACCESS_KEY_ID": "cloud", "AWS_SECRET_ACCESS_KEY": "the-clouds-secret"}
 UPLINK_PORT = 9000
 DISKS = ("disk1", "disk2")
-ALERT_S = 120
+ALERT_S = 240
 ACCELERATED = {
     "healing": {"parts_every_s": 30, "parts_grace_s": 30, "tombstones_every_s": 30, "tombstone_grace_s": 60},
     "archive": {"request_lifetime_s": 30},
@@ -237,7 +237,8 @@ class Incident:
         finally:
             self._week.alerts += self.raised
         self.noticed_s, labels = time.monotonic(), fired[self._alerts[0]]
-        variables = {"NODE": labels["node"], "HOST": labels["instance"].partition(":")[0]} if "node" in labels else {}
+        variables = {name.upper(): labels[name] for name in ("node", "disk") if name in labels}
+        variables["HOST"] = labels.get("instance", "").partition(":")[0]
         return Runbook(self._week.terminal, labels["runbook_url"], variables)
 
 
