@@ -18,6 +18,7 @@ import structlog
 from impl import metrics
 from impl.environment import Clock
 from impl.errors import LogGap, LogUnavailable, NotReady, OutcomeUnknown
+from impl.logtier.claim import Claim
 from impl.logtier.cold.reader import ColdTier
 from impl.logtier.log.interface import FetchedEntries, LogWatermarks, OrderedLog
 from impl.metrics import Distribution
@@ -135,7 +136,14 @@ class Applier:
     """
 
     def __init__(
-        self, ordered: OrderedLog, hot: HotTier, cold: ColdTier, clock: Clock, meter: LogMeter, trace: SharedTrace
+        self,
+        ordered: OrderedLog,
+        hot: HotTier,
+        cold: ColdTier,
+        clock: Clock,
+        meter: LogMeter,
+        trace: SharedTrace,
+        claim: Claim | None,
     ) -> None:
         self.marks = LogWatermarks()
         self.caught_up = 0
@@ -143,6 +151,7 @@ class Applier:
         self._log = ordered
         self._hot = hot
         self._cold = cold
+        self._claim = claim
         self._clock = clock
         self._meter = meter
         self._trace = trace
@@ -190,6 +199,8 @@ class Applier:
             raise LogGap(f"the log ends at {marks.last}, but the archive at {hwm}")
         elif fetched.entries:
             await self._hot.run(lambda engine: self._apply(engine, state.applied, fetched))
+        elif not marks.last and self._claim is not None:
+            await self._claim.require()
         return marks
 
     async def _rehydrate(self, trimmed: int) -> None:

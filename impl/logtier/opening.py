@@ -2,17 +2,21 @@
 
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 from impl.archive.opening import open_archive
 from impl.config.settings import Settings
 from impl.environment import Clock, Random, RealDisk
 from impl.errors import ConfigError
+from impl.logtier.claim import Claim
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import OrderedLog
 from impl.logtier.tier import LogEnvironment
 from impl.storage.log.files import RealFiles
 from impl.trace import open_shared_trace
+
+if TYPE_CHECKING:
+    from impl.logtier.log.etcd import EtcdLog
 
 HOT_DIRECTORY: Final = "hot"
 """On a node's first disk."""
@@ -51,4 +55,7 @@ async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: C
     ordered = open_log(settings, locks, clock)
     # the node's write-back scheduler begins a new archive; to us, an empty directory is one that is not mounted
     archive = await open_archive(settings.archive, True, clock, random, RealDisk())
-    return LogEnvironment(ordered, archive, settings.archive.key_prefix + own.prefix, files, clock, random, trace)
+    prefix, claim = settings.archive.key_prefix + own.prefix, None
+    if own.backend == "etcd":
+        claim = Claim(cast("EtcdLog", ordered).identity, archive, prefix)
+    return LogEnvironment(ordered, archive, prefix, files, clock, random, trace, claim=claim)

@@ -18,6 +18,7 @@ from impl.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
 from impl.logtier import heads
 from impl.logtier.appender import Appender
 from impl.logtier.applier import Applier, HotTier, LogEntry, LogMeter
+from impl.logtier.claim import Claim
 from impl.logtier.cold.compaction import newest
 from impl.logtier.cold.reader import CACHE_BYTES, ColdTier
 from impl.logtier.cold.runs import size_of
@@ -60,6 +61,8 @@ class LogEnvironment:
     random: Random
     trace: SharedTrace = field(default_factory=SharedTrace)
     sizes: LogSizes = LogSizes()
+    claim: Claim | None = None
+    """For a log whose address the nodes need not agree on."""
 
 
 class Scanned(msgspec.Struct, frozen=True):
@@ -87,7 +90,7 @@ class LogTier:
         self.meter = LogMeter()
         self.hot = HotTier(around.files, layout, around.clock, self.meter, around.trace)
         self.cold = ColdTier(around.archive, around.prefix, around.trace, sizes.cache_bytes)
-        self.applier = Applier(around.log, self.hot, self.cold, around.clock, self.meter, around.trace)
+        self.applier = Applier(around.log, self.hot, self.cold, around.clock, self.meter, around.trace, around.claim)
         self._appender = Appender(around.log, settings.bytes_max)
         self._key_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._appended = 0

@@ -203,3 +203,27 @@ def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path
             seq = seq_of(s3.put_object(Bucket="logged", Key="new", Body=b"new"))
             assert contents(follower.client(min_seq=seq)) == {"new": b"new", "shipped": b"old"}
             assert follower.status()["role"] == "follower"
+
+
+def test_of_nodes_with_different_etcd_clusters_only_those_of_one_serve(tmp_path: Path) -> None:
+    for name in "ab":
+        (tmp_path / name).mkdir()
+    with log_in_etcd(tmp_path / "a") as first, log_in_etcd(tmp_path / "b") as second:
+        nodes = Logged(tmp_path, 2, settings=first, per_node={"n2": {"log": second}})
+        nodes.more = {"log": {"low_water_mark": "manual"}}  # an archive with entries refuses any empty log
+        with running(nodes):
+            wait_until(lambda: any(nodes.request("PUT /logged", at=at).status == 200 for at in nodes.names))
+            found = {nodes.request("GET /logged", at=at).status: at for at in nodes.names}
+            assert found.keys() == {200, 503}
+            refusal = nodes.request("PUT /logged", at=found[503])
+            assert refusal.status == 503 and b"log.etcd.endpoints" in refusal.body
+
+            nodes.json("log", "release", nodes.status(found[200])["last"], at=found[200])
+            nodes.await_shipped(found[200])
+            report = nodes.amberio("doctor", "--config", nodes.config(found[503]), "--node", found[503], "--json")
+            assert [each["severity"] for each in report.json if each["check"] == "log"] == ["error"]
+
+            nodes.stop(found[503])
+            nodes.per_node[found[503]] = {"log": first if found[200] == "n1" else second}
+            nodes.start(found[503])
+            wait_until(lambda: nodes.request("GET /logged", at=found[503]).status == 200)

@@ -213,6 +213,13 @@ class EtcdLog:
     async def missing_files(self) -> list[str]:
         return []  # etcd does not report it
 
+    async def identity(self) -> str:
+        """A random id that this log gets at the first call. Those of etcd's clusters depend only on their settings."""
+        key, new = f"{self._prefix}id".encode(), secrets.token_hex(16)
+        with self._translated(is_write=False):
+            result = await self._client.transact([put(key, _sealed(new))], has_value(key, None), [get(key)])
+        return new if result.has_succeeded else _unsealed(result.found[0][0], str)
+
     async def close(self) -> None:
         await self._stop_watching()
         await self._client.aclose()

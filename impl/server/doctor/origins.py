@@ -1,5 +1,6 @@
 """The checks of what is behind the cluster: the origins of buckets, the archive, the registry and the log."""
 
+import asyncio
 import secrets
 import time
 from collections.abc import Iterator
@@ -10,12 +11,14 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.api.admin.examination import Finding
+from impl.archive.opening import open_archive
 from impl.archive.tree import check_root
 from impl.cluster.registry.embedded import ExternalRegistry, Wanted, understood
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
-from impl.environment import RealClock
+from impl.environment import RealClock, RealDisk, RealRandom
 from impl.errors import AmberioError, OriginUnavailable, OutcomeUnknown
+from impl.logtier.cold.reader import ColdTier
 from impl.logtier.opening import open_log
 from impl.origin.client import OriginClient, OriginLink
 from impl.origin.definition import AccessKey, Location, Origin
@@ -25,6 +28,7 @@ from impl.origin.transport import Transport, TransportError
 from impl.s3_errors import OriginRefusal
 from impl.server.doctor.findings import Check, compare_clock
 from impl.server.doctor.machine import check_directory
+from impl.trace import SharedTrace
 
 ORIGINS: Final = Check("origins")
 REGISTRY: Final = Check("registry")
@@ -100,6 +104,7 @@ def check_registry(registry: ExternalRegistry, wanted: Wanted) -> Iterator[Findi
 
 async def check_log(settings: Settings) -> list[Finding]:
     """Read from a log that is a server."""
+    hwm = await _last_shipped(settings)  # before the log, which must not end below it
     try:
         log = open_log(settings, ExitStack(), RealClock())
         try:
@@ -108,10 +113,27 @@ async def check_log(settings: Settings) -> list[Finding]:
             await log.close()
     except AmberioError as error:
         return list(LOG.of_error(error, "start it, or check the section log"))
+    if marks.last < hwm:
+        text = f"the log in {settings.log.backend} ends at {marks.last}, but the archive at {hwm}"
+        return [LOG("error", text, "check that all nodes have the same log; if it is lost, see amberio log reseed")]
     text = f"{settings.log.backend} answers, and holds {marks.size_bytes} of {settings.log.bytes_max} bytes"
     if marks.size_bytes >= settings.log.bytes_max:
         return [LOG("error", text, "find out why the archive lags (amberio log status), or raise log.bytes_max")]
     return [LOG("ok", text)]
+
+
+async def _last_shipped(settings: Settings) -> int:
+    """The last entry of the log in the archive; 0 if that cannot be read, which has a finding of its own."""
+    try:
+        archive = await open_archive(settings.archive, True, RealClock(), RealRandom(), RealDisk())
+        try:
+            cold = ColdTier(archive, settings.archive.key_prefix + settings.log.prefix, SharedTrace())
+            async with asyncio.timeout(settings.log.timeout_s):
+                return (await cold.refresh())[0].hwm
+        finally:
+            await archive.close()
+    except (AmberioError, TimeoutError):
+        return 0
 
 
 def _remedy(refusal: OriginRefusal, origin: Origin, region: str) -> str:
