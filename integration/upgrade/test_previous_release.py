@@ -28,6 +28,7 @@ def test_nothing_keeps_the_previous_release_out_until_finalize_and_then_everythi
         assert nodes.total("cluster_version", "n1", "n2") == 2, "a new cluster with an old node has the old version"
         assert nodes.put("n1", "large", large := bytes(range(256)) * 400).status == 201
         assert "not upgraded yet: n3" in str(nodes.amberio("cluster", "status"))
+        assert {disk["node"] for disk in nodes.json("disk", "list") if disk["slots"] is None} == {"n3"}
         assert "n3 runs a release before 1.0.0" in str(nodes.amberio("cluster", "finalize"))
         assert "n3 runs release 0.1" in str(nodes.amberio("cluster", "finalize", at="n3"))
 

@@ -17,15 +17,18 @@ _OF_CLIENTS: Final = ("s3_", "grpc_", "iceberg_", "sharing_", "get", "head", "pu
 
 
 class DiskReport(msgspec.Struct, frozen=True):
-    """A disk. The sizes are those of its file system, or 0 if that does not answer. `reason` says why it has failed."""
+    """A disk. The sizes are those of its file system, or 0 if that does not answer. `reason` says why it has failed.
+
+    Release 0.1 reports neither `weight` nor `slots`.
+    """
 
     disk: int
     path: str
     status: DiskStatus
     size_bytes: int
     free_bytes: int
-    weight: float = 1.0
-    slots: int = 0
+    weight: float | None = None
+    slots: int | None = None
     is_draining: bool = False
     reason: str = ""
 
