@@ -73,7 +73,7 @@ def called(lines: Iterable[str]) -> Iterator[tuple[str, list[str]]]:
     for line in lines:
         for part in line.split("&&"):
             if found := OURS.fullmatch(part.strip()):
-                yield found[1], shlex.split(found[2], comments=True)
+                yield found[1], shlex.split(found[2].replace('"$DISK"', "1"), comments=True)
 
 
 def shown_in(text: str) -> list[str]:

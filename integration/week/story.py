@@ -201,6 +201,7 @@ def fill_a_disk(week: Week) -> None:
             runbook = incident.runbook(machine)
             time.sleep(OUTAGE_S)
             assert "debug.log" in runbook.check(MOUNT="/machine/disk1")
+        week.ssh(machine, "truncate -s -8M /machine/disk1/debug.log")
         runbook.follow("To move to a larger disk", NEW_PATH=machine.mount("disk3"))
         runbook.until_over()
 
