@@ -434,7 +434,7 @@ def listed_in(table: DiskTable) -> tuple[DiskEntry, ...]:
 
 
 def _refusal(reason: str) -> DiskFailed:
-    return DiskFailed(f"{reason}; it is out of service here, ask another node")
+    return DiskFailed(f"a disk of this node is out of service ({reason}); ask another node")
 
 
 def _label(node_id: str, disks: Sequence[DataDisk]) -> DiskNumbers:

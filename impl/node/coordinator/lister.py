@@ -253,7 +253,8 @@ class Lister:
         finally:
             for task in scans:
                 task.cancel()
-        raise NoQuorum(f"only {', '.join(responses) or 'none'} of the nodes answered the list: {'; '.join(reasons)}")
+        who = f"only {', '.join(responses)}" if responses else "none"
+        raise NoQuorum(f"{who} of the nodes answered the list: {'; '.join(reasons)}")
 
     async def _late(self, own: asyncio.Task[tuple[str, _Page | AmberioError]]) -> dict[str, _Page]:
         """This node's own response, unless its disk fails or hangs. Then the others are asked for their heads."""
