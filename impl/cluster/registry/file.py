@@ -3,16 +3,22 @@
 With another registry it is this node's copy, with which it starts while that one is down.
 """
 
+import json
 import os
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
+
+import structlog
 
 from impl.environment import make_directory_durably
 from impl.errors import ConfigError
 
 NAME: Final = "cluster.json"
+
+log = structlog.get_logger(__name__)
 
 
 class DirectoryFile:
@@ -56,6 +62,20 @@ class DirectoryFile:
             raise ConfigError(f"{self._file}: cannot be written: {error.strerror}; check disks[].path") from None
         return record, True
 
+    def read_intact(self) -> bytes | None:
+        """The content, or None if it is missing, cannot be read, or is not JSON."""
+        with suppress(ConfigError, ValueError):
+            if (content := self.read()) is not None:
+                json.loads(content)
+                return content
+        return None
+
+    def restore(self, record: bytes) -> None:
+        """Write the file in place of one that is missing or damaged. Raises ConfigError."""
+        with suppress(OSError):
+            self._file.unlink()
+        self.create(record)
+
 
 class EveryDisk:
     """A copy of the file on each disk of a node, so that the configuration survives while one disk is left."""
@@ -68,20 +88,24 @@ class EveryDisk:
         return self._files[0].name
 
     def read(self) -> bytes | None:
-        """The content, or None if it was never written to any disk. Raises ConfigError if it cannot be read.
+        """The content, or None if it was never written to any disk. Raises ConfigError if no copy can be read.
 
-        Disks without a copy get one, as the others may be gone at the next start.
+        Disks without an intact copy get one, as the others may be gone at the next start. A disk that fails at this
+        must not keep the node from starting with the others.
         """
-        found = [file.read() for file in self._files]
-        content = next((content for content in found if content is not None), None)
-        for file, own in zip(self._files, found, strict=True):
-            if content is not None and own is None:
-                file.create(content)
+        intact = {file: file.read_intact() for file in self._files}
+        if (content := next(filter(None, intact.values()), None)) is None:
+            return next((damaged for file in self._files if (damaged := file.read()) is not None), None)
+        for file in (file for file, own in intact.items() if own is None):
+            try:
+                file.restore(content)
+            except ConfigError as error:
+                log.warning("a disk has no copy of the cluster's configuration", reason=str(error))
         return content
 
     def create(self, record: bytes) -> tuple[bytes, bool]:
         """See `agreement.Registry`; an existing copy on any disk wins."""
-        before = self.read()
-        kept = before or record
-        created = [file.create(kept) for file in self._files]
-        return created[0][0], before is None and created[0][1]
+        if (before := self.read()) is not None:
+            return before, False
+        created = [file.create(record) for file in self._files]
+        return created[0]
