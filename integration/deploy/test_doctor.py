@@ -125,6 +125,21 @@ def test_a_disk_that_is_no_directory(tmp_path: Path) -> None:
 
 
 @pytest.mark.gate
+def test_disks_that_are_missing_empty_or_new_since_the_last_start(tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, disk_names=("a", "b", "c"))) as nodes:
+        home = nodes.disk("n1")
+    for name in "bc":
+        (home / name).rename(tmp_path / name)
+    (home / "c").mkdir()
+    (home / "d").touch()
+    nodes.disk_names = ("a", "b", "c", "d/new")
+    report = before_start(nodes)
+    assert report.has("disks", "warning", "disk 2", "does not exist")
+    assert report.has("disks", "warning", "disk 3", "is empty")
+    assert report.has("disks", "error", "d/new", "Not a directory")
+
+
+@pytest.mark.gate
 def test_a_disk_in_memory_that_is_full_and_then_read_only(tmp_path: Path, small_disk: Path) -> None:
     nodes = Nodes(tmp_path, 1, disks={"n1": small_disk})
     report = before_start(nodes)

@@ -20,6 +20,7 @@ from impl.config.file import load
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tls import peer_context
+from impl.environment import RealDisk
 from impl.errors import AmberioError, ConfigError
 from impl.node.runtime import NodeRuntime
 from impl.node.topology import addresses
@@ -35,7 +36,7 @@ from impl.server.doctor.peers import PEERS, Dialler
 from impl.server.process import only_hosts
 from impl.services.registers import walk
 from impl.services.rules.bucket import START
-from impl.storage.multidisk.discovery import with_disks_in_use
+from impl.storage.multidisk.discovery import FoundDisks, find_disks, with_disks_in_use
 
 CONFIGURATION: Final = Check("configuration")
 ORIGINS_CONCURRENCY: Final = 4
@@ -48,7 +49,8 @@ async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]
     """The id of a node with this configuration, and what it would find on this machine. It may be running."""
     try:
         settings = load(file, os.environ)
-        me = with_disks_in_use(settings.node(node))
+        me = settings.node(node)
+        found = find_disks(me, lambda _: RealDisk())
     except ConfigError as error:
         rest = CONFIGURATION("unchecked", "nothing else was checked", "correct the configuration first")
         return node or "", _finished([*CONFIGURATION.of_error(error, _FIX), rest])
@@ -58,7 +60,8 @@ async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]
     cluster_id = understood(record_of(wanted), wanted).cluster_id
     return me.node_id, await _gathered(
         CONFIGURATION.in_thread(str(file), partial(_check_configuration, lambda: settings, me.node_id)),
-        *_of_any_node(settings, me.node_id, [disk.path for disk in me.disks], {}),
+        DISKS.in_thread("the disk table", partial(_check_absent, found)),
+        *_of_any_node(settings, me.node_id, [*found.usable.values(), *(disk.path for disk in found.new)], {}),
         _check_peers(settings, me.node_id, cluster_id, dialled, None),
     )
 
@@ -103,6 +106,17 @@ def _of_any_node(
         yield REGISTRY.in_thread(registry.name, partial(origins.check_registry, registry, wanted_cluster(settings)))
     if settings.log.backend not in ("none", "file"):
         yield LOG.bounded(settings.log.backend, origins.check_log(settings))
+
+
+def _check_absent(found: FoundDisks) -> Iterator[Finding]:
+    """The disks without whose data the node would start."""
+    for disk in found.table.disks if found.table else ():
+        if disk.number in found.missing:
+            text = f"disk {disk.number}, {disk.path}: {found.missing[disk.number]}"
+            yield DISKS("warning", text, "mount it; or start the node without it, and run `amberio disk replace`")
+        elif disk.number not in found.labels:
+            text = f"{found.usable[disk.number]} is empty, and is taken for a replacement of disk {disk.number}"
+            yield DISKS("warning", text, "mount the disk, unless it is lost")
 
 
 def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator[Finding]:

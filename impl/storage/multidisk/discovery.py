@@ -78,7 +78,8 @@ def find_disks(node: NodeSettings, disk_at: Callable[[Path], Disk]) -> FoundDisk
     members = search.members(table)
     labels = {number: search.labels[path] for number, path in members.items()}
     known = {*table.retired_paths, *(disk.path for disk in table.disks)}
-    new = [disk for path, disk in configured.items() if str(path) not in known and search.is_blank(path)]
+    unknown = {path: disk for path, disk in configured.items() if str(path) not in known}
+    new = [disk for path, disk in unknown.items() if search.is_blank(path)]
     missing = {}
     for record in (disk for disk in table.disks if disk.number not in members):
         path = Path(record.path)
@@ -92,6 +93,7 @@ def find_disks(node: NodeSettings, disk_at: Callable[[Path], Disk]) -> FoundDisk
     if not members:
         reasons = "; ".join(f"{table.disk(number).path}: {reason}" for number, reason in missing.items())
         raise ConfigError(f"no disk of {node.node_id} can be used: {reasons}; mount one")
+    new += (disk for path, disk in unknown.items() if search.has_failed(path))  # to be refused, with the reason
     order = sorted(members, key=lambda number: (table.disk(number).is_draining, members[number] not in configured))
     return FoundDisks(table, {number: members[number] for number in order}, labels, missing, tuple(new))
 
@@ -148,6 +150,9 @@ class _Search:
 
     def is_blank(self, path: Path) -> bool:
         return path not in self._errors and (path not in self.labels or self.labels[path].number == NO_MEMBER)
+
+    def has_failed(self, path: Path) -> bool:
+        return path in self._errors
 
     def why_missing(self, path: Path) -> str:
         if path in self.labels and not self.is_blank(path):
