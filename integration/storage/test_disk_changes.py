@@ -19,7 +19,7 @@ from checker.verify import Options, verify
 from impl.storage.tests.test_disk_failures import _mount
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.disks import fill
-from integration.support.presets import ADMINISTERED
+from integration.support.presets import ADMINISTERED, DIRECTORY_ARCHIVE
 from tracegen.systems.amberio import MANIFEST_NAME
 
 SIX = tuple("abcdef")
@@ -154,11 +154,13 @@ def test_a_node_that_began_with_one_disk_moves_to_another_while_it_serves(
 
 @pytest.mark.gate
 def test_only_an_empty_directory_of_its_own_becomes_a_disk(tmp_path: Path) -> None:
-    with running(cluster(tmp_path, 2, "a")) as nodes:
+    with running(cluster(tmp_path, 2, "a", more={"archive": DIRECTORY_ARCHIVE})) as nodes:
         own, used = nodes.disk("n1") / "a", tmp_path / "used"
         used.mkdir()
         (used / "thesis.tex").touch()
         (tmp_path / "link").symlink_to(own)
+        (tmp_path / "loop").symlink_to(tmp_path / "loop")
+        (tmp_path / "firm" / "audit").mkdir(parents=True)  # a name that a data directory has, too
         reasons = {
             "relative": "not an absolute path",
             own: "is disk 1 of n1 already",
@@ -167,6 +169,9 @@ def test_only_an_empty_directory_of_its_own_becomes_a_disk(tmp_path: Path) -> No
             own.parent: "are nested",
             used: "it has 'thesis.tex'",
             used / "thesis.tex": "cannot be used",
+            tmp_path / "loop": "cannot be used",
+            tmp_path / "firm": "it has 'audit'",
+            tmp_path / "archive" / "inner": "archive.directory.path",
             tmp_path / "not" / "mounted": "mount the disk first",
             nodes.disk("n2") / "a": "holds the data of node n2",
             nodes.disk("n2") / "a" / "inner": "is within the data directory",
@@ -307,6 +312,42 @@ def test_empty_mount_points_do_not_replace_disks_whose_data_would_be_lost(tmp_pa
         nodes.start("n1")
         objects.check()
         nodes.wait_for("healthy")
+
+
+@pytest.mark.gate
+def test_a_node_starts_with_the_cluster_record_of_any_disk_and_reports_a_new_one_that_it_cannot_read(
+    tmp_path: Path,
+) -> None:
+    with running(cluster(tmp_path, 1, *"abc")) as nodes:
+        objects, home = Objects(nodes), nodes.disk("n1")
+        objects.write(4)
+        nodes.kill("n1")
+        (home / "a" / "cluster.json").write_bytes(bytes(200))
+        (home / "b" / "cluster.json").unlink()
+        (home / "b" / "cluster.json").mkdir()  # it can be neither read nor replaced
+        (home / "d").touch()
+        nodes.disk_names = tuple("abcd")
+        nodes.start("n1")
+        objects.check()
+        assert (home / "a" / "cluster.json").read_bytes() == (home / "c" / "cluster.json").read_bytes()
+        wait_until(lambda: "configuration is not used" in nodes.amberio("cluster", "status").out)
+
+
+@pytest.mark.deep
+def test_a_disk_whose_shards_may_be_needed_is_not_replaced_unless_it_is_given_up(tmp_path: Path) -> None:
+    with running(cluster(tmp_path, 1, *SIX, more=RS_4_2)) as nodes:
+        objects, home = Objects(nodes), nodes.disk("n1")
+        objects.write(6)
+        for name in "ace":  # each database keeps a copy
+            (home / name).rename(tmp_path / name)
+        assert "drain n1 1 --force" in refusal(nodes, "replace", "n1", 1, home / "spare", "--no-wait")
+        assert not (home / "spare").exists()
+        disk(nodes, "drain", "n1", 1, "--force")
+        nodes.stop("n1")
+        for name in "ce":
+            (tmp_path / name).rename(home / name)
+        nodes.start("n1")
+        objects.check()
 
 
 @pytest.mark.deep

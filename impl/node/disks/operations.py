@@ -6,6 +6,7 @@ is labelled as no member, and the operation can be repeated.
 
 import asyncio
 import math
+import os
 from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -33,8 +34,8 @@ from impl.storage.reserve import RESERVE, Reserve
 
 CLOSE_S: Final = 5.0
 """How long a replacement waits for the calls to the failed disk to end."""
-_NO_DATA: Final = frozenset({"lost+found", LOCK, RESERVE, AUDIT, *OF_THE_NODE})
-"""A start may have left these in an empty directory that it then did not use."""
+_LEFT_OVER: Final = frozenset({LOCK, RESERVE, AUDIT, *OF_THE_NODE})
+"""A node may have left these in an empty directory that it then did not use. Elsewhere, they are somebody's files."""
 
 log = structlog.get_logger(__name__)
 
@@ -144,21 +145,25 @@ class DiskOperations(Job):
         if not path.is_absolute() or ".." in path.parts or "\0" in text:
             raise InvalidArgument(f"{text[:200]!r} is not an absolute path; name a directory on {self._node_id}")
         for other in (each for each in self._directories.by_number.values() if each.number != replaced):
-            if path.resolve() == other.path.resolve():
+            if _real(path) == _real(other.path):
                 remedy = "use `amberio disk replace`" if other.failure else "give another directory"
                 raise DiskConflict(f"{path} is disk {other.number} of {self._node_id} already; {remedy}")
-            if path.resolve().is_relative_to(other.path.resolve()) or other.path.resolve().is_relative_to(
-                path.resolve()
-            ):
+            if _overlap(path, other.path):
                 raise DiskConflict(f"{path} and disk {other.number}, {other.path}, are nested; give a separate one")
-        disk_at = self._context.environment.disk_at
-        disk = disk_at(path)
+        settings = self._context.settings
+        reserved = {"archive.directory.path": settings.archive.directory, "log.directory": settings.log.directory}
+        for setting, directory in reserved.items():
+            if directory is not None and _overlap(path, directory):
+                raise DiskConflict(f"{path} overlaps with {setting}, which is {directory}; give a separate directory")
+        disk = self._context.environment.disk_at(path)
         if not disk.is_directory(path) and not disk.is_directory(path.parent):
             raise InvalidArgument(f"there is no directory {path.parent} on {self._node_id}; mount the disk first")
         label = read_label(path, disk)
         if label is not None and label.table.node_id != self._node_id:
             raise DiskConflict(f"{path} holds the data of node {label.table.node_id}; give an empty directory")
-        names = {name.partition("/")[0] for name in disk.names(path)} - _NO_DATA
+        names = {name.partition("/")[0] for name in disk.names(path)} - {"lost+found"}
+        if LOCK in names or (replaced is not None and path == self._directories.by_number[replaced].path.absolute()):
+            names -= _LEFT_OVER
         if names and (label is None or label.number != NO_MEMBER):
             is_back = label is not None and label.number == replaced
             remedy = f"restart {self._node_id} to use this disk again, or empty it" if is_back else "empty it"
@@ -246,6 +251,7 @@ class DiskOperations(Job):
         )
 
     def _check_redundant(self, number: int) -> None:
+        """A disk that is given up or replaced is never read again, even if it comes back."""
         table, serving = self._directories.table, self._directories.serving
         if (
             number not in serving
@@ -253,8 +259,8 @@ class DiskOperations(Job):
             and len(table.disks) - len(serving) >= table.copies
         ):
             raise DiskConflict(
-                f"disk {number} is out of service, and may have the only copy of some bodies; bring it back, or use "
-                "--force to give them up"
+                f"disk {number} is out of service, and may have the only copy of some bodies; bring it back and "
+                f"restart {self._node_id}, or give them up with `amberio disk drain {self._node_id} {number} --force`"
             )
 
     def _check_width(self, left: int) -> None:
@@ -299,6 +305,7 @@ class DiskOperations(Job):
                 with suppress(AmberioError):  # if its last copy was there, it has failed now
                     await disk.between_commits(disk.engine.record)
         self._check_recoverable(database)
+        self._check_redundant(number)
         path = await asyncio.to_thread(self._checked, text or record.path, number)
         edit = partial(with_replacement, number=number, path=str(path), generation=record.generation + 1)
         old.release()
@@ -347,3 +354,12 @@ class DiskOperations(Job):
             assert empty is not None
             await self._rejoiner.lose(slots, disk_generation, partial(self._store.attach, empty))
         await self._store.registers.count_backlog()
+
+
+def _real(path: Path) -> Path:
+    """Unlike `Path.resolve`, this leaves a loop of symbolic links to the first call that uses the path."""
+    return Path(os.path.realpath(path))
+
+
+def _overlap(one: Path, other: Path) -> bool:
+    return _real(one).is_relative_to(_real(other)) or _real(other).is_relative_to(_real(one))
