@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from integration.week.monitoring import SPEEDUP
-from integration.week.resources import RESOURCES, thirds
+from integration.week.resources import resources, thirds
 from integration.week.story import Step
 from integration.week.week import Alert, Week
 
@@ -48,7 +48,7 @@ class Report:
         prometheus = self._week.prometheus
         if fired := prometheus.fired(began_s + (time.time() - began_s) / 3):
             self.failures.append(f"alerts fired without an incident: {', '.join(fired)}")
-        for resource in RESOURCES:
+        for resource in resources(time.time() - began_s):
             history = prometheus.history(resource.query, began_s)
             for node in self._week.nodes:
                 samples = history[node]
@@ -67,11 +67,11 @@ class Report:
             "alert: seconds to fire, and then to clear",
             "other alerts",
         )
-        resources = ("weekend, medians", "node", "first third", "second", "last", "peak", "may grow by", "levels off")
+        usage = ("weekend, medians", "node", "first third", "second", "last", "peak", "may grow by", "levels off")
         paragraphs = (
             _table(steps, self._steps),
             _table(("client", "operations or rounds", "errors"), self._clients),
-            _table(resources, self._resources) if self._resources else "Resources were not measured.",
+            _table(usage, self._resources) if self._resources else "Resources were not measured.",
             f"The durations of the alert rules were divided by {SPEEDUP}.",
             *(f"FAILED {each}" for each in self.failures),
             "The week has FAILED." if self.failures else "The week has passed. Nothing acknowledged was lost.",

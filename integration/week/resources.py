@@ -11,6 +11,7 @@ from statistics import median
 
 MIB = 2**20
 SAMPLES_MIN = 30
+LONG_PHASE_S = 1800
 
 
 @dataclass(frozen=True)
@@ -29,11 +30,16 @@ class Resource:
         return last - second <= self.allowance
 
 
-RESOURCES = (
-    Resource("memory, MiB", f"process_resident_memory_bytes / {MIB}", 4),
-    Resource("descriptors", "process_open_fds", 5),
-    Resource("disks, MiB", f"sum by (node) (amberio_disk_size_bytes - amberio_disk_free_bytes) / {MIB}", 8),
-)
+def resources(phase_s: float) -> tuple[Resource, ...]:
+    """What is measured in a phase of this length.
+
+    A node keeps up to 32 MiB of freed buffers, and returns them every few minutes. Only a long phase averages that out.
+    """
+    return (
+        Resource("memory, MiB", f"process_resident_memory_bytes / {MIB}", 8 if phase_s >= LONG_PHASE_S else 32),
+        Resource("descriptors", "process_open_fds", 5),
+        Resource("disks, MiB", f"sum by (node) (amberio_disk_size_bytes - amberio_disk_free_bytes) / {MIB}", 8),
+    )
 
 
 def thirds(samples: Sequence[float]) -> list[float]:
