@@ -196,7 +196,7 @@ def _origin(reader: TableReader) -> OriginShape:
 APIS: Final = tuple(operations.KINDS_OF)
 VERSIONING: Final = ("off", "enabled", "suspended")
 NODES_MAX: Final = 16
-DISKS_MAX: Final = 4
+DISKS_MAX: Final = 8
 KEYS_MAX: Final = 1000  # one page of a listing can hold them all
 FOLDER_EVERY: Final = 4
 """One in this many keys continues the one before it."""

@@ -77,6 +77,7 @@ class _StripeEvent(msgspec.Struct, gc=False, kw_only=True):
     indexes: tuple[int, ...] = ()
     code: Shape = Shape(1, 0, 0)
     counted: tuple[tuple[str, int], ...] = ()
+    on_disks: tuple[tuple[str, int], ...] = ()
     sources: tuple[tuple[str, int], ...] = ()
     target: tuple[tuple[str, int], ...] = ()
     replicas: tuple[str, ...] = ()
@@ -118,6 +119,10 @@ class _Process:
         if kind == "StoreStripe":
             yield r"counted \subseteq Of(t, seen)", counted <= self._reported(event, "StoreShard")
             yield "IsDurable(c, counted)", code.survives(counted, min(code.tolerance, 1))
+        elif kind == "StoreOnDisks":
+            yield r"counted = {n} \X Indexes(c)", counted == {(event.node, index) for index in range(code.width)}
+            yield r"counted \subseteq Of(t, seen)", counted <= self._reported(event, "StoreShard")
+            yield "IsDurable(c, onDisks)", code.survives(event.on_disks, min(code.tolerance, 1))
         elif kind == "AdmitStripe":
             yield r"<<t, r>> \in pins", event.task in pins
             yield r"counted \subseteq Of(t, seen)", counted <= self._reported(event, "FindShards")

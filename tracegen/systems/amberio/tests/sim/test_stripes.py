@@ -1,5 +1,6 @@
 """O2: erasure coding under faults. The unmutated server passes, and TLC refuses its mutants."""
 
+import json
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +27,7 @@ def test_every_mutant_of_stripes_has_its_scenario() -> None:
     ("mutant", "guard"),
     [
         ("acknowledged-at-k", "Survives"),
+        ("acknowledged-on-too-few-disks", "Survives"),
         ("denied-while-pinned", r"\in pins"),
         ("retired-unverified", "verified"),
     ],
@@ -44,3 +46,13 @@ def test_tlc_accepts_an_unmutated_run_that_takes_every_action(tmp_path: Path) ->
     verdict = verify(Path(outcome.kept), Options())
     assert (verdict.status, verdict.replay.spec) == ("accepted", "membership and striping")
     assert [action for action in verdict.replay.never_taken if "Shard" in action or "Stripe" in action] == []
+
+
+@pytest.mark.deep
+def test_tlc_accepts_the_stripes_of_a_single_node_that_loses_one_of_six_disks(tmp_path: Path) -> None:
+    root = Path(run_case(Case(1, scenario="stripes-on-six-disks"), tmp_path, keep=True).kept)
+    verdict = verify(root, Options())
+    assert (verdict.status, verdict.replay.spec) == ("accepted", "register and striping")
+    events = (json.loads(line) for file in root.glob("traces/*.ndjson") for line in file.read_bytes().splitlines())
+    used = {len({disk for disk, _ in each["on_disks"]}) for each in events if each["event"] == "StoreOnDisks"}
+    assert used == {5, 6} and "StoreOnDisks" not in verdict.replay.never_taken
