@@ -100,8 +100,8 @@ class Rebalancer(Job):
         Raises DiskFull.
         """
         self.follow_disks()
-        if self._directories.table.has_foreign_rows and not self._directories.is_whole:
-            await self._record()  # the missing disk may have a later table, which this one must supersede
+        if self._directories.table.copies > 1 or self._directories.table.has_foreign_rows:
+            await asyncio.to_thread(self._directories.supersede)
         if self.is_enabled and await self._attempt("writing the disk table", self._record):
             await self._attempt("copying databases", partial(self._mirror_all, only_small=True))
 

@@ -33,7 +33,9 @@ def directories_of(
     directories = Directories(table, each.values())
     weights = {disk.path.absolute(): disk.weight for disk in node.disks}
     for number, label in found.labels.items():
-        each[number].sequence, weight = label.table.sequence, table.disk(number).weight
+        # after two crashes, a disk may have another table with the same number, which it must not keep (spec: Start)
+        is_rival = label.table.sequence == table.sequence and label.table != table
+        each[number].sequence, weight = label.table.sequence - is_rival, table.disk(number).weight
         if weights.get(paths[number], weight) != weight:
             log.warning("a disk keeps the weight that it began with", path=str(paths[number]), weight=weight)
     for number, reason in found.missing.items():

@@ -72,6 +72,7 @@ class Directories:
         """The directory of each slot's disk; it changes in place."""
         self._writing = threading.Lock()
         self._lending = threading.RLock()
+        self._least_sequence = 1
         self.adopt(table, directories)
 
     def adopt(self, table: DiskTable, directories: Iterable[DataDirectory]) -> None:
@@ -95,7 +96,7 @@ class Directories:
     def is_current(self) -> bool:
         """Does every disk in service have the table, and does that exclude exactly the others?"""
         table, serving = self.table, self.serving
-        is_written = all(each.sequence == table.sequence > 0 for each in serving.values())
+        is_written = all(each.sequence == table.sequence >= self._least_sequence for each in serving.values())
         return is_written and is_complete(table, set(table.numbers).difference(serving))
 
     def fail(self, directory: DataDirectory, reason: str) -> None:
@@ -142,6 +143,12 @@ class Directories:
             with self.lent(lagging):
                 self._install(table, self._prepare(table, lagging, None), None)
 
+    def supersede(self) -> None:
+        """At a start: get above any table that a missing or excluded disk has (spec: Start). Raises as `change`."""
+        if not (self.is_whole and self.is_current):
+            self._least_sequence = self.table.sequence + 2
+            self.change()
+
     def change(self, edit: Edit = lambda table: table, *, first: int = 0, joining: DataDirectory | None = None) -> None:
         """Durably replace the table by what `edit` makes of it. That may be applied again to its own result. Blocks.
 
@@ -173,16 +180,15 @@ class Directories:
             self._write_until_current()
 
     def _write_until_current(self) -> None:
-        while not self.is_current:  # each further round needs another disk that has failed
+        while not self.is_current:  # each further round needs another disk that has failed, or `supersede`
             self._write(self.table, self.by_number, None)
 
     def _write(self, edited: DiskTable, directories: Mapping[int, DataDirectory], first: DataDirectory | None) -> None:
         members = [each for number, each in directories.items() if number in edited.numbers]
         table = successor(edited, [each.number for each in members if each.failure])
-        # a disk that joins is last: until the others name it, a start would not look for its table
-        order = sorted(
-            (each for each in members if not each.failure), key=lambda at: (at is not first, not at.sequence)
-        )
+        # A disk that is back comes after the others: with a table that only it has, it would seem to have run apart.
+        # One that joins is last: until the others name it, a start would not look for its table.
+        order = sorted((each for each in members if not each.failure), key=lambda at: (at is not first, -at.sequence))
         prepared = self._prepare(table, order, first)
         self.table = replace(self.table, sequence=table.sequence)  # a disk may have this one, whatever follows
         self._install(table, prepared, first)

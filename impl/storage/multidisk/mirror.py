@@ -1,5 +1,7 @@
 """An engine with copies on several disks. It implements impl/storage/engine.py, which documents it.
 
+Spec: spec/handover/Mirror.tla.
+
 A commit goes to one copy after the other, and last to the one that is read. The disk table lists the copies that have
 every acknowledged commit: one that fails leaves the table before the commit returns, and is never read again. If a copy
 is full, the commit is undone on the others, so a full disk costs no redundancy.
@@ -127,14 +129,15 @@ class Mirror(_Strict):
             changed = {CHANGED + path: 1 for path in paths}
             numbers = {**batch.numbers, **dict.fromkeys(self._changed), **changed, COMMITS: self._commits + 1}
             numbered = replace(batch, numbers=numbers)
-            sync_s = self._commit_all(numbered, paths)
+            try:
+                sync_s = self._commit_all(numbered, paths)
+            except DiskFull:
+                self._record_outcome()
+                raise
             self._commits, self._changed = self._commits + 1, changed
             with suppress(NotReady):
                 self._commit_joining(numbered)
-            try:
-                self.record()
-            except AmberioError as error:  # a start could choose a copy that lacks this commit
-                raise InternalError(f"a copy has failed, which cannot be recorded: {error}") from error
+            self._record_outcome()
             return sync_s
 
     def open_view(self) -> View:
@@ -279,6 +282,13 @@ class Mirror(_Strict):
         if not done:
             raise next(iter(errors.values()))
         return sync_s
+
+    def _record_outcome(self) -> None:
+        """A start must not use a copy that a commit has dropped, as it may differ (spec: Acknowledge, Refuse)."""
+        try:
+            self.record()
+        except AmberioError as error:
+            raise InternalError(f"a copy has failed, which cannot be recorded: {error}") from error
 
     def _commit_joining(self, batch: Batch) -> tuple[DataDirectory, Engine]:
         if (joining := self._joining) is None:

@@ -4,16 +4,21 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from impl.config.cluster import DiskSettings, NodeSettings
+from impl.config.schema import Address
 from impl.environment import RealDisk
 from impl.errors import DiskFull, InternalError
 from impl.model import UNPROMISED, Register
+from impl.node.startup.disks import directories_of
 from impl.protocol.disks import DiskRecord, DiskTable
 from impl.storage.engine import Batch, Loaded, Put
+from impl.storage.layout import DISK_TABLE
 from impl.storage.multidisk.directories import DataDirectory, Directories
-from impl.storage.multidisk.discovery import read_label
+from impl.storage.multidisk.discovery import Label, find_disks, read_label
 from impl.storage.multidisk.mirror import Mirror
-from impl.storage.reserve import Reserve
+from impl.storage.reserve import RealSpace, Reserve
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.tests.rig import accepting
 
@@ -44,8 +49,8 @@ class Copies:
         copies = {self.directories.by_number[at]: engine for at, engine in self.engines.items()}
         self.mirror = Mirror(1, self.engines[1].place, copies, self.directories, lambda _: 0)
 
-    def recorded(self) -> tuple[int, ...]:
-        label = read_label(self.directories.by_number[3].path, RealDisk())
+    def recorded(self, on: int = 3) -> tuple[int, ...]:
+        label = read_label(self.directories.by_number[on].path, RealDisk())
         assert label is not None
         return label.table.disk(1).copies
 
@@ -69,6 +74,57 @@ def test_a_commit_for_which_one_copy_has_no_space_is_undone_on_the_others(copies
         copies.mirror.commit(Batch(puts=[Put(path, 0, register(bytes(60_000))) for path in "ab"], events=[(2, b"{}")]))
     copies.assert_equal()
     assert copies.mirror.read_all(["a", "b"]) == {"a": register(b"old")}
+
+
+def test_a_copy_that_keeps_a_refused_commit_has_left_the_table_when_that_returns(
+    copies: Copies, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fill(batch: Batch) -> float:
+        copies.engines[3].connection.close()  # it has the commit, which now cannot be undone
+        raise DiskFull("the disk is full")
+
+    monkeypatch.setattr(copies.engines[2], "commit", fill)
+    monkeypatch.setattr(copies.engines[3], "state", lambda: copies.engines[1].state())
+    with pytest.raises(DiskFull):
+        copies.mirror.commit(writing("a", b"new", 2))
+    assert copies.recorded(on=1) == (1, 2)
+
+
+def test_a_disk_that_is_back_gets_no_table_before_the_others(copies: Copies, monkeypatch: pytest.MonkeyPatch) -> None:
+    def kill(directory: Path) -> None:
+        raise KeyboardInterrupt
+
+    directories = copies.directories
+    back = directories.by_number[1]
+    directories.fail(back, "does not exist")
+    copies.mirror.record()
+    back.failure = ""
+    for directory in directories.by_number.values():
+        monkeypatch.setattr(directory.disk, "keep_names", kill)
+    with pytest.raises(KeyboardInterrupt):
+        directories.change()
+    assert copies.recorded(on=1) == NUMBERS, "it still has the table from before its absence"
+
+
+def test_a_start_gets_above_any_table_of_a_disk_that_was_excluded_before(copies: Copies) -> None:
+    directories = copies.directories
+    directories.fail(directories.by_number[1], "does not exist")
+    copies.mirror.record()
+    its_own = directories.table.sequence + 1  # from a run that crashed after it had written this disk
+    directories.supersede()
+    assert directories.is_current and directories.table.sequence > its_own
+
+
+def test_a_start_replaces_another_table_with_the_same_number(copies: Copies) -> None:
+    table, by_number = copies.directories.table, copies.directories.by_number
+    for number, listed in ((1, (1, 3)), (2, (1, 3)), (3, NUMBERS)):
+        own = replace(table.with_changed(1, copies=listed), sequence=table.sequence + 1)
+        (by_number[number].path / DISK_TABLE).write_bytes(Label(number, own).encoded())
+    address, disks = Address("n1", 1), tuple(DiskSettings(at.path) for at in by_number.values())
+    node = NodeSettings("n1", address, address, "n1", disks)
+    found = find_disks(node, lambda _: RealDisk())
+    directories_of(node, found, lambda _: RealDisk(), RealSpace).complete()
+    assert copies.recorded() == (1, 3)
 
 
 @pytest.mark.parametrize("killed_at", NUMBERS)
