@@ -233,6 +233,10 @@ def test_any_two_of_six_disks_may_be_lost_after_a_kill(tmp_path: Path) -> None:
     with running(cluster(tmp_path, 1, *SIX, more=RS_4_2)) as nodes:
         objects, home, copy = Objects(nodes), nodes.disk("n1"), tmp_path / "copy"
         objects.write(20)
+        image, exported = tmp_path / "image", tmp_path / "exported"
+        image.write_bytes(random.Random(1).randbytes(2**20))
+        nodes.json("volumes", "import", "data", image)
+        nodes.json("volumes", "snapshots", "create", "data@before")
         nodes.kill("n1")
         home.rename(copy)
         for lost in combinations(SIX, 2):
@@ -240,6 +244,9 @@ def test_any_two_of_six_disks_may_be_lost_after_a_kill(tmp_path: Path) -> None:
                 shutil.copytree(copy / name, home / name)
             nodes.start("n1")
             objects.check()
+            nodes.json("volumes", "snapshots", "export", "data@before", exported)
+            assert exported.read_bytes() == image.read_bytes(), lost
+            exported.unlink()
             nodes.kill("n1")
             shutil.rmtree(home)
 
