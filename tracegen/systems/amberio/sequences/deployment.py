@@ -82,6 +82,14 @@ class Deployment(ABC):
         """Send a request past the cluster, with the origin's key."""
         raise NotImplementedError("only the simulator has the feature `origins`")
 
+    def unplug_disk(self, node: str, path: str) -> None:
+        """All calls to the disk of this data directory fail from now on."""
+        raise NotImplementedError("only the simulator has the feature `disk_changes`")
+
+    def plug_in_empty_disk(self, node: str, path: str) -> None:
+        """Put an empty disk in the place of one that the node does not use."""
+        raise NotImplementedError("only the simulator has the feature `disk_changes`")
+
     def runs_tlc(self) -> bool:
         """Can its nodes check their own traces?"""
         return False

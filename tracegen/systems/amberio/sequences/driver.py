@@ -24,6 +24,7 @@ from tracegen.systems.amberio.sequences.actions.claims import check_verification
 from tracegen.systems.amberio.sequences.actions.operator import Operator
 from tracegen.systems.amberio.sequences.actions.table import (
     ACTIONS,
+    ALWAYS_ONLINE,
     CLAIMS,
     EXTERNAL,
     LAZY,
@@ -157,7 +158,7 @@ class Driver:
                 await self._observe([step])
 
     async def _act(self, step: Step) -> None:
-        is_online = step.name in ONLINE and len(self.state.nodes) >= 3
+        is_online = step.name in ALWAYS_ONLINE or (step.name in ONLINE and len(self.state.nodes) >= 3)
         await self._join(MACHINES, ACTION, *(() if is_online else (LINKS,)))
         if predict(self.state, step).state is None:
             return  # the manual does not allow it now

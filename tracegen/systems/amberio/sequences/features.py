@@ -29,6 +29,8 @@ DURABLE: Final = {"engine": "sqlite"}
 """The `shape` of a feature that restarts nodes: a single one otherwise keeps everything in memory."""
 MACHINES: Final = ("n1", "n2", "n3", "n4")
 """With the features `membership` and `resizing`, those that are not members are spares."""
+DISKS: Final = 4
+"""Of each node, with the feature `disk_changes`: a single node can spare one of them for its code."""
 FENCE_LEASE_S: Final = 2.0
 DOMAIN: Final = "s3.test"
 ACCESS_KEYS: Final = [
@@ -69,7 +71,7 @@ LOG: Final[Sections] = {
 class Feature(NamedTuple):
     """`share` of the seeds have it. One that `is_configured` applies to all requests, and the others to some.
 
-    It `needs` and `excludes` features before it in the table.
+    One with a share of 0 must be asked for by name. It `needs` and `excludes` features before it in the table.
     """
 
     share: float = 0.4
@@ -167,6 +169,9 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "collection": Feature(0.3, is_configured=True, shape={"parts_grace_s": 2.0, "tombstone_grace_s": 2.0}),
     "erasure": Feature(
         0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
+    ),
+    "disk_changes": Feature(
+        0.0, excludes=("eviction", "log_tier"), shape={**DURABLE, "disks_per_node": DISKS, "code": "rs 2+1"}
     ),
     # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
     "exclusive_origins": Feature(

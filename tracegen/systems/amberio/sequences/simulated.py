@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from impl.access.credentials import Credential, Credentials, Identity
@@ -97,6 +98,14 @@ class SimDeployment(Deployment):
         factor, spares = min(count, 3), self.shape.nodes - count
         self.shape = replace(self.shape, factor=factor, min_write_replicas=factor // 2 + 1, spares=spares)
         self.cluster.reshape(self.shape)
+
+    def unplug_disk(self, node: str, path: str) -> None:
+        self.cluster.disk(node).at(Path(path)).unplug()
+
+    def plug_in_empty_disk(self, node: str, path: str) -> None:
+        disk = self.cluster.disk(node).at(Path(path))
+        disk.empty()
+        disk.is_failing = False
 
     async def lose_log(self) -> None:
         self.tiers.lose_log()

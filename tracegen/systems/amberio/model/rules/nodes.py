@@ -99,7 +99,7 @@ def abandon_master_key(request: Request) -> None:
 
 @rule("admin:AddDisk", "admin:DrainDisk", "admin:ReplaceDisk")
 def change_disks(request: Request) -> None:
-    """Steps ask for what must be refused; the incidents of `targets/incidents/disks.py` make valid changes."""
+    """Only operator actions make valid changes."""
     _authorize(request)
     request.may_fail("409 DiskConflict")  # the node keeps its data in memory
     request.may_fail(INVALID)  # the same, relayed by another node

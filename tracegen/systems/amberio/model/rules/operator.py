@@ -18,6 +18,7 @@ FEATURE_OF: Final = {
     **dict.fromkeys(("BackUp", "Restore"), "disk_backups"),
     **dict.fromkeys(("ReplaceDisk", "Heal"), "repairs"),
     **dict.fromkeys(("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"), "membership"),
+    **dict.fromkeys(("ExchangeDisk", "ReplaceFailedDisk"), "disk_changes"),
     "SkewClocks": "wrong_clocks",
     "Recode": "erasure",
     "Drain": "administration",
@@ -33,6 +34,7 @@ def pass_days(request: Request) -> None:
 
 @rule("operator:RestartAll", "operator:CutPower", "operator:ChangeSetting", "operator:ChangeAgreedSetting")
 @rule("operator:ReplaceDisk", "operator:Heal", "operator:Drain", "operator:AbandonKey", "operator:SkewClocks")
+@rule("operator:ExchangeDisk", "operator:ReplaceFailedDisk")
 def maintain(request: Request) -> None:
     request.require(FEATURE_OF[request.step.name] in request.state.features, "the cluster is not set up for it")
     request.require(request["node"] in (None, *request.state.nodes), "it is not a member")

@@ -111,16 +111,16 @@ async def restore(operator: Operator) -> None:
 
 
 async def replace_disk(operator: Operator, node: str) -> None:
-    await _heal_all(operator)
+    await heal_all(operator)
     await operator.deployment.cluster.kill(node)
     await operator.deployment.cluster.lose_disk(node)
     await operator.start([node])
-    await _heal_all(operator)
+    await heal_all(operator)
 
 
 async def heal(operator: Operator, node: str, corrupts_rows: bool = False) -> None:
     """Damage the copies of a node. The cluster must say so, while that is down and afterwards, and repair them."""
-    await _heal_all(operator)
+    await heal_all(operator)
     await operator.stop([node])
     await claims.check_status(operator)
     if operator.state.factor >= 3:
@@ -133,7 +133,7 @@ async def heal(operator: Operator, node: str, corrupts_rows: bool = False) -> No
     await claims.check_durability(operator)
     operator.deployment.corrupt_bodies(node)  # only now, as a node scrubs its disks when it starts
     await claims.check_durability(operator)
-    await _heal_all(operator)
+    await heal_all(operator)
     expect("the objects that lack a copy after healing", operator.deployment.short_of_copies(operator.state) or (), ())
 
 
@@ -146,7 +146,7 @@ async def change_members(
     if new:  # the address is never dialled, as all configurations have all nodes
         changes.append({"node": new, "state": "active", "address": f"{new}:1", "replaces": node or None})
     if is_dead:
-        await _heal_all(operator)
+        await heal_all(operator)
         await deployment.cluster.kill(node)
     if new in operator.running:  # with the configuration of long ago
         await operator.stop([new])
@@ -167,7 +167,7 @@ async def recode(operator: Operator, bucket: str, code: str) -> None:
     await change_setting(operator, "bodies.rules", [{"prefix": f"{bucket}/", **codes.node_config(code)}])
 
 
-async def _heal_all(operator: Operator) -> None:
+async def heal_all(operator: Operator) -> None:
     """`amberio cluster heal`, until nothing lacks a copy."""
     for node in operator.state.nodes:
         await operator.call("admin:HealNode", node=node)

@@ -11,6 +11,7 @@ from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.actions import (
     bucket_rules,
     claims,
+    disks,
     lakehouse,
     limits,
     master_keys,
@@ -49,6 +50,8 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
     "BackUp": nodes.back_up,
     "Restore": nodes.restore,
     "ReplaceDisk": nodes.replace_disk,
+    "ExchangeDisk": disks.exchange_disk,
+    "ReplaceFailedDisk": disks.replace_failed_disk,
     "Heal": nodes.heal,
     **dict.fromkeys(("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"), nodes.change_members),
     "Recode": nodes.recode,
@@ -58,10 +61,13 @@ ACTIONS: Final[Mapping[str, Callable[..., Awaitable[None]]]] = {
 """Each gets an `Operator` and the parameters of its step, and raises BrokenPromise."""
 
 ONLINE: Final[tuple[str, ...]] = (
-    *("ChangeSetting", "Recode", "RotateKey", "ReplaceDisk"),
+    *("ChangeSetting", "Recode", "RotateKey", "ReplaceDisk", "ReplaceFailedDisk"),
     *("AddNode", "RemoveNode", "ReplaceNode", "ChangeFactor"),
 )
 """The actions during which a cluster keeps serving."""
+
+ALWAYS_ONLINE: Final = ("ExchangeDisk",)
+"""The actions during which even a single node does."""
 
 EXTERNAL: Final = ("SwitchTargets",)
 """The actions that change nothing in a cluster, which is therefore not read back after them."""

@@ -27,7 +27,7 @@ class OneNode(RuleBasedStateMachine):
         self.cleanup = ExitStack()
         self.is_consistent = False
 
-    @initialize(switches=st.fixed_dictionaries(dict.fromkeys(FEATURES, st.booleans())))
+    @initialize(switches=st.fixed_dictionaries({name: st.booleans() for name, each in FEATURES.items() if each.share}))
     def start(self, switches: dict[str, bool]) -> None:
         setup = Setup(1, 1, tuple(filter(switches.get, switches))).permitted()
         paths = RunPaths(Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(dir=IN_MEMORY))))
