@@ -14,7 +14,7 @@ import structlog
 
 from impl.bodies import shard
 from impl.errors import AmberioError, ChecksumMismatch, NotReady
-from impl.model import PartRef
+from impl.model import UPLOAD_PARTS_START, PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure.calls import FindShards, FoundShards, StripeQuery
 from impl.node.erasure.gathering import HEDGE_S
@@ -125,8 +125,9 @@ class StripePinning:
             after = page.next_after
             for row in page.corrupt:
                 yield self._topology.locate(row.path)[0], None
-            for _, slot, register in page.registers:
-                yield slot, stripes_of(register.head)
+            for path, slot, register in page.registers:
+                if not path.startswith(UPLOAD_PARTS_START):  # `Garbage` lists these; their stripes are elsewhere
+                    yield slot, stripes_of(register.head)
             await self._clock.sleep(PAGE_PAUSE_S)
 
     def _knows(self, slot: int) -> bool:

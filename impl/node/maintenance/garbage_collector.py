@@ -42,7 +42,7 @@ from prometheus_client import Metric
 from impl import metrics
 from impl.background import BackgroundTask, Job
 from impl.errors import AmberioError
-from impl.model import UPLOAD_PARTS_START, UPLOADS_START, PartRef, replicated
+from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head, PartRef, replicated
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.node.parts.uploads import Uploads
@@ -61,11 +61,17 @@ log = structlog.get_logger(__name__)
 
 
 async def uploaded(lister: Lister) -> AsyncIterator[set[PartRef]]:
-    """The parts that unfinished uploads refer to, as reported by a quorum of all registers; in pages."""
+    """The parts that unfinished uploads refer to, in pages."""
+    async for heads in heads_of_uploads(lister):
+        yield named_by_uploads(heads)
+
+
+async def heads_of_uploads(lister: Lister) -> AsyncIterator[list[Head]]:
+    """The heads of the parts of unfinished uploads, as reported by a quorum of all registers; in pages."""
     after: str | None = None
     while True:
         page = await lister.page(UPLOAD_PARTS_START, lister.advanced.list_page_paths, after, include_deleted=False)
-        yield named_by_uploads(head for _, head in page.items)
+        yield [head for _, head in page.items]
         after = page.next_after
         if after is None:
             return

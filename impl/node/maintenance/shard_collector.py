@@ -11,14 +11,17 @@ from collections.abc import Callable, Sequence
 
 from impl.bodies import shard
 from impl.errors import AmberioError
+from impl.model import BODY_SLOT, attribute
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.node.erasure.calls import DenyStripes, FindShards, FoundShards, RetireShard, StripeQuery
 from impl.node.erasure.holder import GcMark, Key, StripeTotals, causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen
 from impl.node.erasure.homes import Homes
-from impl.node.maintenance.garbage_collector import uploaded
+from impl.node.erasure.names import Named
+from impl.node.maintenance.garbage_collector import heads_of_uploads, uploaded
 from impl.protocol import stripe_events as events
+from impl.protocol.garbage import named_by_uploads
 
 Denials = dict[str, str]
 """The replicas that do not reference a stripe, with their trace events."""
@@ -38,6 +41,26 @@ class Garbage:
 
         Also returns when the uploads were listed.
         """
+        denials, listed_s = await self._denials(asks), self._clock.monotonic_s()
+        unnamed = {ask.stripe for ask, denied in zip(asks, denials, strict=True) if denied is not None}
+        if unnamed:
+            async for refs in uploaded(self._lister):
+                unnamed -= refs
+        return [denied if ask.stripe in unnamed else None for ask, denied in zip(asks, denials, strict=True)], listed_s
+
+    async def named_among(self, stripes: Sequence[Named]) -> list[Named]:
+        """Those that may be named in their own slot. `among` also keeps what an upload has in another."""
+        denials = await self._denials([StripeQuery(*named) for named in stripes])
+        unnamed = {named for named, denied in zip(stripes, denials, strict=True) if denied is not None}
+        if unnamed:
+            async for heads in heads_of_uploads(self._lister):
+                for head in heads:
+                    own, refs = attribute(head.attributes, BODY_SLOT), named_by_uploads([head])
+                    unnamed -= {(slot, ref) for slot, ref in unnamed if ref in refs and own in ("", str(slot))}
+        return [named for named in stripes if named not in unnamed]
+
+    async def _denials(self, asks: Sequence[StripeQuery]) -> list[Denials | None]:
+        """None for a stripe that some replica has not denied."""
         membership = self._epochs.current
         denials: list[Denials] = [{} for _ in asks]
 
@@ -51,13 +74,8 @@ class Garbage:
 
         if asks and membership.is_stable:
             await asyncio.gather(*map(ask_replica, membership.serving))
-        is_denied = [len(of) == len(membership.groups[ask.slot].nodes) for ask, of in zip(asks, denials, strict=True)]
-        unnamed, listed_s = {ask.stripe for at, ask in enumerate(asks) if is_denied[at]}, self._clock.monotonic_s()
-        if unnamed:
-            async for refs in uploaded(self._lister):
-                unnamed -= refs
-        found = [denials[at] if is_denied[at] and ask.stripe in unnamed else None for at, ask in enumerate(asks)]
-        return found, listed_s
+        groups = (membership.groups[ask.slot] for ask in asks)
+        return [of if len(of) == len(group.nodes) else None for group, of in zip(groups, denials, strict=True)]
 
 
 class ShardCollector:

@@ -192,12 +192,10 @@ class Repairer:
 
     async def _count_lost(self, unreadable: Sequence[Named]) -> int:
         """How many of these stripes may be needed, and were not just being written when their shards were listed."""
-        denials, _ = await self._garbage.among([StripeQuery(*named) for named in unreadable])
         lost = 0
-        for (slot, stripe), denied in zip(unreadable, denials, strict=True):
-            if denied is None:
-                copies = copies_in(await self._holders.survey(slot, stripe))
-                lost += not is_decodable(shard.code_of(stripe), (index for _, index in copies))
+        for slot, stripe in await self._garbage.named_among(unreadable):
+            copies = copies_in(await self._holders.survey(slot, stripe))
+            lost += not is_decodable(shard.code_of(stripe), (index for _, index in copies))
         return lost
 
     async def _repair_all(self, stripes: Iterable[Named]) -> int:

@@ -98,7 +98,10 @@ class Cluster(Holders):
         async def denials(asks: Sequence[StripeQuery]) -> tuple[list[object], float]:
             return [{} if ask.stripe in self.garbage else None for ask in asks], 0.0
 
-        due: Any = SimpleNamespace(among=denials, first_live=min)
+        async def named(stripes: Sequence[tuple[int, PartRef]]) -> list[tuple[int, PartRef]]:
+            return [each for each in stripes if each[1] not in self.garbage]
+
+        due: Any = SimpleNamespace(among=denials, named_among=named, first_live=min)
         topology, pace = seen_by("n0", ReplicaSet(("n0",), 1)), RepairPacer(RealClock(), 2**40)
         one = Repairer(
             context_of(advanced, topology=topology, liveness=due),

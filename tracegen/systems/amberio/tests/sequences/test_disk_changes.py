@@ -1,0 +1,34 @@
+"""Sequences in which disks are drained, added and replaced. No seed draws that feature by itself."""
+
+from pathlib import Path
+
+import pytest
+
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.model.steps import Chosen, Content, Step
+from tracegen.systems.amberio.sequences.features import Setup
+from tracegen.systems.amberio.sequences.run import replay
+from tracegen.systems.amberio.targets.case import Case
+
+
+@pytest.mark.deep
+@pytest.mark.parametrize("seed", [1, 2])
+@pytest.mark.parametrize(("target", "others"), [("model", "uploads,administration"), ("model-cluster", "faults")])
+def test_users_see_nothing_of_changes_of_disks(target: str, others: str, seed: int, tmp_path: Path) -> None:
+    assert run_case(Case(seed, target, f"disk_changes,large_bodies,{others}"), tmp_path).found == ()
+
+
+def test_garbage_is_not_reported_as_damaged_because_an_upload_has_the_same_bytes_in_another_slot() -> None:
+    body, upload = Content(1, 70_000), Chosen(7, "UploadId")
+    replay(
+        Setup(1, 1, ("administration", "disk_changes")),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos-2"),
+        Step(2, "alice", "s3:PutObject", Bucket="photos-2", Key="a", Body=body),
+        Step(3, "alice", "s3:DeleteObject", Bucket="photos-2", Key="a"),
+        Step(4, "root", "operator:ReplaceFailedDisk", node="n1", position=0),
+        Step(5, "root", "operator:ReplaceFailedDisk", node="n1", position=1),
+        Step(6, "root", "operator:ReplaceFailedDisk", node="n1", position=2),
+        Step(7, "alice", "s3:CreateMultipartUpload", Bucket="photos-2", Key="a/c"),
+        Step(8, "alice", "s3:UploadPart", Bucket="photos-2", Key="a/c", UploadId=upload, PartNumber=1, Body=body),
+        Step(9, "root", "operator:ExchangeDisk", node="n1", position=0, weight=3),
+    )
