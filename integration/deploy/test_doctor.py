@@ -134,9 +134,25 @@ def test_disks_that_are_missing_empty_or_new_since_the_last_start(tmp_path: Path
     (home / "d").touch()
     nodes.disk_names = ("a", "b", "c", "d/new")
     report = before_start(nodes)
-    assert report.has("disks", "warning", "disk 2", "does not exist")
-    assert report.has("disks", "warning", "disk 3", "is empty")
+    assert report.has("disks", "error", "disk 2", "does not exist")
+    assert report.has("disks", "error", "disk 3", "is empty")
     assert report.has("disks", "error", "d/new", "Not a directory")
+
+
+@pytest.mark.gate
+def test_a_node_is_in_its_cluster_after_a_disk_is_added_to_the_configuration(tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 2, disk_names=("a",))) as nodes:
+        nodes.disk_names = ("a", "b")
+        assert before_start(nodes).has("peers", "ok", "n2")
+
+
+@pytest.mark.gate
+def test_a_disk_that_has_failed_in_a_running_node_is_an_error(tmp_path: Path) -> None:
+    with running(Nodes(tmp_path, 1, disk_names=("a", "b"), preset=presets.ADMINISTERED)) as nodes:
+        (nodes.disk("n1") / "b").rename(tmp_path / "b")
+        wait_until(lambda: nodes.amberio("disk", "list").code == 1)
+        report = while_running(nodes)
+    assert report.code == 1 and report.has("disks", "error", "disk 2", "amberio disk replace n1 2")
 
 
 @pytest.mark.gate

@@ -4,7 +4,7 @@ import asyncio
 import sys
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -24,6 +24,7 @@ from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.server.doctor.examination import before_start
 from impl.server.doctor.findings import Check
+from impl.server.doctor.machine import DISKS
 
 NODE: Final = Check("node")
 POLL_S: Final = 0.2
@@ -100,11 +101,19 @@ def _ask(session: Session, method: str, member: Mapping[str, Any]) -> list[Findi
     return examination.findings or [NODE("unchecked", "it has restarted meanwhile", "try again")]
 
 
-def _problems(member: Mapping[str, Any]) -> list[Finding]:
+def _problems(member: Mapping[str, Any]) -> Iterator[Finding]:
     """What a node reports anyway, such as a failed disk: a cluster that has problems must not look fine here."""
-    problems = member["report"]["problems"] if member["report"] else ()
-    remedy = "see amberio cluster status, and docs/operate/runbooks.md"
-    return [each for problem in problems for each in NODE.of_error(problem, remedy, "warning")]
+    if (report := member["report"]) is None:
+        return
+    for disk in report["disks"]:
+        if disk["status"] == "failed":
+            text = f"disk {disk['disk']}, {disk['path']}: {disk.get('reason') or 'has failed'}"
+            replace = f"amberio disk replace {member['node']} {disk['disk']}"
+            yield DISKS(
+                "error", text, f"if it works again, restart the node; else mount an empty one, and run `{replace}`"
+            )
+    for problem in report["problems"]:
+        yield from NODE.of_error(problem, "see amberio cluster status, and docs/operate/runbooks.md", "warning")
 
 
 def _show(found: Mapping[str, Sequence[Finding]], as_json: bool) -> None:

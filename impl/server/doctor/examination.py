@@ -3,6 +3,7 @@
 import asyncio
 import os
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -58,6 +59,9 @@ async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]
     dialled = {each.node_id: each.peer_addr for each in settings.nodes} | dict(settings.routes)
     del dialled[me.node_id]
     cluster_id = understood(record_of(wanted), wanted).cluster_id
+    if record := next(filter(None, (DirectoryFile(path).read_intact() for path in found.usable.values())), None):
+        with suppress(ConfigError):  # the check of the configuration reports it
+            cluster_id = understood(record, wanted).cluster_id  # the weights in the file may have changed since
     return me.node_id, await _gathered(
         CONFIGURATION.in_thread(str(file), partial(_check_configuration, lambda: settings, me.node_id)),
         DISKS.in_thread("the disk table", partial(_check_absent, found)),
@@ -113,10 +117,10 @@ def _check_absent(found: FoundDisks) -> Iterator[Finding]:
     for disk in found.table.disks if found.table else ():
         if disk.number in found.missing:
             text = f"disk {disk.number}, {disk.path}: {found.missing[disk.number]}"
-            yield DISKS("warning", text, "mount it; or start the node without it, and run `amberio disk replace`")
+            yield DISKS("error", text, "mount it; or start the node without it, and run `amberio disk replace`")
         elif disk.number not in found.labels:
             text = f"{found.usable[disk.number]} is empty, and is taken for a replacement of disk {disk.number}"
-            yield DISKS("warning", text, "mount the disk, unless it is lost")
+            yield DISKS("error", text, "mount the disk, unless it is lost")
 
 
 def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator[Finding]:
