@@ -1,5 +1,6 @@
 """A command's connection to a cluster. Keys, region and certificates are found as the AWS CLI finds them."""
 
+import os
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
@@ -19,6 +20,8 @@ from impl.cli.output import print_for_people, print_json
 ENDPOINT: Final = "http://127.0.0.1:8080"
 TIMEOUT_S: Final = 300.0
 _BEFORE_DOT_SEGMENT: Final = re.compile(r"/(?=\.\.?(?:[/?]|$))")
+_UNDECODED_BYTE: Final = re.compile(r"[\udc80-\udcff]")
+"""What Python puts into an argument for each byte that is not UTF-8."""
 
 
 class Session:
@@ -45,6 +48,9 @@ class Session:
         The fields go into the body of a PUT or POST, and else into the query; those that are None are left out.
         """
         given = {name: value for name, value in fields.items() if value is not None}
+        for text in (path, *given.values()):
+            if isinstance(text, str) and _UNDECODED_BYTE.search(text):
+                raise CommandError(f"{os.fsencode(text)!r} is not valid UTF-8; use a name that is")
         if method in ("PUT", "POST"):
             return msgspec.json.decode(self.send(method, PREFIX + path, body=msgspec.json.encode(given)))
         return msgspec.json.decode(self.send(method, PREFIX + path, given))

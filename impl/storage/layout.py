@@ -56,8 +56,8 @@ def replacement(*directories: Path) -> str:
     """The advice to an operator whose data directories are damaged."""
     named = " and ".join(str(directory) for directory in directories)
     return (
-        f"move {named} aside and start the node again: it then recovers its data from the other nodes "
-        "(a cluster of one node has only its backup)"
+        f"move {named} aside and start the node again: it then recovers its data from the copies on other nodes or "
+        "other disks (if it starts without the disk, run `amberio disk replace`, and if there is no copy, use a backup)"
     )
 
 

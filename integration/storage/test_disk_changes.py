@@ -127,6 +127,7 @@ def test_a_node_that_began_with_one_disk_moves_to_another_while_it_serves(
         objects, first, second = Objects(nodes), nodes.disk("n1") / "a", nodes.disk("n1") / "b"
         objects.write(30)
         assert "is the last one" in refusal(nodes, "drain", "n1", 1)
+        assert "is not valid UTF-8" in refusal(nodes, "add", "n1", os.fsdecode(b"/mnt/\xff"))
         with objects.load():
             assert disk(nodes, "add", "n1", second, "--weight", 3) == {"node": "n1", "disk": 2, "is_done": True}
         assert 40 <= disks_of(nodes)[2]["slots"] <= 56
@@ -319,6 +320,22 @@ def test_empty_mount_points_do_not_replace_disks_whose_data_would_be_lost(tmp_pa
         nodes.start("n1")
         objects.check()
         nodes.wait_for("healthy")
+
+
+@pytest.mark.gate
+def test_the_advice_for_a_disk_of_garbage_brings_back_its_data_from_the_other_disks(tmp_path: Path) -> None:
+    with running(cluster(tmp_path, 1, *SIX, more=RS_4_2)) as nodes:
+        objects, damaged = Objects(nodes), nodes.disk("n1") / "b"
+        objects.write(6)
+        nodes.stop("n1")
+        for name in ("disk-table", "registers.db"):
+            (damaged / name).write_bytes(b"garbage" * 1000)
+        ended = subprocess.run(nodes.command("n1"), capture_output=True, text=True, timeout=60, check=False)
+        assert all(text in ended.stderr for text in (f"move {damaged} aside", "other disks", "amberio disk replace"))
+        damaged.rename(tmp_path / "aside")
+        nodes.start("n1")
+        disk(nodes, "replace", "n1", 2)
+        objects.check()
 
 
 @pytest.mark.gate
