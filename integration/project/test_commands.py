@@ -96,7 +96,7 @@ def refusal(program: str, arguments: list[str]) -> str:
         return ", ".join({argument for argument in arguments if "=" not in argument} - TARGETS)
     command, *rest = command_line.with_command(arguments) if program in (PROGRAM, "amberio") else arguments
     try:
-        if command not in ("--help", *command_line.COMPLETION):
+        if command not in ("--help", "--version", *command_line.COMPLETION):
             found = commands_of(program)[command]
             while hasattr(found, "commands") and rest:
                 found = found.commands[rest.pop(0)]
