@@ -137,4 +137,6 @@ Spec == Init /\ [][Next]_vars
 NoStaleCopyIsServed == Serves => rows[table.owner] = steps
 
 LatestRowsAreKept == \E d \in Disk : rows[d] = steps
+
+THEOREM ASlotIsServedOnlyFromItsLatestRows == Spec => [](NoStaleCopyIsServed /\ LatestRowsAreKept)
 =============================================================================

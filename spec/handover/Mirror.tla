@@ -199,4 +199,7 @@ NoCommitIsLost ==
 NoRefusedCommitReturns == \A d \in Listed \cup copies : \A i \in DOMAIN db[d] : db[d][i] \notin refused
 
 CopiesAgree == Serves => \A d, e \in copies : db[d] = db[e]
+
+THEOREM NoAcknowledgedCommitIsLost == Spec => []NoCommitIsLost
+THEOREM ARefusedCommitHasNoEffect == Spec => [](NoRefusedCommitReturns /\ CopiesAgree)
 =============================================================================
