@@ -97,7 +97,7 @@ def restore_configuration(
 @command(restore_app, "restore bucket photos --at 1200 --dry-run", "restore bucket photos --at 1200", name="bucket")
 def restore_bucket(
     session: Session,
-    bucket: str,
+    bucket: Annotated[str, typer.Argument(help="A logged bucket.")],
     at: Annotated[int, typer.Option(min=0, metavar="SEQ", help="A sequence number, as in the header x-amberio-seq.")],
     prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,

@@ -80,7 +80,7 @@ def _quota(quota: Mapping[str, int | None]) -> str:
 @command(app, "buckets lifecycle photos", "buckets lifecycle photos --in-days 30 --disabled")
 def lifecycle(
     session: Session,
-    bucket: str,
+    bucket: Annotated[str, typer.Argument(help="The bucket's name.")],
     in_days: Annotated[int, typer.Option(min=0, help="Show what is due this many days from now.")] = 0,
     disabled: Annotated[bool, typer.Option("--disabled", help="Count rules that are disabled, too.")] = False,
     limit: Annotated[int, typer.Option(min=1, help="Stop after this many steps.")] = 1000,

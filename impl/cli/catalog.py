@@ -17,11 +17,11 @@ from impl.services.catalog.entries import SEPARATOR
 
 Level = Annotated[str, typer.Argument(metavar="WAREHOUSE[.NAMESPACE]", help='Write "a.b" for a name with dots.')]
 OfTable = Annotated[str | None, typer.Option("--table", metavar="NAME", help="Only this table of the namespace.")]
-TableName = Annotated[str, typer.Argument(metavar="WAREHOUSE.NAMESPACE.TABLE")]
+TableName = Annotated[str, typer.Argument(metavar="WAREHOUSE.NAMESPACE.TABLE", help="The table.")]
 app = group("Iceberg warehouses, namespaces and tables.")
 warehouses_app = subgroup(app, "warehouses", "Access to Iceberg tables. Every bucket is a warehouse.")
 namespaces_app = subgroup(app, "namespaces", "Namespaces of the Iceberg catalog.")
-Pairs = Annotated[list[str] | None, typer.Argument(metavar="[KEY=VALUE]...")]
+Pairs = Annotated[list[str] | None, typer.Argument(metavar="[KEY=VALUE]...", help="The values to set.")]
 Removes = Annotated[bool, typer.Option("--none", help="Remove what is set.")]
 SNAPSHOTS_SHOWN = 10
 tables_app = subgroup(app, "tables", "Iceberg tables: their content, data filters and maintenance.")
@@ -71,7 +71,9 @@ def pairs(texts: list[str] | None) -> dict[str, str]:
 
 
 @command(warehouses_app, "catalog warehouses storage-key lake", name="storage-key")
-def storage_key(session: Session, warehouse: str, removes: Removes = False) -> None:
+def storage_key(
+    session: Session, warehouse: Annotated[str, typer.Argument(help="The warehouse's name.")], removes: Removes = False
+) -> None:
     """Make your key the storage key: a role on a table then includes access to its files."""
     done = level(session, warehouse).ask("DELETE" if removes else "PUT", "/storage-key")
     session.show(done, f"{warehouse} has no storage key" if removes else f"this key is the storage key of {warehouse}")
@@ -85,8 +87,8 @@ def storage_key(session: Session, warehouse: str, removes: Removes = False) -> N
 def bind(
     session: Session,
     name: Level,
-    role: str,
-    principals: Annotated[list[str] | None, typer.Argument()] = None,
+    role: Annotated[str, typer.Argument(help="One of the four roles.")],
+    principals: Annotated[list[str] | None, typer.Argument(help="Accounts or ARNs; with none, nobody has it.")] = None,
     only: OfTable = None,
 ) -> None:
     """Give a role to exactly these accounts or ARNs: CatalogAdmin, NamespaceOwner, TableWriter or TableReader."""
@@ -98,7 +100,7 @@ def bind(
 def policy(
     session: Session,
     name: Level,
-    file: Annotated[Path | None, typer.Argument()] = None,
+    file: Annotated[Path | None, typer.Argument(help="The new policy, in JSON.")] = None,
     only: OfTable = None,
     removes: Removes = False,
 ) -> None:
@@ -122,7 +124,13 @@ def tags(session: Session, name: Level, new: Pairs = None, only: OfTable = None,
 
 
 @command(warehouses_app, "catalog warehouses simulate lake.sales bob LoadTable --table orders")
-def simulate(session: Session, name: Level, principal: str, action: str, only: OfTable = None) -> None:
+def simulate(
+    session: Session,
+    name: Level,
+    principal: Annotated[str, typer.Argument(help="An account or an ARN.")],
+    action: Annotated[str, typer.Argument(help="Such as LoadTable.")],
+    only: OfTable = None,
+) -> None:
     """Would an account, or a user or role of yours, be allowed an action? Says why."""
     named = level(session, name)
     found = named.ask_warehouse(
@@ -251,7 +259,7 @@ def unschedule(session: Session, name: TableName) -> None:
 def add_filter(
     session: Session,
     name: TableName,
-    principals: list[str],
+    principals: Annotated[list[str], typer.Argument(help="Accounts or ARNs.")],
     hide: Annotated[list[str] | None, typer.Option(metavar="COLUMN", help="May be repeated.")] = None,
     rows: Annotated[str, typer.Option(metavar="CONDITION", help="The rows that they may see.")] = "",
 ) -> None:

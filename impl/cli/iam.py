@@ -17,6 +17,12 @@ from impl.cli.session import Session
 app = group("Users, keys, groups, policies, roles and tenants.")
 users_app = subgroup(app, "users", "Users: people and programs with their own keys and permissions.")
 keys_app = subgroup(app, "keys", "Access keys of users and tenants.")
+UserName = Annotated[str, typer.Argument(help="The user's name.")]
+GroupName = Annotated[str, typer.Argument(help="The group's name.")]
+PolicyName = Annotated[str, typer.Argument(help="The policy's name.")]
+RoleName = Annotated[str, typer.Argument(help="The role's name.")]
+TenantName = Annotated[str, typer.Argument(help="The tenant's name.")]
+KeyId = Annotated[str, typer.Argument(help="The id of the access key.")]
 Owner = Annotated[str | None, typer.Argument(help="By default yourself, or the tenant.")]
 groups_app = subgroup(app, "groups", "Groups: users who share policies.")
 policies_app = subgroup(app, "policies", "Managed policies, and who has them.")
@@ -46,7 +52,7 @@ def explain(
 @command(app, "iam simulate s3:GetObject photos/cat.jpg --user ann --context aws:SourceIp=192.0.2.7")
 def simulate(
     session: Session,
-    action: str,
+    action: Annotated[str, typer.Argument(help="Such as s3:GetObject.")],
     resource: Annotated[str, typer.Argument(help="BUCKET or BUCKET/KEY in the same account, or an ARN.")] = "*",
     *,
     user: ForUser = None,
@@ -93,7 +99,7 @@ def list_users(session: Session, tenant: Tenant = None) -> None:
 @command(users_app, "iam users create ann", "iam users create ann --boundary AmazonS3FullAccess")
 def create_user(
     session: Session,
-    name: str,
+    name: UserName,
     boundary: Annotated[str | None, typer.Option(metavar="POLICY", help="Its permissions boundary.")] = None,
     tenant: Tenant = None,
 ) -> None:
@@ -103,14 +109,14 @@ def create_user(
 
 
 @command(users_app, "iam users show ann")
-def show_user(session: Session, name: str, tenant: Tenant = None) -> None:
+def show_user(session: Session, name: UserName, tenant: Tenant = None) -> None:
     """Show a user with its policies, groups and keys."""
     iam = Iam(session, tenant)
     iam.describe("User", name, Groups=_groups(iam, name), AccessKeys=_keys(iam, name))
 
 
 @command(users_app, "iam users delete ann --force")
-def delete_user(session: Session, name: str, force: Force = False, tenant: Tenant = None) -> None:
+def delete_user(session: Session, name: UserName, force: Force = False, tenant: Tenant = None) -> None:
     """Delete a user. What it has written stays with the account."""
     iam = Iam(session, tenant)
     if force:
@@ -151,7 +157,7 @@ def create_key(
 
 
 @command(keys_app, "iam keys disable AKIAEXAMPLE ann")
-def disable_key(session: Session, key: str, user: Owner = None, tenant: Tenant = None) -> None:
+def disable_key(session: Session, key: KeyId, user: Owner = None, tenant: Tenant = None) -> None:
     """Make all nodes refuse a key, its sessions and its presigned URLs."""
     Iam(session, tenant).change(
         "UpdateAccessKey", f"Disabled {key}.", UserName=user, AccessKeyId=key, Status="Inactive"
@@ -159,13 +165,13 @@ def disable_key(session: Session, key: str, user: Owner = None, tenant: Tenant =
 
 
 @command(keys_app, "iam keys enable AKIAEXAMPLE ann")
-def enable_key(session: Session, key: str, user: Owner = None, tenant: Tenant = None) -> None:
+def enable_key(session: Session, key: KeyId, user: Owner = None, tenant: Tenant = None) -> None:
     """Make a disabled key valid again."""
     Iam(session, tenant).change("UpdateAccessKey", f"Enabled {key}.", UserName=user, AccessKeyId=key, Status="Active")
 
 
 @command(keys_app, "iam keys delete AKIAEXAMPLE ann")
-def delete_key(session: Session, key: str, user: Owner = None, tenant: Tenant = None) -> None:
+def delete_key(session: Session, key: KeyId, user: Owner = None, tenant: Tenant = None) -> None:
     """Revoke a key permanently."""
     Iam(session, tenant).change("DeleteAccessKey", f"Deleted {key}.", UserName=user, AccessKeyId=key)
 
@@ -177,32 +183,32 @@ def list_groups(session: Session, tenant: Tenant = None) -> None:
 
 
 @command(groups_app, "iam groups create staff")
-def create_group(session: Session, name: str, tenant: Tenant = None) -> None:
+def create_group(session: Session, name: GroupName, tenant: Tenant = None) -> None:
     """Create an empty group."""
     Iam(session, tenant).change("CreateGroup", f"Created the group {name}.", GroupName=name)
 
 
 @command(groups_app, "iam groups show staff")
-def show_group(session: Session, name: str, tenant: Tenant = None) -> None:
+def show_group(session: Session, name: GroupName, tenant: Tenant = None) -> None:
     """Show a group with its policies and users."""
     iam = Iam(session, tenant)
     iam.describe("Group", name, Users=_users(iam, name))
 
 
 @command(groups_app, "iam groups add staff ann")
-def add_group(session: Session, name: str, user: str, tenant: Tenant = None) -> None:
+def add_group(session: Session, name: GroupName, user: UserName, tenant: Tenant = None) -> None:
     """Add a user to a group."""
     Iam(session, tenant).change("AddUserToGroup", f"Added {user} to {name}.", GroupName=name, UserName=user)
 
 
 @command(groups_app, "iam groups remove staff ann")
-def remove_group(session: Session, name: str, user: str, tenant: Tenant = None) -> None:
+def remove_group(session: Session, name: GroupName, user: UserName, tenant: Tenant = None) -> None:
     """Remove a user from a group."""
     Iam(session, tenant).change("RemoveUserFromGroup", f"Removed {user} from {name}.", GroupName=name, UserName=user)
 
 
 @command(groups_app, "iam groups delete staff --force")
-def delete_group(session: Session, name: str, force: Force = False, tenant: Tenant = None) -> None:
+def delete_group(session: Session, name: GroupName, force: Force = False, tenant: Tenant = None) -> None:
     """Delete a group, but not its users."""
     iam = Iam(session, tenant)
     for user in _users(iam, name) if force else ():
@@ -222,7 +228,12 @@ def list_policies(session: Session, tenant: Tenant = None) -> None:
 
 
 @command(policies_app, "iam policies put home home.json")
-def put_policy(session: Session, name: str, file: Path, tenant: Tenant = None) -> None:
+def put_policy(
+    session: Session,
+    name: PolicyName,
+    file: Annotated[Path, typer.Argument(help="The policy, in JSON.")],
+    tenant: Tenant = None,
+) -> None:
     """Create a policy, or put a new version of it into force. Of five versions, the oldest is dropped."""
     iam, document = Iam(session, tenant), read_policy(file)
     if (arn := iam.policy_arns("Local").get(name)) is None:
@@ -233,7 +244,7 @@ def put_policy(session: Session, name: str, file: Path, tenant: Tenant = None) -
 
 
 @command(policies_app, "iam policies show home > home.json")
-def show_policy(session: Session, name: str, tenant: Tenant = None) -> None:
+def show_policy(session: Session, name: PolicyName, tenant: Tenant = None) -> None:
     """Print the version of a policy that is in force."""
     iam = Iam(session, tenant)
     policy = iam.call("GetPolicy", PolicyArn=iam.policy_arn(name))["Policy"]
@@ -247,7 +258,7 @@ def show_policy(session: Session, name: str, tenant: Tenant = None) -> None:
 )
 def attach_policy(
     session: Session,
-    name: str,
+    name: PolicyName,
     *,
     user: ForUser = None,
     group: ForGroup = None,
@@ -261,7 +272,7 @@ def attach_policy(
 @command(policies_app, "iam policies detach home --group staff")
 def detach_policy(
     session: Session,
-    name: str,
+    name: PolicyName,
     *,
     user: ForUser = None,
     group: ForGroup = None,
@@ -273,7 +284,7 @@ def detach_policy(
 
 
 @command(policies_app, "iam policies delete home")
-def delete_policy(session: Session, name: str, tenant: Tenant = None) -> None:
+def delete_policy(session: Session, name: PolicyName, tenant: Tenant = None) -> None:
     """Delete an unattached policy, with all its versions."""
     iam = Iam(session, tenant)
     policy = iam.call("GetPolicy", PolicyArn=iam.policy_arn(name))["Policy"]
@@ -303,7 +314,7 @@ def list_roles(session: Session, tenant: Tenant = None) -> None:
 @command(roles_app, "iam roles create auditor --trust-user ann", "iam roles create deploy --trust github.json")
 def create_role(
     session: Session,
-    name: str,
+    name: RoleName,
     *,
     trust: Annotated[Path | None, typer.Option(metavar="FILE", help="A trust policy.")] = None,
     trust_user: Annotated[list[str] | None, typer.Option(metavar="NAME", help="A user who may assume it.")] = None,
@@ -322,7 +333,7 @@ def create_role(
 
 
 @command(roles_app, "iam roles show auditor")
-def show_role(session: Session, name: str, tenant: Tenant = None) -> None:
+def show_role(session: Session, name: RoleName, tenant: Tenant = None) -> None:
     """Show a role with its policies."""
     Iam(session, tenant).describe("Role", name)
 
@@ -348,7 +359,7 @@ def assume_role(
 
 
 @command(roles_app, "iam roles delete auditor --force")
-def delete_role(session: Session, name: str, force: Force = False, tenant: Tenant = None) -> None:
+def delete_role(session: Session, name: RoleName, force: Force = False, tenant: Tenant = None) -> None:
     """Delete a role, which ends its sessions."""
     Iam(session, tenant).delete("Role", name, force)
 
@@ -363,7 +374,7 @@ def list_tenants(session: Session) -> None:
 @command(tenants_app, "iam tenants create acme")
 def create_tenant(
     session: Session,
-    name: str,
+    name: TenantName,
     accept_grants: Annotated[
         bool, typer.Option("--accept-grants", help="Even if buckets or policies name it already.")
     ] = False,
@@ -375,18 +386,18 @@ def create_tenant(
 
 
 @command(tenants_app, "iam tenants suspend acme")
-def suspend_tenant(session: Session, name: str) -> None:
+def suspend_tenant(session: Session, name: TenantName) -> None:
     """Refuse all keys and sessions of a tenant."""
     Iam(session).change("UpdateTenant", f"Suspended {name}.", TenantName=name, Status="Inactive")
 
 
 @command(tenants_app, "iam tenants resume acme")
-def resume_tenant(session: Session, name: str) -> None:
+def resume_tenant(session: Session, name: TenantName) -> None:
     """End a suspension."""
     Iam(session).change("UpdateTenant", f"Resumed {name}.", TenantName=name, Status="Active")
 
 
 @command(tenants_app, "iam tenants delete acme")
-def delete_tenant(session: Session, name: str) -> None:
+def delete_tenant(session: Session, name: TenantName) -> None:
     """Delete a tenant that has no buckets, users, groups, roles or policies left."""
     Iam(session).change("DeleteTenant", f"Deleted the tenant {name}.", TenantName=name)

@@ -57,7 +57,9 @@ def drill(session: Session) -> None:
 
 @command(app, "log rehydrate photos --prefix 2026/")
 def rehydrate(
-    session: Session, bucket: str, prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = ""
+    session: Session,
+    bucket: Annotated[str, typer.Argument(help="A logged bucket.")],
+    prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
 ) -> None:
     """Take objects back from the archive into the hot tier of the node at the endpoint."""
     objects, size_bytes, after = 0, 0, None

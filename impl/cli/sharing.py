@@ -15,7 +15,9 @@ app = group("Delta Sharing: shares and their recipients.")
 shares_app = subgroup(app, "shares", "Sets of tables that recipients may read.")
 recipients_app = subgroup(app, "recipients", "Who may read shares, with which token.")
 
-SharedName = Annotated[str, typer.Argument(metavar="SCHEMA.TABLE")]
+ShareName = Annotated[str, typer.Argument(help="The share's name.")]
+RecipientName = Annotated[str, typer.Argument(help="The recipient's name.")]
+SharedName = Annotated[str, typer.Argument(metavar="SCHEMA.TABLE", help="The name that recipients see.")]
 Shares = Annotated[list[str] | None, typer.Option("--share", help="May be repeated.")]
 Networks = Annotated[list[str] | None, typer.Option("--network", metavar="CIDR", help="Allow only these addresses.")]
 Lifetime = Annotated[str, typer.Option(metavar="DURATION", help="How long the token lasts.")]
@@ -30,13 +32,13 @@ def list_shares(session: Session) -> None:
 
 
 @command(shares_app, "sharing shares create partners")
-def create_share(session: Session, name: str) -> None:
+def create_share(session: Session, name: ShareName) -> None:
     """Create an empty share."""
     session.show(session.admin("POST", SHARES, name=name), f"created {name}")
 
 
 @command(shares_app, "sharing shares delete partners")
-def delete_share(session: Session, name: str) -> None:
+def delete_share(session: Session, name: ShareName) -> None:
     """Delete a share, but not its tables."""
     session.show(session.admin("DELETE", f"{SHARES}/{name}"), f"deleted {name}")
 
@@ -48,9 +50,9 @@ def delete_share(session: Session, name: str) -> None:
 )
 def add(
     session: Session,
-    share: str,
+    share: ShareName,
     name: SharedName,
-    source: str,
+    source: Annotated[str, typer.Argument(help="WAREHOUSE.NAMESPACE.TABLE, or s3://BUCKET/PREFIX.")],
     history: Annotated[bool, typer.Option("--history", help="Also share earlier versions and changes.")] = False,
 ) -> None:
     """Share an Iceberg table by its name, or a Delta table by its URL, for as long as your key may read it."""
@@ -60,7 +62,7 @@ def add(
 
 
 @command(shares_app, "sharing shares remove partners sales.orders")
-def remove(session: Session, share: str, name: SharedName) -> None:
+def remove(session: Session, share: ShareName, name: SharedName) -> None:
     """Stop sharing a table."""
     schema, _, shown = name.partition(".")
     session.show(session.admin("DELETE", f"{SHARES}/{share}/schemas/{schema}/tables/{shown}"), f"removed {name}")
@@ -79,7 +81,7 @@ def list_recipients(session: Session) -> None:
 
 @command(recipients_app, "sharing recipients create acme --share partners --lifetime 30d")
 def create(
-    session: Session, name: str, shares: Shares = None, networks: Networks = None, lifetime: Lifetime = "90d"
+    session: Session, name: RecipientName, shares: Shares = None, networks: Networks = None, lifetime: Lifetime = "90d"
 ) -> None:
     """Create a recipient, and print its profile file. The token in it is never shown again."""
     lifetime_s = parse_duration(lifetime)
@@ -87,7 +89,7 @@ def create(
 
 
 @command(recipients_app, "sharing recipients update acme --share partners --network 192.0.2.0/24")
-def update(session: Session, name: str, shares: Shares = None, networks: Networks = None) -> None:
+def update(session: Session, name: RecipientName, shares: Shares = None, networks: Networks = None) -> None:
     """Replace a recipient's shares, its networks, or both."""
     session.show(session.admin("PUT", f"{RECIPIENTS}/{name}", shares=shares, networks=networks), f"updated {name}")
 
@@ -95,7 +97,7 @@ def update(session: Session, name: str, shares: Shares = None, networks: Network
 @command(recipients_app, "sharing recipients rotate acme --grace 2d")
 def rotate(
     session: Session,
-    name: str,
+    name: RecipientName,
     lifetime: Lifetime = "90d",
     grace: Annotated[str, typer.Option(metavar="DURATION", help="How long the old token still works.")] = "0s",
 ) -> None:
@@ -105,6 +107,6 @@ def rotate(
 
 
 @command(recipients_app, "sharing recipients delete acme")
-def delete(session: Session, name: str) -> None:
+def delete(session: Session, name: RecipientName) -> None:
     """Delete a recipient. Its token and its URLs stop working immediately."""
     session.show(session.admin("DELETE", f"{RECIPIENTS}/{name}"), f"deleted {name}")

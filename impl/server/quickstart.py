@@ -28,7 +28,7 @@ from impl.access.credentials import Credential
 from impl.access.credentials import load as load_keys
 from impl.api.console.api import PREFIX as CONSOLE
 from impl.cli.http import HttpClient, Unavailable
-from impl.cli.program import PROGRAM, warn
+from impl.cli.program import warn
 from impl.config.cluster import WILDCARDS, Replication
 from impl.config.file import load
 from impl.config.schema import Address
@@ -56,7 +56,7 @@ _PR_SET_PDEATHSIG: Final = 1
 _LIBC: Final = ctypes.CDLL(None)
 CONFIGURATION: Final = """\
 # Made by quickstart, and yours to edit. To run one of its nodes:
-#   {program} start --conf {file} --node n1
+#   amberio start --conf {file} --node n1
 initial_cluster:
   nodes:
 {nodes}
@@ -188,7 +188,6 @@ def configuration_text(directory: Path, file: Path, options: QuickstartOptions) 
     )
     secret = json.dumps(secrets.token_hex(20))
     return CONFIGURATION.format(
-        program=PROGRAM,
         file=file,
         nodes=nodes,
         secret=secret,
