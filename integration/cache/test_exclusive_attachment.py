@@ -273,3 +273,21 @@ def test_what_would_be_unsafe_is_refused(nodes: Nodes, moto: Moto) -> None:
     moto.trouble = lambda request: request.pop("HTTP_IF_NONE_MATCH", None) and None
     strict = other.settings() | {"mode": "write_back", "accepts_ignored_conditions": None}
     assert b"PutObject If-None-Match" in other.ask("PUT origin", **strict).body
+
+
+@pytest.mark.deep
+def test_a_list_is_refused_and_reported_before_its_client_gives_up_on_a_silent_origin(nodes: Nodes, moto: Moto) -> None:
+    bucket, is_back = attached(nodes, moto, mode="write_back"), Event()
+    client = bucket.clients[0]  # it waits for a minute, as AWS's clients do
+
+    def silent(request: dict[str, Any]) -> None:
+        if "list-type" in request["QUERY_STRING"] and bucket.origin.bucket in request["PATH_INFO"]:
+            is_back.wait()
+
+    moto.trouble = silent
+    try:
+        assert refusal(client.listed)[0] == 503
+        assert "no response to a list" in nodes.log("n1")
+    finally:
+        is_back.set()
+    assert client.listed() == []

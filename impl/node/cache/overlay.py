@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from impl.archive.interface import PAGE_MAX, ArchiveEntry
 from impl.config.tiers import KEY_BYTES_MAX
+from impl.errors import ArchiveUnavailable
 from impl.model import (
     BUCKETS_START,
     SYSTEM_START,
@@ -35,6 +36,8 @@ from impl.node.interface import Listing
 from impl.origin.definition import origin_of
 from impl.protocol.lineage import is_multipart
 
+LIST_S: Final = 30.0
+"""How long a page of an origin may take, with all retries. AWS's clients give up after a minute."""
 _IN_BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]/.", re.DOTALL)
 _AFTER_RESERVED: Final = "~"
 """Sorts after the name of every reserved folder."""
@@ -182,7 +185,12 @@ async def _list(
         return {}, None
     token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
     while True:
-        page = await tier.archive.list(tier.key_of(prefix), token, rows)
+        try:
+            async with asyncio.timeout(LIST_S):
+                page = await tier.archive.list(tier.key_of(prefix), token, rows)
+        except TimeoutError:
+            tier.monitor.failed(failure := ArchiveUnavailable(f"no response to a list within {LIST_S:g} s"))
+            raise failure from None
         by_path = ((start + each.key.removeprefix(tier.settings.key_prefix), each) for each in page.objects)
         found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
         if (token := page.next_token) is None or found:
