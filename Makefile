@@ -123,7 +123,7 @@ dist: docs image  ## build a release in build/dist: source archive, wheel, image
 	rm -rf build/dist
 	ci/uv build --quiet --no-build-isolation --python $(BIN)/python --out-dir build/dist  # the wheel, from the archive
 	cd build/dist
-	docker save "amberio:$$version" | gzip --fast > "amberio-$$version-image.tar.gz"
+	docker save "amberio:$$version" amberio:latest | gzip --fast > "amberio-$$version-image.tar.gz"
 	tar --create --gzip --file "amberio-$$version-manual.tar.gz" --directory .. --transform "s/^docs/amberio-$$version-manual/" docs
 	sha256sum amberio-* | tee SHA256SUMS
 
