@@ -92,7 +92,7 @@ _ENDPOINTS: Final[Mapping[str, Callable[[Draw], Document]]] = {
     "GetIdentity": lambda draw: {"actions": "admin:GetCluster,admin:RestartNode"},
     "FinalizeUpgrade": lambda draw: {"dry_run": draw.maybe()},
     "AddDisk": lambda draw: _node(draw, path="relative") if draw.maybe() else _node(draw, path="/new", weight=0),
-    **dict.fromkeys(("DrainDisk", "ReplaceDisk"), lambda draw: _node(draw, disk=99)),
+    **dict.fromkeys(("DrainDisk", "ReplaceDisk"), lambda draw: _node(draw, disk="99")),
     "DrainNode": lambda draw: _node(draw, draining=False),
     "RestartNode": lambda draw: _node(draw, incarnation=-1),
     "CountDurability": lambda draw: _node(draw, repairs=draw.maybe()),

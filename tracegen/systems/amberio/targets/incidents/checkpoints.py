@@ -388,7 +388,7 @@ async def _losses(site: IncidentSite) -> dict[str, int]:
 
 INCIDENTS: Final = {
     "settings-are-saved": Incident(settings_are_saved, THREE),
-    "tables-have-their-files": Incident(tables_have_their_files, THREE, seeds=range(1, 5)),
+    "tables-have-their-files": Incident(tables_have_their_files, THREE, seeds=range(1, 9)),
     "write-back-states-its-time": Incident(write_back_states_its_time, THREE),
     "checkpoint-is-kept-whole": Incident(checkpoint_is_kept_whole, THREE),
     "volumes-come-back": Incident(volumes_come_back, THREE),
