@@ -32,6 +32,10 @@ class HotPieces:
         else:
             self._kept.put(name, piece)
 
+    def forget(self, digest: str) -> None:
+        """Drop the pieces of a part that was deleted, which would otherwise stay until all memory is used."""
+        self._kept.remove(digest)
+
 
 class _Recent:
     """The values of the most recently used names whose ranges add up to `bytes_max`."""
@@ -39,6 +43,7 @@ class _Recent:
     def __init__(self, bytes_max: int) -> None:
         self._free_bytes = bytes_max
         self._pieces: OrderedDict[PieceName, bytes] = OrderedDict()
+        self._spans: dict[str, set[range]] = {}
 
     def get(self, name: PieceName) -> bytes | None:
         if (piece := self._pieces.get(name)) is not None:
@@ -48,9 +53,22 @@ class _Recent:
     def put(self, name: PieceName, piece: bytes) -> None:
         if name not in self._pieces:
             self._pieces[name] = piece
+            self._spans.setdefault(name[0], set()).add(name[1])
             self._free_bytes -= _counted_bytes(name)
         while self._free_bytes < 0:
-            self._free_bytes += _counted_bytes(self._pieces.popitem(last=False)[0])
+            self._drop(next(iter(self._pieces)))
+
+    def remove(self, digest: str) -> None:
+        for span in list(self._spans.get(digest, ())):
+            self._drop((digest, span))
+
+    def _drop(self, name: PieceName) -> None:
+        digest, span = name
+        del self._pieces[name]
+        self._spans[digest].remove(span)
+        if not self._spans[digest]:
+            del self._spans[digest]
+        self._free_bytes += _counted_bytes(name)
 
 
 def _counted_bytes(name: PieceName) -> int:

@@ -151,15 +151,11 @@ class PartStore(Collector):
 
     async def discard(self, slot: int, digest: str) -> bool:
         """Delete a part, unless it was used since it was seen unused; True if it was deleted."""
-        return await asyncio.get_running_loop().run_in_executor(
-            self._threads, self._discard, slot, digest, self.uses.remove_unused
-        )
+        return await self._delete(slot, digest, self.uses.remove_unused)
 
     async def evict(self, slot: int, digest: str) -> bool:
         """Delete a part, unless it was used since it became a candidate for eviction; True if it was deleted."""
-        return await asyncio.get_running_loop().run_in_executor(
-            self._threads, self._discard, slot, digest, self.uses.remove_candidate
-        )
+        return await self._delete(slot, digest, self.uses.remove_candidate)
 
     def fits(self, digest: str) -> Fits:
         """A check of a file's content against this name."""
@@ -318,6 +314,12 @@ class PartStore(Collector):
             self._count(slot, more_bytes)
         return sizes
 
+    async def _delete(self, slot: int, digest: str, unless_used: Callable[[Part, Callable[[], None]], bool]) -> bool:
+        loop = asyncio.get_running_loop()
+        if is_deleted := await loop.run_in_executor(self._threads, self._discard, slot, digest, unless_used):
+            self._hot.forget(digest)
+        return is_deleted
+
     def _discard(self, slot: int, digest: str, unless_used: Callable[[Part, Callable[[], None]], bool]) -> bool:
         try:
             size_bytes = self._files.size_bytes(slot, digest) or 0
@@ -400,9 +402,7 @@ class ShardStore(PartStore):
             remove()
             return True
 
-        return await asyncio.get_running_loop().run_in_executor(
-            self._threads, self._discard, slot, name, unconditionally
-        )
+        return await self._delete(slot, name, unconditionally)
 
     def _fits(self, name: str, chunks: Sequence[bytes]) -> bool:
         try:

@@ -23,3 +23,14 @@ def test_repeated_scans_of_more_than_fits_displace_nothing() -> None:
     for digest in "aa" + 3 * "bcdef":
         hot.offer((digest, span), b"piece")
     assert [digest for digest in "abcdef" if hot.get((digest, span))] == ["a"]
+
+
+def test_the_memory_of_a_deleted_part_goes_to_others() -> None:
+    hot, first, second = HotPieces(3 * COUNTED_BYTES_MIN), range(1), range(1, 2)
+    for name in (("a", first), ("b", first), ("b", second)):
+        hot.offer(name, b"piece")
+        hot.offer(name, b"piece")
+    hot.forget("b")
+    for name in 2 * [("c", first), ("d", first)]:
+        hot.offer(name, b"piece")
+    assert [digest for digest in "abcd" if hot.get((digest, first))] == ["a", "c", "d"]
