@@ -7,6 +7,7 @@ A head is also quarantined while another writer's object is in its place (`confl
 
 An error does not always show whether one object or the whole origin is at fault (`impl/archive/failures.py`). A probe
 does: a write with a condition that never holds. Only an origin that takes writes refuses it because of its condition.
+The origin may have recovered between a refusal and that probe, so only the next refusal quarantines a head.
 """
 
 from functools import partial
@@ -41,6 +42,8 @@ OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, Di
 """Errors of this cluster that prevent a shipment; the origin is not at fault."""
 FAILURES_MAX: Final = 5
 """How many times in a row shipping a head may fail for a transient reason, while the origin takes writes."""
+REFUSALS_MAX: Final = 2
+"""The same for a reason that may be the object's or the origin's, such as a denied access."""
 WATCHED_MAX: Final = 10_000
 """Limit on the paths whose failures are counted."""
 REASON_CHARS_MAX: Final = 500
@@ -64,9 +67,15 @@ class OriginQuarantine:
         self._failures: dict[str, int] = {}
 
     async def refused(self, path: str, generation: int, error: Exception) -> bool:
-        """A head was not shipped. If waiting will not help, quarantine it, and return True. Raises as `quarantined`."""
+        """A head was not shipped. If waiting will not help, return True; it is quarantined now, or at its next refusal.
+
+        Raises as `quarantined`.
+        """
         if not await self._is_for_good(path, error):
             return False
+        is_ambiguous = isinstance(error, ArchiveRefused) and not isinstance(error, ObjectRefused)
+        if is_ambiguous and self._failures[path] < REFUSALS_MAX:
+            return True
         reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
         if await self.quarantined(path, generation, reason, is_conflict=isinstance(error, OriginConflict)):
             log.warning("quarantined: the object cannot be shipped", path=path, reason=reason)

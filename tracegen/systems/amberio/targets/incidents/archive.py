@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Final
 from unittest.mock import patch
 
@@ -31,6 +32,7 @@ async def key_is_refused(site: IncidentSite) -> None:
     await site.must(424, "PUT", "a", b"refused")
     await site.read("a")
     await site.put("b")
+    await until("it is quarantined", lambda: _quarantined(site))
     site.archive.faults.refuse = True
     site.bodies["c"] = b"waits"
     await site.must(503, "PUT", "c", b"waits")
@@ -219,6 +221,21 @@ async def refusal_comes_late(site: IncidentSite) -> None:
     await site.put("a", size_bytes=1)
 
 
+async def origin_recovers_after_a_refusal(site: IncidentSite) -> None:
+    """Nothing is quarantined if an origin that refuses all requests recovers before the node can find that out."""
+    site.archive.faults.slow_s = 0.3
+
+    def has_refused(requests: int) -> bool:
+        return site.archive.done["refuse"] >= requests
+
+    for refusals in range(1, 5):
+        site.archive.faults.refuse, before = True, site.archive.done["refuse"]
+        await site.put("a", size_bytes=1)
+        await until("the origin refuses", partial(has_refused, before + refusals), FAST_POLL_S)
+        site.archive.faults.refuse = False
+        await site.until_shipped()
+
+
 async def import_during_an_outage(site: IncidentSite) -> None:
     """While the archive is unreachable, no path that may be there is called missing, nor its bucket free."""
     site.bodies |= OLD
@@ -320,6 +337,7 @@ FORGETTING: Final = replace(THREE, heal_every_s=0.3, tombstone_grace_s=0.5)
 ONE: Final = ClusterShape(1, 1, 1, slots=2)
 BACK: Final = ArchiveShape("s3", "write_back", request_lifetime_s=2.0)
 THROUGH: Final = replace(BACK, mode="write_through")
+PATIENT: Final = replace(BACK, settings={"quarantine_retry_s": 3600})
 IMPORTING: Final = replace(THROUGH, holds=len(OLD))
 EXISTING: Final = tuple(ExistingObject(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
 INCIDENTS: Final = {
@@ -340,7 +358,8 @@ INCIDENTS: Final = {
         stopped_while_it_hangs, THREE, replace(IMPORTING, request_lifetime_s=900), EXISTING
     ),
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
-    "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(BACK, settings={"quarantine_retry_s": 3600})),
+    "refusal-comes-late": Incident(refusal_comes_late, ONE, PATIENT),
+    "origin-recovers-after-a-refusal": Incident(origin_recovers_after_a_refusal, ONE, PATIENT),
     "import-during-an-outage": Incident(import_during_an_outage, THREE, IMPORTING, EXISTING, begins_in_outage=True),
     "lookup-comes-late": Incident(lookup_comes_late, FORGETTING, IMPORTING, EXISTING),
     "deletion-is-not-shipped": Incident(deletion_is_not_shipped, FORGETTING, replace(IMPORTING, mode="none"), EXISTING),
