@@ -90,6 +90,7 @@ class Backlogs:
             self._barriers[call.token] = waiting
             return BarrierState(is_passed=False)
         refused = [path async for path, is_dropped in self._quarantined() if call.bucket or not is_dropped]
+        refused = [path for path in refused if not _is_exempt(call, await self._store.registers.read(path))]
         needed = next((path for path in map(object_of, refused) if path.startswith(call.needed)), "")
         return BarrierState(True, needed, await self._overtaken(call.bucket) if call.bucket else 0, self._shipped())
 
@@ -97,11 +98,16 @@ class Backlogs:
         register = await self._store.registers.read(path)
         if register.head is None or not register.waits_for_origin or register.archived >= generation:
             return True
-        return bool(call.bucket) and not call.with_removals and is_removal(register.head)
+        return _is_exempt(call, register)
 
     async def _overtaken(self, bucket: str) -> int:
+        # in this order, as a deletion may move from the queue into quarantine
+        registers = {path: register async for path, register in self._queue(bucket)}
+        async for path, _ in self._quarantined():
+            if object_of(path).startswith(f"{bucket}/"):
+                registers[path] = await self._store.registers.read(path)
         digest = 0
-        async for path, register in self._queue(bucket):
+        for path, register in registers.items():
             if register.head and is_removal(register.head) and register.generation > register.archived + 1:
                 digest += crc32(f"{path} {register.generation}".encode())
         return digest
@@ -132,6 +138,11 @@ class Backlogs:
         while page := await self._store.queries.quarantined(after, self._context.settings.advanced.scan_page_rows):
             for after, why in page:
                 yield after, why.is_dropped
+
+
+def _is_exempt(call: Barrier, register: Register) -> bool:
+    """A deletion waits for the checkpoint of its bucket's tables, so that must not wait for the deletion."""
+    return bool(call.bucket) and not call.with_removals and register.head is not None and is_removal(register.head)
 
 
 def _since_ms(register: Register) -> int:

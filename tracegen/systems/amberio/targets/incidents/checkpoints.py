@@ -46,6 +46,8 @@ KEYS: Final = MasterKeys([KeySettings(secret=SECRET)])
 OFTEN: Final = RecoverySettings(lease_s=2, every_s=0.5, volumes_every_s=0.5)
 NEVER: Final = RecoverySettings(lease_s=2, every_s=3600, volumes_every_s=3600)
 TABLES: Final = (f"/i/{BUCKET}/id/t/a", f"/i/{BUCKET}/id/t/b")
+PAUSES_S: Final = ((0, 0), (1.2, 5), (3, 1))
+"""After the commit that names a hindered file, and after the one that expires it. A save begins within a second."""
 BLOCK: Final = 4096
 LAYOUT: Final = VolumeLayout(4, BLOCK, 3 * BLOCK, 4 * BLOCK, fanout=2, height=2)
 VOLUME_BYTES: Final = LAYOUT.span_bytes(LAYOUT.height)
@@ -92,35 +94,48 @@ async def settings_are_saved(site: IncidentSite) -> None:
 
 async def tables_have_their_files(site: IncidentSite) -> None:
     """A saved catalog has whole transactions, and names only files that the origin has, whatever is late or refused."""
-    await _prepare(site, site.rng.choice((*MODES, "write_back", "write_back")), OFTEN)
-    origin, commits = site.cluster.origin, 8
+    await _commit_with_hindrances(site, "write_back")
+
+
+async def tables_are_written_through(site: IncidentSite) -> None:
+    """With write-through, too, a saved catalog has whole transactions, and names only files that the origin has."""
+    await _commit_with_hindrances(site, "write_through")
+
+
+async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
+    """While a file or the manifest is hindered, one commit names that file, and sooner or later the next expires it."""
+    await _prepare(site, mode, OFTEN)
+    origin, files = site.cluster.origin, list[str]()
+    cases = list(itertools.product((origin.failing_keys, origin.refused_keys), (True, False), PAUSES_S))
+    site.rng.shuffle(cases)
 
     def named(checkpoint: Checkpoint) -> set[str]:
         found = map(checkpoint.registers.get, TABLES)
         return {attribute(each.attributes, "metadata") if each else "absent" for each in found}
 
     async def has_last() -> bool:
-        return named(await _checkpoint(origin.objects())) == {f"s3://{BUCKET}/t/{commits - 1}"}
+        return named(await _checkpoint(origin.objects())) == {f"s3://{files[-1]}"}
+
+    async def commit(hindered: set[str]) -> None:
+        files.append(path := f"{BUCKET}/t/{len(files)}")
+        site.bodies[path] = b"metadata"
+        if (await site.ask("PUT", path, b"metadata")).status != 201:
+            hindered.clear()
+            await site.put(path, size_bytes=9)
+        await _commit(site, path)
+        for expired in files[-2:-1]:
+            site.bodies[expired] = None
+            await site.ask("DELETE", expired)
 
     async with _verified(site) as checkpoints:
         await _interrupt_commit(site)
-        for number in range(commits):
-            path = f"{BUCKET}/t/{number}"
-            hindered = site.rng.choice((origin.failing_keys, origin.refused_keys, set()))
-            hindered.add(PREFIX + site.rng.choice((f"t/{number}", f"t/{number}", MANIFEST)))
-            site.bodies[path] = b"metadata"
-            if (await site.ask("PUT", path, b"metadata")).status != 201:
-                hindered.clear()
-                await site.put(path, size_bytes=9)
-            await _commit(site, path)
-            if number:
-                site.bodies[expired := f"{BUCKET}/t/{number - 1}"] = None
-                await site.ask("DELETE", expired)
-            await asyncio.sleep(site.rng.choice((0, 2)))
-            if number == commits - 1 or site.rng.random() < 0.6:
-                origin.failing_keys.clear()
-                origin.refused_keys.clear()
-        await until("the last commit is saved", has_last)
+        for hindered, is_file, pauses_s in cases:
+            hindered.add(PREFIX + (f"t/{len(files)}" if is_file else MANIFEST))
+            for pause_s in pauses_s:
+                await commit(hindered)
+                await asyncio.sleep(pause_s)
+            hindered.clear()
+            await until("the last commit is saved", has_last)
         await until("the expired files are gone", lambda: len(_keys(site, PREFIX + "t/")) == 1)
     expect("the mixed states of two tables", [one for one in map(named, checkpoints) if len(one) > 1 or "" in one], [])
 
@@ -388,7 +403,8 @@ async def _losses(site: IncidentSite) -> dict[str, int]:
 
 INCIDENTS: Final = {
     "settings-are-saved": Incident(settings_are_saved, THREE),
-    "tables-have-their-files": Incident(tables_have_their_files, THREE, seeds=range(1, 9)),
+    "tables-have-their-files": Incident(tables_have_their_files, THREE),
+    "tables-are-written-through": Incident(tables_are_written_through, THREE),
     "write-back-states-its-time": Incident(write_back_states_its_time, THREE),
     "checkpoint-is-kept-whole": Incident(checkpoint_is_kept_whole, THREE),
     "volumes-come-back": Incident(volumes_come_back, THREE),
