@@ -24,6 +24,8 @@ DIRECTORIES_MAX: Final = 8192
 """The most directories that are remembered as durable: some for each slot."""
 WRITE_CHUNKS_MAX: Final = 1024
 """The most buffers that one system call takes (IOV_MAX)."""
+LOCKED_DIRECTORIES: Final[set[Path]] = set()
+"""The data directories of this process. If one is gone, a write must not create it again, on another file system."""
 
 
 class Clock(Protocol):
@@ -158,7 +160,7 @@ class RealDisk:
         _sync_directory(file.parent)
 
     def write(self, file: Path, content: bytes) -> None:
-        file.parent.mkdir(parents=True, exist_ok=True)
+        _make_directory(file.parent)
         file.write_bytes(content)
 
     def keep_names(self, directory: Path) -> None:
@@ -183,7 +185,7 @@ class RealDisk:
             return None
 
     def move(self, file: Path, to: Path) -> None:
-        to.parent.mkdir(parents=True, exist_ok=True)
+        _make_directory(to.parent)
         file.replace(to)
         if to.is_dir():
             forget_directories()
@@ -257,11 +259,17 @@ def make_directory_durably(directory: Path) -> None:
 
     Even an existing one is synced: another process may have created it, and not synced it yet, or been killed before.
     """
-    # not mkdir(parents=True), which calls itself for each of them: a key may have a thousand slashes
-    missing = takewhile(lambda each: not each.is_dir(), chain((directory,), directory.parents))
-    for each in reversed(list(missing)):
-        each.mkdir(exist_ok=True)
+    _make_directory(directory)
     _keep_names(directory)
+
+
+def _make_directory(directory: Path) -> None:
+    # not mkdir(parents=True), which calls itself for each of them: a key may have a thousand slashes
+    missing = list(takewhile(lambda each: not each.is_dir(), chain((directory,), directory.parents)))
+    if gone := LOCKED_DIRECTORIES.intersection(missing):
+        raise OSError(errno.EIO, "it was removed or unmounted", str(min(gone)))
+    for each in reversed(missing):
+        each.mkdir(exist_ok=True)
 
 
 @lru_cache(maxsize=DIRECTORIES_MAX)

@@ -31,7 +31,7 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Final, Protocol
 
-from impl.environment import forget_directories, make_directory_durably
+from impl.environment import LOCKED_DIRECTORIES, forget_directories, make_directory_durably
 from impl.errors import ConfigError
 from impl.host.private_files import close_to_everybody
 
@@ -130,9 +130,12 @@ class DirectoryLock:
                 f"{directory}: process {holder or '(unknown)'} uses this data directory; "
                 "stop it, or give this node a directory of its own"
             ) from None
+        self._directory = directory
+        LOCKED_DIRECTORIES.add(directory)
         with suppress(OSError):  # a full disk; the process id is only for people to read
             os.ftruncate(self._descriptor, 0)
             os.pwrite(self._descriptor, str(os.getpid()).encode(), 0)
 
     def release(self) -> None:
+        LOCKED_DIRECTORIES.discard(self._directory)
         os.close(self._descriptor)

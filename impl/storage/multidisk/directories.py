@@ -49,7 +49,7 @@ class DataDirectory:
         return self.path if number == self.number else self.path / MIRRORS / str(number)
 
     def check(self) -> None:
-        """Raises OSError if the disk is gone. A write would create the directory again, on another file system."""
+        """Raises OSError if the disk is gone. A write to its empty mount point would go to another file system."""
         if self.sequence and self.disk.size_bytes(self.path / DISK_TABLE) is None:
             raise OSError(errno.ENOENT, "it was removed or unmounted")
 

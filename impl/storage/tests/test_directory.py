@@ -3,11 +3,13 @@
 import os
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import apsw
 import pytest
 
+from impl.environment import RealDisk
 from impl.errors import ConfigError
 from impl.storage.layout import DirectoryLock
 from impl.storage.sqlite.engine import Sqlite
@@ -37,6 +39,22 @@ def test_a_lock_ends_with_its_process_however_that_ends(tmp_path: Path) -> None:
     ended = subprocess.run([sys.executable, "-c", attempt, str(tmp_path)], capture_output=True, check=False)
     assert ended.returncode < 0
     DirectoryLock(tmp_path).release()
+
+
+def test_no_write_creates_a_data_directory_again_that_has_disappeared(tmp_path: Path) -> None:
+    directory, disk = tmp_path / "mounted" / "data", RealDisk()
+    lock, file = DirectoryLock(directory), directory / "slots" / "1" / "part"
+    elsewhere = directory.parent.rename(tmp_path / "unmounted") / "data" / "lock"
+    for write in (
+        partial(disk.write_durably, file, [b""]),
+        partial(disk.write, file, b""),
+        partial(disk.move, elsewhere, file),
+    ):
+        with pytest.raises(OSError, match="removed or unmounted"):
+            write()
+    assert not directory.parent.exists()
+    lock.release()
+    DirectoryLock(directory).release()
 
 
 def test_a_directory_that_cannot_be_used_is_named(tmp_path: Path) -> None:
