@@ -53,6 +53,22 @@ Http2Server = Callable[[asyncio.Transport, str, bytes], None]
 """Takes over a connection that speaks HTTP/2, with the client's address and the bytes received so far."""
 
 
+class _LostTransport(asyncio.Transport):
+    """Stands in for one that has ended, whose buffers a reference cycle would keep until a full collection."""
+
+    def is_closing(self) -> bool:
+        return True
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+    def close(self) -> None:
+        """It is closed."""
+
+    def abort(self) -> None:
+        """It is closed."""
+
+
 class Connection(asyncio.Protocol, ClientSocket):
     """The node's side of one client connection. `is_http2`: its port serves nothing else."""
 
@@ -97,6 +113,7 @@ class Connection(asyncio.Protocol, ClientSocket):
         self.frontend.connections.leave(self)
         self._stop()
         self.resume_writing()
+        self._transport = _LostTransport()
 
     def data_received(self, data: bytes) -> None:
         self._received_s = self.frontend.now_s
@@ -246,8 +263,9 @@ class Connection(asyncio.Protocol, ClientSocket):
     def _choose_protocol(self, opening: bytes) -> None:
         assert self._http2 is not None
         if self._is_http2 or opening.startswith(HTTP2_METHOD):
+            transport = self._transport
             self.connection_lost(None)
-            self._http2(self._transport, self.source_ip, opening)
+            self._http2(transport, self.source_ip, opening)
         elif HTTP2_METHOD.startswith(opening):
             self._opening = opening
         else:

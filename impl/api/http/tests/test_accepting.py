@@ -1,6 +1,7 @@
 """How connections are accepted: many at once, and limited from that moment on, not only once they are encrypted."""
 
 import asyncio
+import gc
 import os
 import resource
 import socket
@@ -153,3 +154,27 @@ def test_a_node_that_stops_does_not_wait_for_handshakes(run: Run) -> None:
             assert await client.ends() == b""
 
     run(scenario, HttpLimits(), OURS)
+
+
+def test_the_buffers_of_a_connection_are_freed_when_it_ends_without_a_collection_of_cycles(run: Run) -> None:
+    """Collections depend on the number of objects, and a TLS connection has few, but large ones."""
+
+    def sessions() -> int:
+        return sum(type(each) is ssl.SSLObject and each.server_side for each in gc.get_objects())
+
+    async def scenario(rig: Rig) -> None:
+        gc.collect()
+        before = sessions()
+        reader, writer = await asyncio.open_connection("127.0.0.1", rig.listener.port, ssl=THEIRS)
+        writer.write(request_bytes("GET", HEALTH))
+        assert await reader.readline() and sessions() == before + 1
+        writer.close()
+        await until(lambda: not rig.frontend.connections)
+        await asyncio.sleep(0)
+        assert sessions() == before
+
+    gc.disable()
+    try:
+        run(scenario, HttpLimits(), OURS)
+    finally:
+        gc.enable()
