@@ -154,3 +154,21 @@ def task_metrics(tasks: Sequence[BackgroundTask]) -> Iterator[Metric]:
     """The passes and errors of these tasks since the start."""
     yield metrics.BACKGROUND_PASSES.by({(task.name,): task.passes for task in tasks})
     yield metrics.BACKGROUND_ERRORS.by({(task.name,): task.errors for task in tasks})
+
+
+class InProgress:
+    """A context for each of several concurrent operations. `idle` is set while there is none."""
+
+    def __init__(self) -> None:
+        self.idle = asyncio.Event()
+        self.idle.set()
+        self._count = 0
+
+    def __enter__(self) -> None:
+        self._count += 1
+        self.idle.clear()
+
+    def __exit__(self, *_: object) -> None:
+        self._count -= 1
+        if not self._count:
+            self.idle.set()

@@ -70,6 +70,10 @@ class Tracer(Protocol):
         """Record how this incarnation found the register, before its first event on it; None if its row was corrupt."""
         ...
 
+    def touch_without_disk(self, path: str) -> None:
+        """The same if the register's disk is out of service."""
+        ...
+
     def rotate(self) -> None:
         """Begin a new segment, unless the current one is empty."""
         ...
@@ -101,6 +105,9 @@ class NoTrace:
         return ""
 
     def touch(self, path: str, found: Register | None) -> None:
+        return None
+
+    def touch_without_disk(self, path: str) -> None:
         return None
 
     def flush(self) -> None:
@@ -179,14 +186,8 @@ class FileTrace:
         return self._writer.add(encoded, self._now_ms(), commit, disk)
 
     def touch(self, path: str, found: Register | None) -> None:
-        # the first incarnation finds no earlier state to record
-        if self._incarnation == 1 or path in self._touched or not self.traces(path):
+        if not self._is_first_touch(path) or found is None:  # the event of its recovery says that it was corrupt
             return
-        if self._bytes_max is not None and len(self._touched) >= TOUCHED_MAX:
-            return
-        self._touched.add(path)
-        if found is None:
-            return  # the event of its recovery says so
         head = found.head if found.accepted else None
         self.emit(
             events.Restart(
@@ -201,6 +202,19 @@ class FileTrace:
                 finalized=found.is_finalized,
             )
         )
+
+    def touch_without_disk(self, path: str) -> None:
+        if self._is_first_touch(path):
+            self.emit(events.RestartWithoutDisk(path=path))
+
+    def _is_first_touch(self, path: str) -> bool:
+        # the first incarnation finds no earlier state to record
+        if self._incarnation == 1 or path in self._touched or not self.traces(path):
+            return False
+        if self._bytes_max is not None and len(self._touched) >= TOUCHED_MAX:
+            return False
+        self._touched.add(path)
+        return True
 
     def flush(self) -> None:
         if self._writer.flush():

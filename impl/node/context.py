@@ -1,12 +1,11 @@
 """What all parts of a node share: its settings, its open disks, its links, and the guards that rest on these alone."""
 
-import asyncio
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final
 
 from impl.archive.labels import site_name
+from impl.background import InProgress
 from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import NodeIdentity
@@ -148,6 +147,10 @@ class NodeContext:
             return None
         return f"it lost its disk, and {', '.join(missing)} must learn of that first; start the stopped nodes"
 
+    def is_replica(self, slot: int) -> bool:
+        """Does this node hold the slot, on a disk that is in service?"""
+        return self.topology.node_id in self.topology.groups[slot].nodes and self.store.disks.is_serving(slot)
+
     def knows_its_claims(self) -> bool:
         """Does this node have a record of every path it ever claimed? Not on a replaced or rolled-back disk."""
         return self.store.records.disk_generation == FIRST and self.marks.is_confirmed
@@ -163,7 +166,7 @@ class NodeContext:
     async def quiesce(self) -> None:
         """Before this node reports what it holds: wait until its epoch is durable, and no floor is about to rise."""
         await self.record.keep()
-        await self.fence.idle.wait()
+        await self.fence.forgetting.idle.wait()
 
     async def close(self) -> None:
         """Close all links, finish pending disk writes, end the trace, and unlock the directories."""
@@ -214,26 +217,12 @@ class Fence:
         """The nodes that have fenced this node's own lost disk, each with the trace event that says so."""
         self.is_partial = False
         """Was that disk replaced while the node served? Then only its slots wait for the confirmations."""
-        self.idle = asyncio.Event()
-        """Set unless a tombstone is being forgotten, perhaps because of replies that are void by now."""
-        self.idle.set()
-        self._forgetting = 0
+        self.forgetting = InProgress()
+        """The tombstones that are being forgotten, perhaps because of replies that are void by now."""
 
     def advance(self) -> None:
         """Void all replies so far."""
         self.epoch += 1
-
-    @contextmanager
-    def forgetting(self) -> Iterator[None]:
-        """The context in which a tombstone is forgotten."""
-        self._forgetting += 1
-        self.idle.clear()
-        try:
-            yield
-        finally:
-            self._forgetting -= 1
-            if not self._forgetting:
-                self.idle.set()
 
 
 class LoadMeter:

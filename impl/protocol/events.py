@@ -92,6 +92,10 @@ class Restart(Event, frozen=True, tag="Restart", kw_only=True):
     finalized: bool
 
 
+class RestartWithoutDisk(Event, frozen=True, tag="RestartWithoutDisk", kw_only=True):
+    """In place of `Restart`, if the register's disk is out of service: the node only coordinates and ships."""
+
+
 class Prepare(Event, frozen=True, tag="Prepare", kw_only=True):
     """A coordinator begins an attempt at a fresh ballot."""
 
@@ -544,6 +548,7 @@ OF_REQUESTS: Final = (Propose, Acknowledge, Read, List, Respond)
 
 TraceEvent = (
     Restart
+    | RestartWithoutDisk
     | Prepare
     | Promise
     | Propose

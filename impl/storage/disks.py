@@ -16,6 +16,7 @@ from typing import TypeVar
 
 import structlog
 
+from impl.background import InProgress
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
 from impl.model import TOTAL_SLOTS, slot_of
@@ -95,6 +96,10 @@ class DataDisk:
         self.is_failed = bool(self.failure)
         self.refusal: AmberioError | None = _refusal(self.failure) if self.failure else None
         """What every step and query fails with, once the disk has failed or is closed."""
+        self.users = InProgress()
+        """The operations that go on if it fails, and that its replacement waits for."""
+        self.is_being_replaced = False
+        """The spec's Lose is about to void all that the node knows of its slots, so no operation may bypass it."""
         self.own_slots: frozenset[int] | None = None
         """Its slots, while it may have rows of others, too. Queries do not see those."""
         self._options = options

@@ -13,7 +13,7 @@ the engine's (`engine.py`); the rules are in `impl/protocol/acceptor.py`.
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from typing import TypeVar
 
@@ -23,7 +23,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.errors import AmberioError, Overloaded, RegisterLost, as_ours
+from impl.errors import AmberioError, DiskFailed, Overloaded, RegisterLost, as_ours
 from impl.model import NO_BALLOT, UNPROMISED, Register, Rows
 from impl.protocol import events
 from impl.protocol.acceptor import Step, raised_floor, raised_floors
@@ -167,6 +167,24 @@ class Registers(Collector):
         Raises RegisterLost if its row is corrupt, until it is recovered.
         """
         return await self.inspect(path, lambda register: register)
+
+    async def read_or_bypass(self, path: str) -> Register:
+        """As `read`; but UNPROMISED if the disk has failed, as on a node that is no replica. Call it within `used`.
+
+        Raises DiskFailed only while that disk is being replaced.
+        """
+        disk = self._disks.of_path(path)
+        try:
+            return await self.read(path)
+        except DiskFailed:
+            if disk.is_being_replaced:
+                raise
+            self._tracer.touch_without_disk(path)
+            return UNPROMISED
+
+    def used(self, path: str) -> AbstractContextManager[None]:
+        """The context of an operation that may bypass the path's disk; a replacement of that disk waits for it."""
+        return self._disks.of_path(path).users
 
     async def inspect(self, path: str, see: Callable[[Register], T]) -> T:
         """Apply `see` to the published register while it is the newest; a caller that awaits `read` resumes later.

@@ -8,6 +8,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import combinations, count
 from pathlib import Path
 from typing import Any
@@ -17,9 +18,13 @@ import pytest
 from checker.resources import spec_file
 from checker.verify import Options, verify
 from impl.storage.tests.test_disk_failures import _mount
+from integration.support import moto_server
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.disks import fill
+from integration.support.load import repeating
+from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED, DIRECTORY_ARCHIVE
+from integration.support.tiered import tiered
 from tracegen.systems.amberio import MANIFEST_NAME
 
 SIX = tuple("abcdef")
@@ -29,6 +34,12 @@ SLOTS = {"total_slots": 64}
 
 def cluster(root: Path, size: int, *disks: str, **fields: Any) -> Nodes:
     return Nodes(root, size, disk_names=disks, preset=ADMINISTERED, replication=SLOTS, **fields)
+
+
+@pytest.fixture
+def moto() -> Iterator[Moto]:
+    with moto_server.running() as server:
+        yield server
 
 
 class Objects:
@@ -137,9 +148,10 @@ def test_a_node_that_began_with_one_disk_moves_to_another_while_it_serves(
         nodes.kill("n1")
         nodes.start("n1")  # with the configuration that it began with
         objects.check()
-        nodes.disk_names = ("a", "b")
-        nodes.config("n1")
-        nodes.json("cluster", "reload")
+        for names, changed in ((("a", "b", "new"), ["initial_cluster.nodes"]), (("a", "b"), [])):
+            nodes.disk_names = names
+            nodes.config("n1")
+            assert nodes.json("cluster", "reload")["n1"]["restart_needed"] == changed
         with objects.load():
             disk(nodes, "drain", "n1", 1)
         assert not list(first.iterdir())
@@ -226,7 +238,7 @@ def test_one_node_with_six_disks_survives_the_loss_of_two_and_then_of_two_more(t
         client = nodes.client(key="AKIAROOT")
         client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
         assert nodes.request("GET /plain/up").body == bytes(100_000)
-        assert not any((home / name).exists() for name in "bcf")
+        assert [*filter(Path.exists, (home / name for name in "bcf"))] == []
 
 
 @pytest.mark.deep
@@ -372,6 +384,29 @@ def test_a_disk_whose_shards_may_be_needed_is_not_replaced_unless_it_is_given_up
             (tmp_path / name).rename(home / name)
         nodes.start("n1")
         objects.check()
+
+
+@pytest.mark.gate
+def test_a_node_writes_through_without_its_failed_disk_and_tlc_accepts_that(moto: Moto, tmp_path: Path) -> None:
+    through = {"archive": tiered(moto, tmp_path, 3, mode="write_through").sections()["archive"]}
+    with running(cluster(tmp_path, 3, "a", "b", more=through, trace=True)) as nodes:
+        objects, home = Objects(nodes), nodes.disk("n2")
+        objects.write(30, "n2")
+        nodes.kill("n2")
+        nodes.start("n2")
+        objects.write(70, "n2")  # the next writes replace objects that this incarnation has not seen
+        unplug(home / "b")
+        wait_until(lambda: disks_of(nodes, "n2")[2]["status"] == "failed")
+        objects.write(40, "n2")
+        objects.check("n2")
+        moto.hold_s = 0.3  # shipments are under way when the disk is replaced
+        with repeating(*(partial(nodes.request, f"PUT /plain/busy{each}", b"busy", at="n2") for each in range(6))):
+            disk(nodes, "replace", "n2", 2)
+        moto.reset()
+        objects.write(10, "n2")
+        objects.check("n2")
+        assert_traces_are_accepted(nodes)
+        assert any('"RestartWithoutDisk"' in file.read_text() for file in tmp_path.glob("traces/n2*"))
 
 
 @pytest.mark.deep

@@ -214,7 +214,6 @@ def lose_a_disk(week: Week) -> None:
         machine.break_disk("disk2")
         runbook = incident.runbook(machine)
         assert "failed" in runbook.check()
-        runbook.follow("Until you have a new disk")
         time.sleep(OUTAGE_S)
         machine.mount("disk2")
         runbook.follow("To replace it")

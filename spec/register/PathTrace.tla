@@ -40,6 +40,10 @@ ReplayRestart(e) ==
     /\ Restart(Restart_node(e))
     /\ Forget(Restart_node(e))
 
+ReplayRestartWithoutDisk(e) ==
+    /\ Restart(RestartWithoutDisk_node(e))
+    /\ Forget(RestartWithoutDisk_node(e))
+
 Deletion(h) == IF IsVacant(h) THEN 0 ELSE h.generation
 
 (* A deletion without an origin is not shipped; any record is of one that was detached. *)
@@ -119,6 +123,7 @@ TraceNext ==
     /\ \/ RegisterStep(Event) /\ UNCHANGED tieringVars
        \/ TieringStep(Event) /\ UNCHANGED vars
        \/ Kind(Event) = K_Restart /\ ReplayRestart(Event)
+       \/ Kind(Event) = K_RestartWithoutDisk /\ ReplayRestartWithoutDisk(Event)
        \/ Kind(Event) = K_Collect /\ ReplayCollect(Event)
        \/ Kind(Event) = K_Lose /\ ReplayLose(Event)
        \/ Kind(Event) = K_Rejoin /\ ReplayRejoin(Event)

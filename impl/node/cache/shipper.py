@@ -24,6 +24,7 @@ from impl.errors import (
     AmberioError,
     ArchiveChanged,
     ArchiveUnavailable,
+    DiskFailed,
     DiskFull,
     NotInArchive,
     ObjectRefused,
@@ -108,6 +109,7 @@ class Shipper:
     ) -> None:
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
+        self._is_replica = context.is_replica
         self._site = context.site_name
         self._settings = context.settings.archive
         self._resolver = resolver
@@ -420,13 +422,13 @@ class Shipper:
             known = await self._reader.known(path)
         if known.head is not None:
             return known
-        own = present((await self._registers.read(path)).head)
+        own = present((await self._registers.read_or_bypass(path)).head)
         return await self._reader.chosen_again(path) if own is not None and own.deleted else known
 
     async def _is_recorded(self, path: str, head: Head) -> bool:
         if self._shipped_for_others.get(path) == head.generation:
             return True
-        return (await self._registers.read(path)).archived >= head.generation
+        return (await self._registers.read_or_bypass(path)).archived >= head.generation
 
     def _is_stale(self, known: ChosenHead) -> bool:
         return self._clock.monotonic_s() - known.began_s > PRESUME_WITHIN_S
@@ -437,8 +439,8 @@ class Shipper:
 
     async def _presume(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the origin presumably holds, if the head can be sent without a probe."""
-        register = await self._registers.read(path)
-        has_record = self._node_id in self._locate(path)[1].nodes or is_first(head)
+        register = await self._registers.read_or_bypass(path)
+        has_record = self._is_replica(self._locate(path)[0]) or is_first(head)
         seen = presumed(head, register.archived, self._has_our_etags.get(head.origin, True) and not is_version(path))
         if seen is None or self._is_stale(known) or not has_record or register.quarantined is not None:
             return None
@@ -466,7 +468,7 @@ class Shipper:
 
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the origin holds for this head; None if there is a newer head, which must be read first."""
-        await self._registers.read(path)  # traces the register as this incarnation found it
+        await self._registers.read_or_bypass(path)  # traces the register as this incarnation found it
         seen = await self._seen(path, head)
         if seen.generation > head.generation:
             # read after the probe: whatever the origin holds was chosen before
@@ -571,14 +573,14 @@ class Shipper:
         """Record, here and on the other replicas, that the origin holds a head."""
         if head.is_imported and is_first(head):  # a copy needs a record only to be finalized
             return ShipResult(head.generation, event)
-        slot, group = self._locate(path)
-        if self._node_id in group.nodes:
+        slot, _ = self._locate(path)
+        if self._is_replica(slot):
             decide = partial(
                 on_confirm, path=path, generation=head.generation, by=by, cause=event, is_finalized=is_first(head)
             )
             try:
                 committed = await self._registers.apply(path, slot, decide)
-            except DiskFull:
+            except (DiskFull, DiskFailed):
                 if path not in self._awaited_by_clients:
                     raise
                 return ShipResult(head.generation, event)  # the origin has it, as the other replicas find by a probe
@@ -599,7 +601,8 @@ class Shipper:
     async def _turn(self, path: str) -> AsyncIterator[None]:
         await self._queues.take(path)
         try:
-            yield
+            with self._registers.used(path):
+                yield
         finally:
             self._queues.give_back(path)
 

@@ -178,7 +178,8 @@ class Coordinator:
         operation.absent_until_s, operation.confirm = absent_until_s, confirm
         await self._queues.take(path)
         try:
-            return await self._until(operation, self._attempt)
+            with self._registers.used(path):
+                return await self._until(operation, self._attempt)
         except AmberioError as error:
             if error.outcome == "failed" and operation.sent_at_generation is not None:
                 raise _failed(operation) from error
@@ -284,27 +285,39 @@ class Coordinator:
         operation.reply_epoch = self._fence.epoch
         try:
             # the read also traces the register as this incarnation found it, before any other event of ours
-            own = await self._registers.read(operation.path)
+            own = await self._own(operation)
         except RegisterLost:
             await self._rejoin(operation)
             own = await self._registers.read(operation.path)
         lease = self._leases.take(operation.path)
         if lease is not None and await self._may_use(operation, lease, own):
             return await self._propose(operation, lease.ballot, dict(lease.states))
-        if self._context.knows_its_claims() and may_claim(self._node_id, operation.group, own):
+        is_first = may_claim(self._node_id, operation.group, own) and self._context.is_replica(operation.slot)
+        if is_first and self._context.knows_its_claims():
             claimed = await self._claim(operation)
             if claimed is not None:
                 return claimed
         ballot = await self._rounds.fresh(max(operation.highest, own.promised))
         return await self._propose(operation, ballot, await self._prepare(operation, ballot))
 
+    async def _own(self, operation: _Operation) -> Register:
+        """This node's register. If its disk has failed, the node coordinates as one that is no replica.
+
+        Raises RegisterLost; DiskFailed if the other replicas are no quorum.
+        """
+        if self._context.store.disks.is_serving(operation.slot) or not operation.group.is_quorum(self._topology.others):
+            return await self._registers.read(operation.path)
+        return await self._registers.read_or_bypass(operation.path)
+
     async def _may_use(self, operation: _Operation, lease: Lease, own: Register) -> bool:
         """May the lease still be valid? Without a replica of its own, this node asks those that promised it.
 
         That takes a round trip, as a prepare does, but no commit.
         """
-        if self._node_id in operation.group.nodes:
+        if self._context.is_replica(operation.slot):
             return still_holds(lease, own.promised)
+        if self._node_id in lease.states:  # its disk has failed since
+            return False
         if operation.path.startswith(JOURNALS_START):  # a journal has one writer, which repeats an uncertain write
             return True
         unconfirmed = set(lease.states)

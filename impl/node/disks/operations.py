@@ -7,8 +7,8 @@ is labelled as no member, and the operation can be repeated.
 import asyncio
 import math
 import os
-from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from impl.background import Job
 from impl.config.cluster import DISKS_MAX, DiskSettings
+from impl.config.settings import Settings
 from impl.errors import AmberioError, ConfigError, DiskConflict, InvalidArgument, NeverWritten
 from impl.node.context import NodeContext
 from impl.node.disks.rebalancer import Rebalancer
@@ -34,6 +35,8 @@ from impl.storage.reserve import RESERVE, Reserve
 
 CLOSE_S: Final = 5.0
 """How long a replacement waits for the calls to the failed disk to end."""
+USERS_S: Final = 15.0
+"""The same for the requests that bypass it."""
 _LEFT_OVER: Final = frozenset({LOCK, RESERVE, AUDIT, *OF_THE_NODE})
 """A node may have left these in an empty directory that it then did not use. Elsewhere, they are somebody's files."""
 
@@ -73,6 +76,15 @@ class DiskOperations(Job):
     async def replace(self, number: int, path: str | None) -> None:
         """Put an empty directory in the place of a disk that is out of service; by default, at the same path."""
         await self._run(self._replace(number, path))
+
+    def lacks_disk_of(self, settings: Settings) -> bool:
+        """Do these settings give this node a directory that it neither uses, nor was started with?"""
+
+        def paths(of: Settings) -> set[Path]:
+            return {disk.path.absolute() for node in of.nodes if node.node_id == self._node_id for disk in node.disks}
+
+        used = {directory.path.absolute() for directory in self._directories.by_number.values()}
+        return not paths(settings) <= used | paths(self._context.settings)
 
     def problems(self) -> Iterator[str]:
         """For the node's report."""
@@ -310,7 +322,8 @@ class DiskOperations(Job):
         edit = partial(with_replacement, number=number, path=str(path), generation=record.generation + 1)
         old.release()
         if database.is_failed:
-            await self._replace_database(database, path, edit)
+            async with self._without_users(database):
+                await self._replace_database(database, path, edit)
         else:
             await self._join(await asyncio.to_thread(self._claim, number, path), edit, None)
         await self._context.free_space.measure()
@@ -335,6 +348,19 @@ class DiskOperations(Job):
                 f"all other nodes must learn of the loss, and {', '.join(away)} cannot be reached; start it, or use "
                 "`amberio members dead`"
             )
+
+    @asynccontextmanager
+    async def _without_users(self, database: DataDisk) -> AsyncIterator[None]:
+        """A context in which this node coordinates and ships nothing in the slots of a failed disk."""
+        database.is_being_replaced = True
+        try:
+            try:
+                await asyncio.wait_for(database.users.idle.wait(), USERS_S)
+            except TimeoutError:
+                raise DiskConflict(f"requests to the slots of disk {database.number} do not end; try again") from None
+            yield
+        finally:
+            database.is_being_replaced = False
 
     async def _replace_database(self, database: DataDisk, path: Path, edit: Edit) -> None:
         """Its slots are lost, so the node begins a disk generation, as it does at a start with an empty disk."""

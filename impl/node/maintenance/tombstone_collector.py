@@ -181,7 +181,7 @@ class TombstoneCollector(Job):
             accepted=accepted,
             states=states,
         )
-        with self._fence.forgetting():
+        with self._fence.forgetting:
             return (await self._store.registers.apply(path, slot, decide)).taken
 
     async def _ask(self, node: str, request: Read) -> Reply | AmberioError:

@@ -102,6 +102,7 @@ _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
     "Presume": lambda event: (_boolean(event.found_etag is not None), _age(event.found_generation)),
     "Stage": lambda event: (),
     "Admit": lambda event: (),
+    "RestartWithoutDisk": lambda event: (),
     "Ship": lambda event: (
         _boolean(event.deleted),
         _boolean(event.found_present),

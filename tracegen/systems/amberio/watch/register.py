@@ -331,7 +331,6 @@ class Register:
         shown = _shown(accepted, head)
         if (event.generation, event.deleted, event.etag, event.versions) != shown[:EVENT_FIELDS]:
             return f"Restart_generation, _etag, _deleted, _versions(e) = Shown(..): {shown[:EVENT_FIELDS]}"
-        self.reply.pop(event.node, None)
         return ""
 
     # -- nodes that have lost their disk

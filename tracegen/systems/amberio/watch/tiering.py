@@ -49,6 +49,7 @@ class Tiering:
     def actions(self) -> dict[str, Action]:
         return {
             "Restart": self.restart,
+            "RestartWithoutDisk": self.forget,
             "Collect": self.collect,
             "Probe": self.probe,
             "Presume": self.presume,
@@ -71,7 +72,11 @@ class Tiering:
             return f"Restart_archived(e) = archived[..]: {event.archived} is not {archived}"
         if event.finalized != finalized:
             return f"Restart_finalized(e) = finalized[..]: {event.finalized} is not {finalized}"
-        for known in (self.probed, self.shipping, self.knows):
+        return self.forget(event)
+
+    def forget(self, event: Record) -> str:
+        """The node has restarted, and has only what is on its disks."""
+        for known in (self._register.reply, self.probed, self.shipping, self.knows):
             known.pop(event.node, None)
         return ""
 

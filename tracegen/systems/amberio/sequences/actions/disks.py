@@ -1,11 +1,14 @@
 """Actions on the disks of a node that goes on serving (docs/operate/disks.md)."""
 
-from typing import Any
+import asyncio
+from typing import Any, Final
 
 from tracegen.systems.amberio.model.patterns import Satisfying
 from tracegen.systems.amberio.scripting import expect
 from tracegen.systems.amberio.sequences.actions.nodes import heal_all
 from tracegen.systems.amberio.sequences.actions.operator import Operator
+
+WITHOUT_DISK_S: Final = 1.0
 
 
 async def exchange_disk(operator: Operator, node: str, position: int, weight: float) -> None:
@@ -21,12 +24,13 @@ async def exchange_disk(operator: Operator, node: str, position: int, weight: fl
 
 
 async def replace_failed_disk(operator: Operator, node: str, position: int) -> None:
-    """A disk fails, and an empty one takes its place."""
+    """A disk fails, the node serves without it for a while, and an empty one takes its place."""
     await heal_all(operator)
     old = await _disk_at(operator, node, position)
     operator.deployment.unplug_disk(node, old["path"])
     has_failed = Satisfying("failed", lambda disks: disks[position]["status"] == "failed")
     await operator.poll("admin:GetNode", {"disks": has_failed}, node=node)
+    await asyncio.sleep(WITHOUT_DISK_S)
     operator.deployment.plug_in_empty_disk(node, old["path"])
     await operator.call("admin:ReplaceDisk", node=node, disk=str(old["disk"]))
     await _await_rebalancing(operator, node)

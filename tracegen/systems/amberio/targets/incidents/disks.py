@@ -14,6 +14,7 @@ from impl.node.runtime import NodeRuntime
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
+from tracegen.systems.amberio.targets.incidents.archive import THROUGH
 from tracegen.systems.amberio.targets.incidents.site import FAST_POLL_S, LARGE, Incident, IncidentSite
 
 NODE: Final = "n1"
@@ -23,6 +24,8 @@ CRASH_SHARE: Final = 0.6
 CRASH_AFTER_S: Final = (0.01, 0.05, 0.1, 0.3, 1.0)
 """The crash comes at a random time up to one of these after a change was asked for."""
 WAIT_S: Final = 120.0
+HEALED_S: Final = 3.0
+"""By then, a node has found the writes that it missed while it was down."""
 BUSY_S: Final = 0.02
 IDLE_STEPS: Final = 12
 """The client pauses for up to BUSY_S between requests while slots move, and otherwise this many times as long."""
@@ -141,8 +144,9 @@ class _Walk:
         await until(
             "the loss is noticed", lambda: list(self._running.node.disks().values()).count("failed") == len(lost)
         )
+        await self._until_linked()
+        await self._check_writes()
         await self._check_all()
-        await until("the links are up", lambda: not self._running.context.peers.unreachable())
         for path, number in lost.items():
             self._disks[path].empty()
             self._disks[path].is_failing = False
@@ -164,6 +168,9 @@ class _Walk:
         yield
         self._disks[path].is_failing = False
 
+    async def _until_linked(self) -> None:
+        await until("the links are up", lambda: not self._running.context.peers.unreachable())
+
     async def _until_whole(self) -> None:
         site = self._site
 
@@ -172,13 +179,23 @@ class _Walk:
             return is_repaired and self._running.rebalancer.progress() is None and NODE in site.ready()
 
         await until("the disks are rebalanced", is_done, timeout_s=WAIT_S)
+        await self._until_linked()
         expect("the disks out of service", set(self._running.node.disks().values()), {"healthy"})
         async with self._client_may_run:
+            await asyncio.sleep(HEALED_S * (len(site.cluster.nodes) > 1))
             found = await site.durability(NODE)
         expect("the objects that lack copies", (found.trouble, found.examples), ("", []))
         survived = min((each.of_disks for each in found.slots.values()), default=self._tolerance)
         expect(f"whether all survives {self._tolerance} lost disks, by {survived}", survived >= self._tolerance, True)
         await self._check_all()
+
+    async def _check_writes(self) -> None:
+        """The node takes each write at its first attempt, whichever disk its slot is on."""
+        site = self._site
+        async with self._client_may_run:
+            for path in 2 * PATHS:
+                site.bodies[path] = body = self._rng.randbytes(self._rng.choice((1, 1, 1, LARGE)))
+                expect(f"the status of writing {path}", (await site.ask("PUT", path, body, at=NODE)).status, 201)
 
     async def _check_all(self) -> None:
         async with self._client_may_run:
@@ -201,16 +218,16 @@ async def two_disks_are_lost(site: IncidentSite) -> None:
 
 
 async def disks_change_in_a_cluster(site: IncidentSite) -> None:
-    """One of three nodes gains, drains and loses disks. A replacement needs no restart, and is recovered in full."""
+    """One of three nodes gains, drains and loses disks. It takes all writes, and a replacement is recovered in full."""
     await _Walk(site, least=2, tolerance=1).run()
 
 
 ALONE: Final = ClusterShape(nodes=1, factor=1, min_write_replicas=1, slots=8, disks_per_node=3)
+THREE: Final = ClusterShape(slots=8, disks_per_node=3)
 INCIDENTS: Final = {
     "slots-move-between-disks": Incident(slots_move, ALONE),
     "slots-move-between-disks-of-files": Incident(slots_move, replace(ALONE, engine="files"), seeds=range(1, 2)),
     "two-of-six-disks-are-lost": Incident(two_disks_are_lost, replace(ALONE, disks_per_node=7, code="rs 4+2")),
-    "disks-change-in-a-cluster": Incident(
-        disks_change_in_a_cluster, ClusterShape(slots=8, disks_per_node=3, code="rs 4+2"), seeds=range(1, 2)
-    ),
+    "disks-change-in-a-cluster": Incident(disks_change_in_a_cluster, replace(THREE, code="rs 4+2"), seeds=range(1, 2)),
+    "disks-change-with-write-through": Incident(disks_change_in_a_cluster, THREE, THROUGH, seeds=range(1, 2)),
 }

@@ -214,6 +214,9 @@ class CheckedTrace:
     def touch(self, path: str, found: Register | None) -> None:
         self.touched.add(path)
 
+    def touch_without_disk(self, path: str) -> None:
+        """No event of that disk can follow."""
+
     def flush(self) -> None:
         self.flushed_paths |= self.touched
         for disk, durable in self.durable.items():
