@@ -88,6 +88,7 @@ async def serve(
     if server is None:
         return 0
     node, failed = server.runtime.node, server.runtime.failed
+    reloads.has_new_disk = server.runtime.disk_operations.lacks_disk_of
     try:
         await _until_recovered(server.takeover, stop.leave, failed)
         tune_garbage_collector()

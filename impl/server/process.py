@@ -24,6 +24,7 @@ from typing import Any, Final, Generic, TypeVar
 import apsw
 import msgspec
 import structlog
+from msgspec.structs import replace
 from prometheus_client import Metric
 from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
@@ -118,6 +119,8 @@ class Reloads(Job):
         self.refusals: dict[str, str] = {}
         """Why the last load of a part was refused, by its name."""
         self.on_applied: Callable[[], None] = lambda: None
+        self.has_new_disk: Callable[[Settings], bool] = lambda settings: False
+        """Would a start with these settings add a disk to this node?"""
         self._started_with = settings
         self._reread = reread
         self._log = log
@@ -159,7 +162,10 @@ class Reloads(Job):
 
     def restart_needed(self) -> list[str]:
         """The settings that have changed since the start, and that no part applies."""
-        return [key for key in changes(self._started_with, self.settings) if not self._covers(key)]
+        old, new = self._started_with, self.settings
+        if not self.has_new_disk(new):  # a node's disks are those of its disk table, whatever else the list says
+            old, new = _without_disks(old), _without_disks(new)
+        return [key for key in changes(old, new) if not self._covers(key)]
 
     async def _reload_settings(self) -> bool:
         if self._reread is None:
@@ -201,6 +207,10 @@ class Reloads(Job):
 def changes(old: Settings, new: Settings) -> list[str]:
     """The settings that differ, by their names in the configuration file: `logging.level`, `initial_cluster.nodes`."""
     return [_in_the_file(key) for key in _differing("", old, new)]
+
+
+def _without_disks(settings: Settings) -> Settings:
+    return replace(settings, nodes=tuple(replace(node, disks=(), weight=None) for node in settings.nodes))
 
 
 def _differing(key: str, old: object, new: object) -> Iterator[str]:
