@@ -53,8 +53,12 @@ class HttpResponse(NamedTuple):
 class HttpClient(AbstractContextManager["HttpClient"]):
     """Connections to one server, without retries or redirects. `tls` are the TLS options of urllib3."""
 
-    def __init__(self, endpoint: str, timeout_s: float, bytes_max: int | None = None, **tls: Any) -> None:
+    def __init__(
+        self, endpoint: str, timeout_s: float, bytes_max: int | None = None, *, given_by: str = "", **tls: Any
+    ) -> None:
+        """`given_by` names the option that sets the endpoint, for errors."""
         self._endpoint = endpoint
+        self._remedy = f"check the address, which {given_by} sets" if given_by else "check the address"
         self._bytes_max = bytes_max
         timeout = urllib3.Timeout(connect=min(timeout_s, TIMEOUT_S), read=timeout_s)
         self._pool = urllib3.PoolManager(timeout=timeout, retries=False, **tls)
@@ -72,7 +76,7 @@ class HttpClient(AbstractContextManager["HttpClient"]):
             )
             content = reply.read(self._bytes_max)
         except (urllib3.exceptions.HTTPError, OSError) as error:
-            raise Unavailable(f"{self._endpoint} does not answer: {brief(error)}; check the address") from None
+            raise Unavailable(f"{self._endpoint} does not answer: {brief(error)}; {self._remedy}") from None
         reply.release_conn()
         return HttpResponse(self._endpoint, reply.status, reply.headers, content)
 

@@ -40,7 +40,9 @@ class Session:
         self.as_json = as_json
         self._region = self._aws.get_config_variable("region") or "us-east-1"
         authorities = self._aws.get_config_variable("ca_bundle")
-        self._http = HttpClient(self.endpoint, TIMEOUT_S, ca_certs=authorities)
+        self._http = HttpClient(
+            self.endpoint, TIMEOUT_S, given_by="--endpoint or AMBERIO_ENDPOINT", ca_certs=authorities
+        )
 
     def admin(self, method: str, path: str, /, **fields: object) -> Any:
         """Call the admin API, and return its decoded response. `path` is below its prefix, and not percent-encoded.
@@ -51,9 +53,13 @@ class Session:
         for text in (path, *given.values()):
             if isinstance(text, str) and _UNDECODED_BYTE.search(text):
                 raise CommandError(f"{os.fsencode(text)!r} is not valid UTF-8; use a name that is")
-        if method in ("PUT", "POST"):
-            return msgspec.json.decode(self.send(method, PREFIX + path, body=msgspec.json.encode(given)))
-        return msgspec.json.decode(self.send(method, PREFIX + path, given))
+        query, body = (None, msgspec.json.encode(given)) if method in ("PUT", "POST") else (given, b"")
+        try:
+            return msgspec.json.decode(self.send(method, PREFIX + path, query, body))
+        except CommandError as error:
+            if ":root is not authorized" in str(error):  # of an account that does not administer the cluster
+                raise CommandError(f"{error}; use a key that has `root: true` in the file of keys") from None
+            raise
 
     def pages(self, path: str, /, **query: object) -> Iterator[Any]:
         """The pages of a listing that has `next_cursor`. `path` is whole, so it may be of the native API."""

@@ -281,7 +281,7 @@ def _refusal(status: str, headers: Mapping[bytes, bytes]) -> LinkRefused:
     for reason in REASONS:
         if reason == named:
             return LinkRefused(reason, f"it refuses the link: {text}", _printable(headers.get(DETAIL, b"")))
-    return LinkRefused("version", f"it returned HTTP status {status[:20]!r}, so it does not speak amberio-rpc")
+    return LinkRefused("version", f"it returned HTTP status {status[:20]!r}, so it is no node; check the address")
 
 
 def _printable(value: bytes) -> str:

@@ -145,7 +145,7 @@ class NodeContext:
             return None
         if self.fence.is_partial and slot is not None and slot not in self.store.disks.behind:
             return None
-        return f"it lost its disk, and {', '.join(missing)} must learn of that first; start the stopped nodes"
+        return f"it lost its disk, and {', '.join(missing)} must learn of that first; start any that is stopped"
 
     def is_replica(self, slot: int) -> bool:
         """Does this node hold the slot, on a disk that is in service?"""

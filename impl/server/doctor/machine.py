@@ -48,12 +48,14 @@ def check_directory(directory: Path, *, may_be_remote: bool = False) -> Iterator
     try:
         existing = _nearest_existing(directory)
         yield from _check_access(directory, existing)
-        yield from _check_space(directory, existing)
+        space = list(_check_space(directory, existing))
+        yield from (each for each in space if each.severity != "ok")
         durations_s = _time_syncs(existing)
     except OSError as error:
         remedy = "free some space, or give the node's user a writable directory (chown; ReadWritePaths= in systemd)"
         yield DISKS("error", f"{directory}: a file cannot be written and synced: {error.strerror}", remedy)
         return
+    yield from (each for each in space if each.severity == "ok")  # only of a directory that can be used
     yield check_latency(directory, statistics.median(durations_s))
     try:
         mount = mount_of(existing.resolve(), Path("/proc/self/mountinfo").read_text(errors="surrogateescape"))
