@@ -1,6 +1,7 @@
 # Six nodes that store bodies as 4+2 shards, on one machine: to look at, not to keep data in.
 #
 #   make image && docker compose --file examples/deploy/compose/six-nodes.yaml up --detach
+#   curl --fail --retry 10 --retry-all-errors http://127.0.0.1:8081/_/api/v1/healthz
 #   head -c 20M /dev/urandom | curl -T - http://127.0.0.1:8081/_/api/v1/blobs/videos/one
 #   docker compose --file examples/deploy/compose/six-nodes.yaml kill n1 n2
 #   curl -s http://127.0.0.1:8083/_/api/v1/blobs/videos/one | wc -c
