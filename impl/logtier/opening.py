@@ -2,7 +2,7 @@
 
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, cast
 
 from impl.archive.opening import open_archive
 from impl.config.settings import Settings
@@ -12,14 +12,12 @@ from impl.logtier.claim import Claim
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import OrderedLog
 from impl.logtier.tier import LogEnvironment
+from impl.storage.layout import HOT
 from impl.storage.log.files import RealFiles
 from impl.trace import open_shared_trace
 
 if TYPE_CHECKING:
     from impl.logtier.log.etcd import EtcdLog
-
-HOT_DIRECTORY: Final = "hot"
-"""On a node's first disk."""
 
 
 def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
@@ -51,7 +49,7 @@ def _open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
 async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> LogEnvironment:
     """What the tier of a node runs on. Raises ConfigError."""
     own, trace = settings.log, open_shared_trace("log", settings.log.trace_file, node_id, locks)
-    files = RealFiles(settings.node(node_id).disks[0].path / HOT_DIRECTORY, is_data_only=own.wal.sync != "fsync")
+    files = RealFiles(settings.node(node_id).disks[0].path / HOT, is_data_only=own.wal.sync != "fsync")
     ordered = open_log(settings, locks, clock)
     # the node's write-back scheduler begins a new archive; to us, an empty directory is one that is not mounted
     archive = await open_archive(settings.archive, True, clock, random, RealDisk())

@@ -25,7 +25,7 @@ from impl.node.maintenance.stripe_repairer import RepairPacer
 from impl.protocol.disks import DiskRecord, DiskTable, Handover, copies_for, handovers, wanted_copies, without_disk
 from impl.protocol.upgrade import Feature
 from impl.storage.disks import DataDisk, listed_in
-from impl.storage.layout import AUDIT, CORRUPT, DISK_TABLE, LOCK, MIRRORS, OF_THE_NODE, SLOTS
+from impl.storage.layout import AUDIT, CORRUPT, DISK_TABLE, HOT, LOCK, MIRRORS, OF_THE_NODE, SLOTS
 from impl.storage.multidisk.directories import NEXT_TABLE, DataDirectory, Edit
 from impl.storage.multidisk.mirror import Mirror
 from impl.storage.reserve import RESERVE
@@ -34,7 +34,7 @@ PROBE_EVERY_S: Final = 1.0
 """How often to check that each disk is still there."""
 SOON_S: Final = 0.05
 RETRY_MOST_S: Final = 30.0
-_OURS: Final = (SLOTS, MIRRORS, CORRUPT, AUDIT, *OF_THE_NODE, RESERVE, NEXT_TABLE, DISK_TABLE, LOCK)
+_OURS: Final = (SLOTS, MIRRORS, CORRUPT, AUDIT, HOT, *OF_THE_NODE, RESERVE, NEXT_TABLE, DISK_TABLE, LOCK)
 Relocate = Callable[[Path, Sequence[Path]], Awaitable[None]]
 """Gets the directory of the node's first disk, and those of its other disks in service."""
 
