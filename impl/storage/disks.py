@@ -9,10 +9,10 @@ copies on several disks (multidisk/mirror.py) fails only with the last of them.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
-from typing import TypeVar
+from typing import Final, TypeVar
 
 import structlog
 
@@ -43,6 +43,8 @@ from impl.storage.multidisk.views import AbsentEngine, OwnedView
 from impl.storage.reserve import Lender
 from impl.storage.threads import DiskThread
 
+GRACE_S: Final = 0.5
+"""How long an operation that bypasses a failed disk may go on once its replacement has begun."""
 T = TypeVar("T")
 OnCorrupt = Callable[[str], object]
 """Receives the path of a corrupt row."""
@@ -96,8 +98,8 @@ class DataDisk:
         self.is_failed = bool(self.failure)
         self.refusal: AmberioError | None = _refusal(self.failure) if self.failure else None
         """What every step and query fails with, once the disk has failed or is closed."""
-        self.users = InProgress()
-        """The operations that go on if it fails, and that its replacement waits for."""
+        self._users = InProgress()
+        self._deadlines: dict[asyncio.Timeout, None] = {}
         self.is_being_replaced = False
         """The spec's Lose is about to void all that the node knows of its slots, so no operation may bypass it."""
         self.own_slots: frozenset[int] | None = None
@@ -280,6 +282,36 @@ class DataDisk:
             error = as_error(cause)
             log.warning("checkpoint failed", error=str(error))
             self.fail_if_fatal(error)
+
+    # -- replacement
+
+    @asynccontextmanager
+    async def used(self) -> AsyncIterator[None]:
+        """The context of an operation that goes on if this disk fails. Its replacement ends that with DiskFailed."""
+        deadline = asyncio.timeout(GRACE_S if self.is_being_replaced else None)
+        try:
+            with self._users:
+                async with deadline:
+                    self._deadlines[deadline] = None
+                    yield
+        except TimeoutError:
+            if deadline.expired():
+                raise _refusal("it is being replaced") from None
+            raise
+        finally:
+            self._deadlines.pop(deadline, None)
+
+    @asynccontextmanager
+    async def being_replaced(self) -> AsyncIterator[None]:
+        """A context that begins once the operations in `used` have ended. Later ones cannot bypass the disk."""
+        self.is_being_replaced = True
+        try:
+            for deadline in (each for each in self._deadlines if each.when() is None):
+                deadline.reschedule(asyncio.get_running_loop().time() + GRACE_S)
+            await self._users.idle.wait()
+            yield
+        finally:
+            self.is_being_replaced = False
 
     # -- corruption and failure
 

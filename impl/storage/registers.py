@@ -13,7 +13,7 @@ the engine's (`engine.py`); the rules are in `impl/protocol/acceptor.py`.
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from typing import TypeVar
 
@@ -23,7 +23,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl import metrics
-from impl.errors import AmberioError, DiskFailed, Overloaded, RegisterLost, as_ours
+from impl.errors import AmberioError, DiskFailed, InternalError, Overloaded, RegisterLost, as_ours
 from impl.model import NO_BALLOT, UNPROMISED, Register, Rows
 from impl.protocol import events
 from impl.protocol.acceptor import Step, raised_floor, raised_floors
@@ -169,22 +169,22 @@ class Registers(Collector):
         return await self.inspect(path, lambda register: register)
 
     async def read_or_bypass(self, path: str) -> Register:
-        """As `read`; but UNPROMISED if the disk has failed, as on a node that is no replica. Call it within `used`.
+        """As `read`; but UNPROMISED if the disk has failed, as on a node that is no replica.
 
-        Raises DiskFailed only while that disk is being replaced.
+        Raises DiskFailed while that disk is being replaced. Trace events that follow from it belong within `used`.
         """
         disk = self._disks.of_path(path)
         try:
             return await self.read(path)
-        except DiskFailed:
-            if disk.is_being_replaced:
+        except (DiskFailed, InternalError):
+            if disk.is_being_replaced or not disk.is_failed:
                 raise
             self._tracer.touch_without_disk(path)
             return UNPROMISED
 
-    def used(self, path: str) -> AbstractContextManager[None]:
-        """The context of an operation that may bypass the path's disk; a replacement of that disk waits for it."""
-        return self._disks.of_path(path).users
+    def used(self, path: str) -> AbstractAsyncContextManager[None]:
+        """See `DataDisk.used`."""
+        return self._disks.of_path(path).used()
 
     async def inspect(self, path: str, see: Callable[[Register], T]) -> T:
         """Apply `see` to the published register while it is the newest; a caller that awaits `read` resumes later.

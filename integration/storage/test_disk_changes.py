@@ -19,9 +19,11 @@ from checker.resources import spec_file
 from checker.verify import Options, verify
 from impl.storage.tests.test_disk_failures import _mount
 from integration.support import moto_server
+from integration.support.attached import attached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.disks import fill
 from integration.support.load import repeating
+from integration.support.logged import Logged, contents
 from integration.support.moto_server import Moto
 from integration.support.presets import ADMINISTERED, DIRECTORY_ARCHIVE
 from integration.support.tiered import tiered
@@ -163,6 +165,19 @@ def test_a_node_that_began_with_one_disk_moves_to_another_while_it_serves(
         assert list(disks_of(nodes)) == [2] and not first.exists()
         audited = {event["operation"] for event in nodes.request("GET /_admin/v1/audit").json["events"]}
         assert {"admin_add_disk", "admin_drain_disk"} <= audited
+
+
+@pytest.mark.gate
+def test_the_disk_of_the_log_tier_is_drained_after_a_restart(tmp_path: Path) -> None:
+    unshipped = {"ship_every_s": 3600, "hot_bytes": 10**8}
+    with running(Logged(tmp_path, 1, disk_names=("a", "b"), replication=SLOTS, settings=unshipped)) as nodes:
+        nodes.client().create_bucket(Bucket="logged")
+        nodes.client().put_object(Bucket="logged", Key="k", Body=b"logged")
+        nodes.json("disk", "drain", "n1", 1, "--no-wait")
+        wait_until(lambda: "amberio nodes restart" in nodes.amberio("disk", "list").out)
+        nodes.json("nodes", "restart", "n1")
+        wait_until(lambda: not any((nodes.disk("n1") / "a").iterdir()))
+        assert contents(nodes.client()) == {"k": b"logged"}
 
 
 @pytest.mark.gate
@@ -399,7 +414,7 @@ def test_a_node_writes_through_without_its_failed_disk_and_tlc_accepts_that(moto
         wait_until(lambda: disks_of(nodes, "n2")[2]["status"] == "failed")
         objects.write(40, "n2")
         objects.check("n2")
-        moto.hold_s = 0.3  # shipments are under way when the disk is replaced
+        moto.hold_s = 1.0  # shipments are under way when the disk is replaced, and outlast the time that it waits
         with repeating(*(partial(nodes.request, f"PUT /plain/busy{each}", b"busy", at="n2") for each in range(6))):
             disk(nodes, "replace", "n2", 2)
         moto.reset()
@@ -407,6 +422,25 @@ def test_a_node_writes_through_without_its_failed_disk_and_tlc_accepts_that(moto
         objects.check("n2")
         assert_traces_are_accepted(nodes)
         assert any('"RestartWithoutDisk"' in file.read_text() for file in tmp_path.glob("traces/n2*"))
+
+
+@pytest.mark.gate
+def test_an_origin_is_administered_through_a_node_with_a_failed_disk(moto: Moto, tmp_path: Path) -> None:
+    with running(cluster(tmp_path, 3, "a", "b")) as nodes:
+        bucket, keys = attached(nodes, moto, mode="write_through"), [f"k{number}" for number in range(8)]
+        for key in keys:
+            bucket.clients[0].put(key, bytes(100_000))
+        bucket.evict_all()
+        unplug(nodes.disk("n1") / "b")
+        wait_until(lambda: disks_of(nodes)[2]["status"] == "failed")
+        nodes.json("origin", "status", bucket.name)
+        nodes.json("origin", "flush", bucket.name, "--wait")
+        for key in keys:
+            bucket.origin.put(key, b"theirs")
+            assert nodes.request(f"GET /{bucket.name}/{key}").status == 409
+            nodes.json("origin", "take-theirs", f"{bucket.name}/{key}")
+            assert nodes.request(f"GET /{bucket.name}/{key}").body == b"theirs"
+        nodes.json("origin", "restore", f"{bucket.name}/")
 
 
 @pytest.mark.deep

@@ -181,7 +181,7 @@ class Conflicts:
         """Is the origin known to have held this head, or an earlier one that differs only in its attributes?"""
         context, is_moving = self._context, (await self._resolver.route(path)).transfer  # a move amends it, too
         generation = head.generation if is_moving else _generation_of_body(head)
-        if head.is_imported or (await context.store.registers.read(path)).archived >= generation:
+        if head.is_imported or (await context.store.registers.read_or_bypass(path)).archived >= generation:
             return True
         for node in self._locate(path)[1].nodes:
             if node != context.topology.node_id:

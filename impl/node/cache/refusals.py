@@ -58,6 +58,7 @@ class OriginQuarantine:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
+        self._is_replica = context.is_replica
         self._resolver = resolver
         self._store = context.store
         self._shipper = shipper
@@ -122,14 +123,15 @@ class OriginQuarantine:
         self._failures.pop(path, None)
         why = Quarantine(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped, is_conflict)
         slot, group = self._locate(path)
-        if is_conflict and self._node_id not in group.nodes:  # a read has found it, which no replica may repeat
-            self._peers.report_refused(group.nodes, Refused(path, generation, why))
-            return True
+        others = [node for node in group.nodes if node != self._node_id]
+        if not self._is_replica(slot):
+            if is_conflict:  # a read has found it, which no replica may repeat
+                self._peers.report_refused(others, Refused(path, generation, why))
+            return is_conflict
         committed = await self._store.registers.apply(
             path, slot, partial(on_quarantine, generation=generation, why=why)
         )
         if committed.taken:
-            others = [node for node in group.nodes if node != self._node_id]
             self._peers.report_refused(others, Refused(path, generation, why))
         return committed.taken
 

@@ -601,7 +601,7 @@ class Shipper:
     async def _turn(self, path: str) -> AsyncIterator[None]:
         await self._queues.take(path)
         try:
-            with self._registers.used(path):
+            async with self._registers.used(path):
                 yield
         finally:
             self._queues.give_back(path)

@@ -15,7 +15,9 @@ import msgspec
 from impl.errors import (
     AmberioError,
     ChecksumMismatch,
+    DiskFailed,
     DiskFull,
+    InternalError,
     LookupExpired,
     NoQuorum,
     NotReady,
@@ -178,7 +180,7 @@ class Coordinator:
         operation.absent_until_s, operation.confirm = absent_until_s, confirm
         await self._queues.take(path)
         try:
-            with self._registers.used(path):
+            async with self._registers.used(path):
                 return await self._until(operation, self._attempt)
         except AmberioError as error:
             if error.outcome == "failed" and operation.sent_at_generation is not None:
@@ -411,7 +413,12 @@ class Coordinator:
                 committed = await self._registers.apply(operation.path, operation.slot, decide)
         except NotReady:
             return None  # parts are missing here; others may have them, and accept the head
-        except DiskFull:
+        except InternalError as error:
+            if self._context.is_replica(operation.slot):
+                raise
+            operation.sent_at_generation = lowest_sent(operation.sent_at_generation, result)  # the disk may have it
+            raise _failed(operation) from error
+        except (DiskFull, DiskFailed):
             if operation.group.write_quorum == len(operation.group.nodes):
                 raise
             return None  # the others are a quorum

@@ -7,8 +7,8 @@ is labelled as no member, and the operation can be repeated.
 import asyncio
 import math
 import os
-from collections.abc import AsyncIterator, Callable, Collection, Coroutine, Iterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import Callable, Collection, Coroutine, Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -35,8 +35,6 @@ from impl.storage.reserve import RESERVE, Reserve
 
 CLOSE_S: Final = 5.0
 """How long a replacement waits for the calls to the failed disk to end."""
-USERS_S: Final = 15.0
-"""The same for the requests that bypass it."""
 _LEFT_OVER: Final = frozenset({LOCK, RESERVE, AUDIT, *OF_THE_NODE})
 """A node may have left these in an empty directory that it then did not use. Elsewhere, they are somebody's files."""
 
@@ -322,7 +320,7 @@ class DiskOperations(Job):
         edit = partial(with_replacement, number=number, path=str(path), generation=record.generation + 1)
         old.release()
         if database.is_failed:
-            async with self._without_users(database):
+            async with database.being_replaced():
                 await self._replace_database(database, path, edit)
         else:
             await self._join(await asyncio.to_thread(self._claim, number, path), edit, None)
@@ -348,19 +346,6 @@ class DiskOperations(Job):
                 f"all other nodes must learn of the loss, and {', '.join(away)} cannot be reached; start it, or use "
                 "`amberio members dead`"
             )
-
-    @asynccontextmanager
-    async def _without_users(self, database: DataDisk) -> AsyncIterator[None]:
-        """A context in which this node coordinates and ships nothing in the slots of a failed disk."""
-        database.is_being_replaced = True
-        try:
-            try:
-                await asyncio.wait_for(database.users.idle.wait(), USERS_S)
-            except TimeoutError:
-                raise DiskConflict(f"requests to the slots of disk {database.number} do not end; try again") from None
-            yield
-        finally:
-            database.is_being_replaced = False
 
     async def _replace_database(self, database: DataDisk, path: Path, edit: Edit) -> None:
         """Its slots are lost, so the node begins a disk generation, as it does at a start with an empty disk."""

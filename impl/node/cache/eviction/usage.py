@@ -21,7 +21,7 @@ REUSE_FACTOR: Final = 20
 
 async def heads_below(context: NodeContext, prefix: str, rows: int) -> AsyncIterator[list[tuple[str, Head]]]:
     """This node's heads with a prefix, in pages. Only imported ones have their bodies. Raises InternalError."""
-    if (exact := (await context.store.registers.read(prefix)).head) is not None:
+    if (exact := (await context.store.registers.read_or_bypass(prefix)).head) is not None:
         yield [(prefix, exact)]
     after: str | None = prefix
     while after is not None and after.startswith(prefix):

@@ -219,7 +219,7 @@ class Stager:
             return upload.etag is not None  # its write has failed; otherwise its client may still be sending
         if head.is_imported or not upload.is_of(head) or upload.write != write_of(head.recent[-1]):
             return True
-        return (await self._context.store.registers.read(upload.path)).archived >= head.generation
+        return (await self._context.store.registers.read_or_bypass(upload.path)).archived >= head.generation
 
     async def _after_other_sender(self, upload: StagedUpload) -> StagedUpload | None:
         """The upload once no other node is sending its parts; None if it is over."""

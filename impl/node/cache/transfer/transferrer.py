@@ -151,7 +151,7 @@ class Transferrer:
             head = await self._reader.head(path) or head
         await self._tiering.queue_versions(path, head)
         await self._ship(path, head, checks_recent=True)
-        why = (await self._context.store.registers.read(path)).quarantined
+        why = (await self._context.store.registers.read_or_bypass(path)).quarantined
         if why is not None and why.is_conflict and not await self._tiering.is_held(path, head):  # a read has found it
             raise OriginConflict(why.reason)
 
@@ -206,7 +206,7 @@ class Transferrer:
 
     async def _ship(self, path: str, head: Head, *, checks_recent: bool = False) -> None:
         """With `checks_recent`, it also probes what is shipped but not finalized: a late request may have undone it."""
-        register = await self._context.store.registers.read(path)
+        register = await self._context.store.registers.read_or_bypass(path)
         if head.origin and (register.archived < head.generation or (checks_recent and not register.is_finalized)):
             with suppress(NeverWritten):  # its tombstone was collected meanwhile
                 await self._tiering.refusals.retry(path)
