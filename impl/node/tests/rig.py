@@ -36,6 +36,7 @@ def context_of(advanced: AdvancedSettings = ADVANCED_DEFAULTS, **parts: Any) -> 
         "tracer": NoTrace(),
         "timing": Timing(),
         "fence": Fence(),
+        "is_replica": lambda slot: True,
         "load": LoadMeter(RealClock()),
         "liveness": SimpleNamespace(by_preference=tuple),
         "free_space": SimpleNamespace(full=()),
