@@ -26,7 +26,7 @@ UNREACHABLE: Final[dict[Branch, str]] = {
         "Claim",
         "operation=read",
     ): "replicas disagree on a path, and the preferred one, which reads, does not know it",
-    ("RestartWithoutDisk", ""): "a node starts without one of its disks, as only incidents and sequences have it do",
+    ("RestartWithoutDisk", ""): "it takes a restart and then a failed disk, as integration/storage has them",
     ("Claim", "operation=amend"): "what is amended was read first, so somebody wrote it without a claim just before",
 }
 """Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""

@@ -307,8 +307,11 @@ class Coordinator:
 
         Raises RegisterLost; DiskFailed if the other replicas are no quorum.
         """
-        if self._context.store.disks.is_serving(operation.slot) or not operation.group.is_quorum(self._topology.others):
+        try:
             return await self._registers.read(operation.path)
+        except (DiskFailed, InternalError):  # this read may be the one that finds the disk failed
+            if not operation.group.is_quorum(self._topology.others):
+                raise
         return await self._registers.read_or_bypass(operation.path)
 
     async def _may_use(self, operation: _Operation, lease: Lease, own: Register) -> bool:

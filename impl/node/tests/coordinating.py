@@ -69,7 +69,6 @@ async def coordinating(
                 context_of(
                     topology=seen_by("n1", group),
                     registers=store.registers,
-                    disks=store.disks,
                     is_replica=lambda slot: "n1" in group.nodes,
                     rounds=rounds,
                     not_ready=lambda slot=None: others.not_ready,

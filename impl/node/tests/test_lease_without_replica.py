@@ -1,4 +1,7 @@
-"""A node that is no replica of a path keeps the promises of its last write, and asks whether they still stand."""
+"""A node that is no replica of a path keeps the promises of its last write, and asks whether they still stand.
+
+One whose disk has failed coordinates like such a node.
+"""
 
 import asyncio
 from pathlib import Path
@@ -7,9 +10,11 @@ import pytest
 
 from impl.errors import AmberioError, PeerError
 from impl.model import NO_BALLOT, Ballot, ReplicaSet
-from impl.node.tests.coordinating import coordinating
+from impl.node.tests.coordinating import GROUP, coordinating
 from impl.protocol.change import READ
 from impl.protocol.messages import Accept, Prepare, Read, Reply, State
+from impl.storage.engine import FilesRemoved
+from impl.storage.sqlite.engine import SqliteView
 from impl.tests.waiting import run_in_idle_time, until
 
 ELSEWHERE = ReplicaSet(("n2", "n3", "n4"), 2)
@@ -50,5 +55,23 @@ def test_the_next_write_needs_no_prepare_only_if_all_who_promised_confirm_it(
             second.cancel()
             await asyncio.gather(second, return_exceptions=True)
             assert list(map(type, others.requests[2:])) == [Read, then]
+
+    run_in_idle_time(scenario())
+
+
+def test_the_operation_whose_read_finds_the_disk_failed_asks_the_others(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail(*_: object) -> None:
+        raise FilesRemoved("the database is gone")
+
+    async def scenario() -> None:
+        async with coordinating(tmp_path, GROUP) as (coordinator, others):
+            monkeypatch.setattr(SqliteView, "read_all", fail)
+            running = asyncio.ensure_future(coordinator.run("p", READ))
+            await until(lambda: others.requests or running.done())
+            running.cancel()
+            await asyncio.gather(running, return_exceptions=True)
+            assert list(map(type, others.requests)) == [Prepare]
 
     run_in_idle_time(scenario())
