@@ -35,6 +35,7 @@ class HotPieces:
     def forget(self, digest: str) -> None:
         """Drop the pieces of a part that was deleted, which would otherwise stay until all memory is used."""
         self._kept.remove(digest)
+        self._read_once.remove(digest)
 
 
 class _Recent:

@@ -19,7 +19,6 @@ CACHES: Final = frozenset(
         "BlockChecksums._of_parts",
         "RegisterCache._entries",
         "Leases._leases",
-        "_Recent._pieces",
         "Uses._recent",
         "Uses._replaced_at_s",
         "Uses._to_evict",
