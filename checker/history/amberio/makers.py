@@ -295,7 +295,8 @@ def check_unmade(order: GenerationOrder) -> None:
     demands = []
     for number in _unmade(order, len(known.spare) + 1):
         response_us, returned_number, returned = order.earliest_returned[bisect_left(order.numbers, number)]
-        assert returned is not None
+        if returned is None:
+            break  # only the traces show the remaining generations, so no response depends on them
         demands.append(_Demand(number, _deleted(known, number), response_us, returned_number, returned))
     makes: dict[int, _Demand] = {}
     spare = sorted(known.spare, key=_invoked_us)

@@ -392,6 +392,11 @@ FORGOT = {PATH: Forgotten((2,), frozenset({3, 4}))}
 DELETED = [put("w1", 0, 10, 1), delete("d1", 20, 30, 2), get("r1", 40, 50, 2)]
 
 
+def test_a_generation_that_only_the_traces_show_needs_no_write_of_a_client() -> None:
+    evicted_and_imported = {PATH: Forgotten((), frozenset(), repeats=frozenset({2, 3}))}
+    assert check_operations([put("w1", 0, None)], evicted_and_imported) == []
+
+
 def test_more_writes_may_be_unanswered_than_python_recurses_deep() -> None:
     count = sys.getrecursionlimit()
     unanswered = [put(f"u{number}", number, None) for number in range(count)]

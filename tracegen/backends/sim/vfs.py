@@ -187,9 +187,12 @@ class SimDisk:
 
     def is_durable(self, digest: str) -> bool:
         """Would a file of this name survive a power cut as it was written? Also true if the node has removed it."""
-        return digest in self.removed or any(
-            name.endswith(f"/{digest}") and not file.undo for name, file in self._files.items()
-        )
+        return any(name.endswith(f"/{digest}") for name in self.durable_files(digest))
+
+    def durable_files(self, within: str) -> list[str]:
+        """Return the paths that contain `within`, of the files that are synced or that the node has removed."""
+        synced = (name for name, file in self._files.items() if within in name and not file.undo)
+        return sorted({*synced, *(name for name in self.removed if within in name)})
 
     def has_part(self, digest: str) -> bool:
         """Is there a file of this name, or was there one until a bit of it was flipped?"""
@@ -288,7 +291,7 @@ class SimDisk:
             raise FileNotFoundError(errno.ENOENT, "no such file", str(file))
         if not self.is_broken_off():
             self.drop(str(file))
-            self.removed.add(file.name)
+            self.removed.add(str(file))
             self.on_remove(str(file))
 
     def _check(self) -> None:

@@ -67,6 +67,10 @@ class SimDisks:
         """Would a file of this name survive a power cut, with its content as written?"""
         return any(disk.is_durable(digest) for disk in self._all)
 
+    def durable_files(self, within: str) -> list[str]:
+        """See `SimDisk`."""
+        return [file for disk in self._all for file in disk.durable_files(within)]
+
     def has_part(self, digest: str) -> bool:
         return any(disk.has_part(digest) for disk in self._all)
 
@@ -94,7 +98,7 @@ class SimDisks:
 
     @property
     def removed(self) -> set[str]:
-        """The parts that the node has removed on purpose."""
+        """The paths of the files that the node has removed on purpose."""
         return set[str]().union(*(disk.removed for disk in self._all))
 
     # -- faults of one disk

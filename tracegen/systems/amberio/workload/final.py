@@ -35,6 +35,9 @@ from tracegen.systems.amberio.workload.recording import execute_read
 
 TIMEOUT_S: Final = 25.0
 """A node gives up on a silent link for parts only after 20 s, and all of those may have become half-open."""
+ATTEMPT_S_MIN: Final = 2.0
+"""The shortest time-out of one final read or write. A load may have shorter time-outs, to provoke unknown outcomes.
+A healthy node need not meet those, for example if it fetches an evicted object from the origin page by page."""
 PAUSE_S: Final = 0.1
 LIST_TRIES: Final = 3
 RESPONSE_TIMEOUT_S: Final = 30.0
@@ -72,7 +75,7 @@ async def _read_from(node: str, shared: Shared) -> str | None:
     async def insist(kind: OperationKind, path: str, version: Version | None = None) -> Result:
         end_s = clock() + TIMEOUT_S
         while True:
-            client, deadline_s = final_reader(node), shared.workload.deadline_s
+            client, deadline_s = final_reader(node), max(shared.workload.deadline_s, ATTEMPT_S_MIN)
             read = Read(client, next(numbers), kind, path, node, deadline_s, version=version)
             result = await execute_read(read, shared.api, connection, shared.recorder)
             if result is not None and result.outcome == "ok":
@@ -181,7 +184,7 @@ async def _put(shared: Shared, node: str, connection: Connection, path: str, num
     result: Result | None = None
     outcome: Outcome
     try:
-        result = await shared.api.write(named, write, shared.workload.deadline_s)
+        result = await shared.api.write(named, write, max(shared.workload.deadline_s, ATTEMPT_S_MIN))
         outcome = result.outcome
     except NotSent:
         outcome = "failed"

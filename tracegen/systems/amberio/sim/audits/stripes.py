@@ -40,15 +40,13 @@ def is_durable(disks: Disks, digest: str, *, may_be_collected: bool) -> bool:
     What a node has deleted on purpose counts, as the object may be gone again. Each disk that was lost makes up for one
     shard. If shards `may_be_collected` during a write, it need only be decodable.
     """
-    copies: dict[PartRef, list[Copy]] = defaultdict(list)
+    copies: dict[Named, set[Copy]] = defaultdict(set)  # two slots with the same bytes each have their own shards
     for node, disk in disks.items():
-        directories = {PurePath(file).name: file.partition("/slots/")[0] for file, _ in disk.files(f"/{digest}.")}
-        names = directories.keys() | disk.removed
-        for name in sorted(name for name in names if name.startswith(f"{digest}.")):
-            if disk.is_durable(name) and (found := shard.named(name)):
-                copies[found[0]].append((node if len(disks) > 1 else directories.get(name, name), found[1]))
+        for file in disk.durable_files(f"/shards/{digest}."):
+            if found := shard_in(file):
+                copies[found[0]].add((node if len(disks) > 1 else file.partition("/slots/")[0], found[1]))
     lost = sum(disk.is_replaced for disk in disks.values())
-    for stripe, held in copies.items():
+    for (_, stripe), held in copies.items():
         code = shape_of_stripe(stripe)
         if code.survives(held, 0 if may_be_collected else min(code.tolerance, 1)):
             return True

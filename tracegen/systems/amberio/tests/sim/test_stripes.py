@@ -1,15 +1,21 @@
 """O2: erasure coding under faults. The unmutated server passes, and TLC refuses its mutants."""
 
 import json
+import random
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
 import pytest
 
 from checker.verify import Options, verify
+from impl.bodies import shard
+from impl.model import Code, PartRef
+from tracegen.backends.sim.vfs import SimDisk
 from tracegen.mutants import catalogue
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.sim.audits.stripes import is_durable
 from tracegen.systems.amberio.targets.case import Case
 
 SCENARIOS: Final = [name for name in scenarios.names() if name.startswith("stripes-")]
@@ -56,3 +62,21 @@ def test_tlc_accepts_the_stripes_of_a_single_node_that_loses_one_of_six_disks(tm
     events = (json.loads(line) for file in root.glob("traces/*.ndjson") for line in file.read_bytes().splitlines())
     used = {len({disk for disk, _ in each["on_disks"]}) for each in events if each["event"] == "StoreOnDisks"}
     assert used == {5, 6} and "StoreOnDisks" not in verdict.replay.never_taken
+
+
+@pytest.mark.parametrize(
+    ("disks_by_slot", "is_safe"),
+    [
+        pytest.param({1: {0: "a", 1: "b", 2: "c"}, 2: {0: "b"}}, True, id="one-slot-has-all-shards"),
+        pytest.param({1: {0: "a", 1: "b"}, 2: {2: "c"}}, False, id="no-slot-has-all-shards"),
+    ],
+)
+def test_the_audit_counts_the_shards_of_each_slot_separately(
+    disks_by_slot: dict[int, dict[int, str]], is_safe: bool
+) -> None:
+    stripe = PartRef("0" * 64, 100, Code(2, 0, 1, "zfec"))
+    with closing(SimDisk("n1", random.Random(1))) as disk:
+        for slot, disks in disks_by_slot.items():
+            for index, directory in disks.items():
+                disk.write_durably(Path(f"/{directory}/slots/{slot}/shards/{shard.name_of(stripe, index)}"), [b"shard"])
+        assert is_durable({"n1": disk}, stripe.digest, may_be_collected=False) == is_safe
