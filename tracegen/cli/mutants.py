@@ -70,7 +70,7 @@ def mutants_command(
 ) -> None:
     """Check that deliberate bugs of the server are caught.
 
-    Each mutant runs where its file says until it is caught; on real nodes, the default is faults-in-turn.
+    Each mutant runs where its `caught_in` says until it is caught; on real nodes, the default is faults-in-turn.
     Unless mutants are named, the unmutated server then runs once per seed, and must pass.
 
     --auto resumes from the results in RUNS/auto; delete that when the server or the harness has changed.
@@ -214,7 +214,7 @@ def _generated(modules: Sequence[str], sample: int | None, seed: int, jobs: int,
 
 
 def _described(mutant: GeneratedMutant) -> str:
-    return f"{mutant.file}:{mutant.line}{mutant.within and f', within {mutant.within}'}: {mutant.what}"
+    return f"{mutant.file}:{mutant.line}, within {mutant.within}: {mutant.what}"
 
 
 def _by_package(mutants: Sequence[GeneratedMutant], results: Sequence[GeneratedResult]) -> Table:

@@ -1,24 +1,24 @@
-"""The mutants: each file below `patches/` is one. Users can supply others, in the same format or as unified diffs.
+"""The catalogue of mutants. Each file in `patches/` has the mutants of one area of the server, one table for each.
 
-A file states the promise that the mutant breaks; the targets of the simulator that must each catch it, as `target` or
-`target/scenario`; optionally the checks of which one must do so, and a scenario that catches it on real nodes; and
-what is changed:
+A table states the promise that the mutant breaks, and the targets of the simulator that must each catch it, as `target`
+or `target/scenario`. It may name the checks of which one must catch it, and a scenario that catches it on real nodes.
+Each change replaces a text within one function, class or constant (see `definitions.py`):
 
-    breaks = "a quorum is asked"
-    caught_in = ["cluster", "incidents/body-is-lost"]
+    [accept-below-promise]
+    breaks = "nothing below a promise is accepted"
+    caught_in = ["cluster"]
     caught_by = ["trace", "history"]
-    on_real_nodes = "disk-lost"
+    [[accept-below-promise.change]]
+    within = "on_accept"
+    find = 'if request.ballot < register.promised:'
+    replace = 'if False:'
 
-    [[change]]
-    file = "impl/protocol/rejoining.py"
-    find = 'return max(group.overlapping(group.write_quorum), min(group.write_quorum, len(group.nodes) - 1))'
-    replace = 'return 1'
+A user's own mutant is a unified diff, or a TOML file that has the keys of one such table at its top level.
 """
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
-from itertools import groupby
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
@@ -26,7 +26,8 @@ import msgspec
 
 from checker.resources import package_directory
 from tracegen.core.errors import HarnessError
-from tracegen.mutants.start import NotFoundOnce, changed
+from tracegen.mutants.definitions import locate
+from tracegen.mutants.start import NotFoundOnce, offset_of
 
 PATCHES: Final = package_directory("tracegen.mutants") / "patches"
 SOURCES: Final = package_directory("tracegen").parent
@@ -35,12 +36,39 @@ DIFFS: Final = (".diff", ".patch")
 _HUNK: Final = re.compile(r"@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@")
 
 
-class SourceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A text that occurs exactly once in the file, and its replacement."""
+class SourceChange(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A text in the server's source, and its replacement.
 
-    file: str
+    The text must occur exactly once in the definition whose qualified name is `within`. Diffs and generated mutants
+    name a `file` instead. `offset` is the position of the text in its file, in characters; `located` sets it.
+    """
+
     find: str
     replace: str
+    within: str = ""
+    file: str = ""
+    offset: int | None = None
+
+    def __post_init__(self) -> None:
+        if bool(self.within) == bool(self.file):
+            raise ValueError("a change needs either `within`, the qualified name of a function, or `file`")
+
+    def place(self) -> "SourceRange":
+        """Return where the text is in the current source. Raises HarnessError unless it is there exactly once."""
+        if self.within:
+            file, offset = locate(SOURCES, self.within, self.find)
+        else:
+            try:
+                source = (SOURCES / self.file).read_text(encoding="utf-8")
+                file, offset = self.file, offset_of(source, msgspec.to_builtins(self))
+            except (OSError, NotFoundOnce) as error:
+                raise HarnessError(str(error)) from error
+        return SourceRange(file, offset, offset + len(self.find))
+
+    def located(self) -> "SourceChange":
+        """Return this change with its file and offset, as `start.py` needs it. Raises HarnessError like `place`."""
+        place = self.place()
+        return SourceChange(self.find, self.replace, file=place.file, offset=place.start)
 
 
 class SourceRange(NamedTuple):
@@ -68,35 +96,38 @@ class Mutant(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
         """The targets that catch it, each with its scenario, or ""."""
         return {target: scenario for target, _, scenario in (each.partition("/") for each in self.caught_in)}
 
-    @property
-    def files(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(change.file for change in self.change))
-
     def ranges(self) -> list[SourceRange]:
-        """Where its changes are in the source."""
-        starts = ((each, (SOURCES / each.file).read_text(encoding="utf-8").find(each.find)) for each in self.change)
-        return [SourceRange(change.file, start, start + len(change.find)) for change, start in starts]
+        """Return where the mutant's changes are in the source. Raises HarnessError if one does not apply."""
+        return [change.place() for change in self.change]
 
 
 @cache
-def files() -> dict[str, Path]:
-    """All mutants that come with the harness, by name."""
-    return dict(sorted((file.stem, file) for file in PATCHES.glob("*/*.toml")))
+def built_in() -> Mapping[str, Mutant]:
+    """Return all mutants that come with the harness, by name. Raises HarnessError if a file is invalid."""
+    mutants: dict[str, Mutant] = {}
+    for file in sorted(PATCHES.glob("*.toml")):
+        try:
+            own = msgspec.toml.decode(file.read_bytes(), type=dict[str, Mutant])
+        except ValueError as error:
+            raise HarnessError(f"{file} is not a valid file of mutants: {error}") from error
+        if repeated := own.keys() & mutants.keys():
+            raise HarnessError(f"{file}: another area has a mutant called {min(repeated)!r}, too; rename one of them")
+        mutants |= own
+    return dict(sorted(mutants.items()))
 
 
-@cache
 def names(target: str | None = None) -> tuple[str, ...]:
-    """Those that this target of the simulator catches, or all."""
-    return tuple(name for name in files() if target is None or target in find(name).targets)
+    """Return the names of the built-in mutants that a target of the simulator catches, or the names of all."""
+    return tuple(name for name, mutant in built_in().items() if target is None or target in mutant.targets)
 
 
 def find(name: str) -> Mutant:
-    """The mutant with this name, or in this file. Raises HarnessError if it cannot be used."""
-    file = files().get(name)
-    if file is None:
-        file = Path(name)
-        if file.suffix not in (".toml", *DIFFS):
+    """Return the built-in mutant with this name, or the mutant in this file. Raises HarnessError if there is none."""
+    file = Path(name)
+    if file.suffix not in (".toml", *DIFFS):
+        if name not in built_in():
             raise HarnessError(f"no mutant is called {name!r}; there are: {', '.join(names())}")
+        return built_in()[name]
     try:
         text = file.read_text(encoding="utf-8")
         if file.suffix in DIFFS:
@@ -110,7 +141,7 @@ def write_mutant(changes: Sequence[SourceChange], file: Path) -> None:
     """Write a file that `find` reads. A JSON string is also one in TOML."""
     lines = []
     for change in changes:
-        fields = msgspec.structs.asdict(change).items()
+        fields = msgspec.to_builtins(change).items()
         lines += ["[[change]]\n", *(f"{key} = {msgspec.json.encode(value).decode()}\n" for key, value in fields)]
     file.write_text("".join(lines), encoding="utf-8")
 
@@ -125,14 +156,15 @@ def files_at(place: Path) -> list[Path]:
 
 
 def changes_of(mutants: Sequence[str]) -> tuple[SourceChange, ...]:
-    """All changes of these mutants. Raises HarnessError unless each text occurs exactly once in its file."""
-    changes = tuple(change for name in mutants for change in find(name).change)
-    for file, own in groupby(sorted(changes, key=lambda change: change.file), key=lambda change: change.file):
+    """Return the changes of these mutants, with files and offsets. Raises HarnessError if one does not apply."""
+    changes: list[SourceChange] = []
+    for name in mutants:
+        written = find(name).change
         try:
-            changed((SOURCES / file).read_text(encoding="utf-8"), [msgspec.to_builtins(change) for change in own])
-        except (OSError, NotFoundOnce) as error:
-            raise HarnessError(f"{', '.join(mutants)}: {error}") from error
-    return changes
+            changes += [change.located() for change in written]
+        except HarnessError as error:
+            raise HarnessError(f"{name}: {error}") from error
+    return tuple(changes)
 
 
 def of_diff(text: str) -> Iterator[SourceChange]:
@@ -156,4 +188,4 @@ def of_diff(text: str) -> Iterator[SourceChange]:
                 left[1] -= 1
             if min(left) < 0 or sign not in " -+\\\n":
                 raise ValueError(f"the hunk {hunk[0]} of {file} does not match its declared length")
-        yield SourceChange(file, "".join(before), "".join(after))
+        yield SourceChange("".join(before), "".join(after), file=file)

@@ -45,8 +45,8 @@ UNSEEN: Final = ("log", "metrics", "_metrics", "counters")
 class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
     """A mutant: the lines of a file that it changes, a description, and the change itself.
 
-    `code` is the first of the lines. If the file has that text in several functions or classes, `within` names this
-    one. Code outside functions has no `probe`: it may matter in every run.
+    `code` is the first of the lines. `within` is the qualified name of their function or class, or `<module>`.
+    Code outside functions has no `probe`: it may matter in every run.
     """
 
     file: str
@@ -58,9 +58,9 @@ class GeneratedMutant(msgspec.Struct, frozen=True, dict=True):
     within: str
 
     @property
-    def key(self) -> tuple[str, str, str, str]:
-        """The unique key by which a waiver names it."""
-        return self.file, self.within, self.code, self.what
+    def key(self) -> tuple[str, str, str]:
+        """The key by which a waiver names the mutant. It stays the same if the function moves to another file."""
+        return self.within, self.code, self.what
 
     @cached_property
     def name(self) -> str:
@@ -74,16 +74,14 @@ class Waiver(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     code: str
     changes: tuple[str, ...]
     why: str
-    within: str = ""
 
 
 @cache
-def waived() -> dict[tuple[str, str, str, str], str]:
+def waived() -> dict[tuple[str, str, str], str]:
     """The reason why a mutant may survive, by `GeneratedMutant.key`."""
     packages = (each.read_bytes() for each in WAIVED.glob("*.toml"))
-    files = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Waiver]]).items())
-    entries = ((file, one) for file, own in files for one in own)
-    return {(file, one.within, one.code, what): one.why for file, one in entries for what in one.changes}
+    tables = (item for each in packages for item in msgspec.toml.decode(each, type=dict[str, list[Waiver]]).items())
+    return {(within, one.code, what): one.why for within, own in tables for one in own for what in one.changes}
 
 
 def generate(modules: Sequence[str]) -> list[GeneratedMutant]:
@@ -119,12 +117,11 @@ def mutants_of(file: str, source: str) -> list[GeneratedMutant]:
 
 def _disambiguated(made: Sequence[GeneratedMutant]) -> Iterator[GeneratedMutant]:
     """Mutants that would have the same key get a number from the second on."""
-    places = Counter(code for code, _ in {(one.code, one.within) for one in made})
     seen = Counter[object]()
     for one in made:
         seen[one.key] += 1
         what = one.what if seen[one.key] == 1 else f"{one.what} ({seen[one.key]})"
-        yield msgspec.structs.replace(one, what=what, within=one.within if places[one.code] > 1 else "")
+        yield msgspec.structs.replace(one, what=what)
 
 
 class _Edits(ast.NodeVisitor):
@@ -160,7 +157,7 @@ class _Edits(ast.NodeVisitor):
 
     def _note(self, start: int, end: int, text: str, what: str, probe: MutationProbe) -> None:
         self.edits.append(
-            _Edit(start, end, text, what, None if self._runs_on_import else probe, ".".join(self._within))
+            _Edit(start, end, text, what, None if self._runs_on_import else probe, ".".join(self._within) or "<module>")
         )
 
     # -- ignored code
@@ -336,7 +333,9 @@ def _made(file: str, source: str, edit: _Edit) -> GeneratedMutant:
     while source.count(source[first:last]) > 1:
         first = source.rfind("\n", 0, max(first - 1, 0)) + 1
         last = min(len(source), source.find("\n", last) + 1 or len(source))
-    change = SourceChange(file, source[first:last], source[first : edit.start] + edit.text + source[edit.end : last])
+    change = SourceChange(
+        source[first:last], source[first : edit.start] + edit.text + source[edit.end : last], file=file
+    )
     line = source.count("\n", 0, edit.start) + 1
     code = source.splitlines()[line - 1].strip()
     return GeneratedMutant(file, line, code, edit.what, edit.probe, change, edit.within)

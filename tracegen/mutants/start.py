@@ -3,8 +3,8 @@
     python start.py CHANGES.json -m impl.server --config config.yaml
     python start.py CHANGES.json program.py ARGUMENT...
 
-CHANGES.json is a list of objects with `file` (the end of a source file's path), `find` and `replace`. This file uses
-only the standard library, as containers get it without the rest of the harness.
+CHANGES.json is a list of objects with `file` (the end of a source file's path), `find`, `replace`, and optionally the
+`offset` of the text. This file uses only the standard library, as containers get it without the rest of the harness.
 """
 
 import importlib.abc
@@ -16,24 +16,31 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
 from types import CodeType, ModuleType
-from typing import Final
+from typing import Any, Final
 
 
 class NotFoundOnce(ImportError):
     """A text to be replaced is missing from its file, or occurs more than once."""
 
 
-def changed(source: str, changes: Sequence[Mapping[str, str]]) -> str:
+def offset_of(source: str, change: Mapping[str, Any]) -> int:
+    """Return the position of a change's text: its `offset` if the text is there, or else its only occurrence.
+
+    Raises NotFoundOnce.
+    """
+    if "offset" in change and source.startswith(change["find"], change["offset"]):
+        return int(change["offset"])
+    if (count := source.count(change["find"])) != 1:
+        raise NotFoundOnce(
+            f"{change['file']} has this text {count} times, not once; a change must name its place exactly:\n"
+            f"{change['find']}"
+        )
+    return source.index(change["find"])
+
+
+def changed(source: str, changes: Sequence[Mapping[str, Any]]) -> str:
     """Apply the changes to the source, each where its text is in the original. Raises NotFoundOnce."""
-    places = []
-    for change in changes:
-        count = source.count(change["find"])
-        if count != 1:
-            raise NotFoundOnce(
-                f"{change['file']} has this text {count} times, not once; a change must name its place exactly:\n"
-                f"{change['find']}"
-            )
-        places.append((source.index(change["find"]), change["find"], change["replace"]))
+    places = [(offset_of(source, change), change["find"], change["replace"]) for change in changes]
     for at, find, replacement in sorted(places, reverse=True):
         source = source[:at] + replacement + source[at + len(find) :]
     return source
@@ -48,7 +55,7 @@ def compiled(source: str, path: str) -> CodeType:
 class _Loader(importlib.machinery.SourceFileLoader):
     """Loads one changed file. It neither reads nor writes cached bytecode."""
 
-    def __init__(self, name: str, path: str, changes: Sequence[Mapping[str, str]]) -> None:
+    def __init__(self, name: str, path: str, changes: Sequence[Mapping[str, Any]]) -> None:
         super().__init__(name, path)
         self._changes = changes
 
@@ -62,7 +69,7 @@ class _Loader(importlib.machinery.SourceFileLoader):
 class _Finder(importlib.abc.MetaPathFinder):
     """Finds modules as usual, and lets `_Loader` load the changed ones, and those of their packages that assert."""
 
-    def __init__(self, changes: Sequence[Mapping[str, str]]) -> None:
+    def __init__(self, changes: Sequence[Mapping[str, Any]]) -> None:
         self._changes = changes
         paths = [Path(change["file"]) for change in changes]
         self._names = {path.parent.name if path.stem == "__init__" else path.stem for path in paths}
@@ -90,7 +97,7 @@ def _asserts(file: str) -> bool:
     return file.endswith(".py") and b"assert " in Path(file).read_bytes()
 
 
-def install(changes: Sequence[Mapping[str, str]]) -> None:
+def install(changes: Sequence[Mapping[str, Any]]) -> None:
     """Apply the changes to all modules that this process imports from now on."""
     sys.meta_path.insert(0, _Finder(changes))
 

@@ -113,4 +113,4 @@ def _with_probes(mutants: Sequence[GeneratedMutant]) -> list[SourceChange]:
         if one.probe is not None:
             by_file[one.file][one.name] = one.probe
     sources = {file: (SOURCES / file).read_text(encoding="utf-8") for file in by_file}
-    return [SourceChange(file, source, with_probes(source, by_file[file])) for file, source in sources.items()]
+    return [SourceChange(source, with_probes(source, by_file[file]), file=file) for file, source in sources.items()]

@@ -10,7 +10,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Sequence
-from functools import cache, lru_cache
+from functools import lru_cache
 from multiprocessing import get_context
 from multiprocessing.connection import Connection
 from pathlib import Path
@@ -23,6 +23,7 @@ from tracegen.backends.spawning import die_with_parent
 from tracegen.core.errors import HarnessError
 from tracegen.mutants import probes
 from tracegen.mutants.catalogue import SOURCES, SourceChange, changes_of
+from tracegen.mutants.definitions import read_sources
 from tracegen.mutants.groups import Group
 from tracegen.mutants.process import begin
 from tracegen.mutants.start import compiled
@@ -100,17 +101,11 @@ def _in_fork(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunRes
 def _precompiled(mutants: Group) -> Sequence[SourceChange]:
     """Their changes. Compiles once what each fork would: files with assertions, and those replaced as a whole."""
     changes = changes_of(mutants)
-    for path, source in _sources().items():
+    for file, source in read_sources(SOURCES).items():
         own = [change.replace for change in changes if change.find == source]
         if own or "assert " in source:
-            compiled(own[0] if own else source, path)
+            compiled(own[0] if own else source, str(SOURCES / file))
     return changes
-
-
-@cache
-def _sources() -> dict[str, str]:
-    files = (file for file in (SOURCES / "impl").rglob("*.py") if "tests" not in file.parts)
-    return {str(file): file.read_text(encoding="utf-8") for file in files}
 
 
 def _serve(mutants: Group, changes: Sequence[SourceChange], pipe: Connection) -> None:

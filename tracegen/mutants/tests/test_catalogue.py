@@ -1,4 +1,4 @@
-"""The mutants as files: each fits the current source, and a program runs with exactly its changes."""
+"""The catalogue of mutants: each fits the current source, and a program runs with exactly its changes."""
 
 import json
 import subprocess
@@ -19,14 +19,73 @@ from tracegen.systems.amberio.targets.table import cases_of
 lines = st.lists(st.integers(0, 99).map("line {}\n".format), min_size=1, max_size=40, unique=True)
 
 
-@pytest.mark.parametrize("name", catalogue.names())
-def test_a_mutant_fits_the_source_as_it_is_and_leaves_python(name: str) -> None:
-    mutant = catalogue.find(name)
-    assert mutant.change == catalogue.changes_of([name])
-    for file in mutant.files:
-        own = [msgspec.to_builtins(change) for change in mutant.change if change.file == file]
-        source = (catalogue.SOURCES / file).read_text()
-        assert compile(changed(source, own), file, "exec") != compile(source, file, "exec")
+def mutated_sources(name: str) -> list[str]:
+    """Return the new text of each file that a mutant changes."""
+    changes = msgspec.to_builtins(catalogue.changes_of([name]))
+    return [
+        changed((catalogue.SOURCES / file).read_text(), [change for change in changes if change["file"] == file])
+        for file in sorted({change["file"] for change in changes})
+    ]
+
+
+def test_every_mutant_applies_to_the_current_source() -> None:
+    errors = []
+    for name in catalogue.names():
+        try:
+            assert all(change.find != change.replace for change in catalogue.changes_of([name])), name
+        except HarnessError as error:
+            errors.append(str(error))
+    assert not errors, "\n\n".join([f"Update these mutants in {catalogue.PATCHES}:", *errors])
+
+
+def test_no_built_in_mutant_names_a_module() -> None:
+    for name, mutant in catalogue.built_in().items():
+        assert not any(change.file or "from impl" in change.replace for change in mutant.change), name
+
+
+TWO_METHODS = """
+class Store:
+    def read(self):
+        return 1
+
+    def write(self):
+        return 1
+"""
+
+
+def plant(root: Path, files: list[str], within: str, find: str) -> str:
+    """Write TWO_METHODS into these files, and return the name of a mutant that changes one of them."""
+    for file in files:
+        (root / file).parent.mkdir(parents=True, exist_ok=True)
+        (root / file).write_text(TWO_METHODS)
+    catalogue.write_mutant([catalogue.SourceChange(find, "return 2", within)], root / "mine.toml")
+    return str(root / "mine.toml")
+
+
+@pytest.mark.parametrize("file", ["impl/store.py", "impl/moved/elsewhere.py"])
+def test_a_change_applies_to_its_own_function_in_any_module(
+    file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(catalogue, "SOURCES", tmp_path)
+    mutant = plant(tmp_path, [file, "impl/tests/fake.py"], "Store.write", "return 1")
+    assert mutated_sources(mutant) == [TWO_METHODS.removesuffix("1\n") + "2\n"]
+
+
+@pytest.mark.parametrize(
+    ("files", "within", "find", "message"),
+    [
+        (["impl/a.py"], "Store.delete", "return 1", "defines no 'Store.delete'"),
+        (["impl/a.py"], "Store.read", "def write", "Store.read in impl/a.py has this text 0 times"),
+        (["impl/a.py"], "Store", "return 1", "Store in impl/a.py has this text 2 times"),
+        (["impl/a.py", "impl/b.py"], "Store.read", "return 1", "in impl/a.py and impl/b.py has this text 2 times"),
+    ],
+)
+def test_a_change_without_exactly_one_place_is_refused(
+    files: list[str], within: str, find: str, message: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(catalogue, "SOURCES", tmp_path)
+    with pytest.raises(HarnessError, match=message):
+        catalogue.changes_of([plant(tmp_path, files, within, find)])
 
 
 def test_mutants_name_targets_and_scenarios_that_exist() -> None:
@@ -34,9 +93,8 @@ def test_mutants_name_targets_and_scenarios_that_exist() -> None:
         assert cases_of(target, [scenario] if scenario else [])
 
 
-@pytest.mark.parametrize("folder", [catalogue.PATCHES, catalogue.SOURCES / "tracegen/scenarios"])
-def test_no_two_areas_use_the_same_name(folder: Path) -> None:
-    names = [file.name for file in folder.rglob("*.toml")]
+def test_no_two_scenarios_have_the_same_name() -> None:
+    names = [file.name for file in (catalogue.SOURCES / "tracegen/scenarios").rglob("*.toml")]
     assert len(set(names)) == len(names)
 
 
@@ -86,13 +144,10 @@ def test_a_program_runs_with_the_changes_in_the_modules_that_it_imports(tmp_path
     assert output(("program/__init__.py", "1", "3")) == "3 2 ['a']\n", "nor does one in another module"
 
 
-def test_no_mutant_uses_a_name_that_the_server_no_longer_has(tmp_path: Path) -> None:
+def test_no_mutant_has_a_syntax_error_or_an_undefined_name(tmp_path: Path) -> None:
     """Such a mutant only crashes, and would count as caught."""
     for name in catalogue.names():
-        changes = catalogue.find(name).change
-        for number, file in enumerate(catalogue.find(name).files):
-            own = [msgspec.to_builtins(change) for change in changes if change.file == file]
-            source = changed((catalogue.SOURCES / file).read_text(encoding="utf-8"), own)
+        for number, source in enumerate(mutated_sources(name)):
             (tmp_path / f"{name}-{number}.py").write_text(source, encoding="utf-8")
     undefined_names = ["--isolated", "--no-cache", "--target-version=py311", "--select=F821", "--output-format=concise"]
     command = [sys.executable, "-m", "ruff", "check", *undefined_names, str(tmp_path)]

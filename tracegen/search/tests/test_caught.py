@@ -1,4 +1,8 @@
-"""Every mutant is caught where its file says. The gate draws some from each target, and each area of the server."""
+"""Every mutant is caught where the catalogue says.
+
+These tests measure the harness, so most of them run every night. The gate has one mutant for each of the three checks
+of a simulated cluster, and one for the incidents: they show that the gate's own simulations can fail.
+"""
 
 from pathlib import Path
 
@@ -11,27 +15,18 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import cases_of, find_target
 from tracegen.systems.amberio.tests.sim.test_crash import need_fuse
 
-SAMPLED = {
-    **{"incidents": 4, "store": 2, "crash": 2, "volumes": 1, "log-tier": 1, "behaviours": 1},
-    **{"model": 2, "model-cluster": 1, "cache": 2},
-}
 RUNS_MAX = {"model": 30, "model-cluster": 30, "store": 100, "volumes": 100, "bit-rot": 1}
 SEEDS = range(1, 11)
 OF_STRIPES = {name for name in catalogue.names() if name.startswith("stripe-")}
 
 BY_TRACE = ("accept-below-promise", "oldest-of-group-wins", "refused-but-written", "version-not-kept")
-BY_HISTORY = ("list-skips-unresolved", "etag-of-previous", "retry-new-write-id")
+BY_HISTORY = ("etag-of-previous", "list-skips-unresolved", "retry-new-write-id")
 BY_RUN = ("range-off-by-one", "part-not-fsynced", "parts-of-one")
+IN_THE_GATE = "archived-body-is-lost"
 
 
-def suite_of(name: str, target: str, scenario: str) -> pytest.MarkDecorator:
-    if find_target(target).generator and not scenario:  # it may take dozens of seeds
-        return pytest.mark.deep
-    if target != "cluster":
-        group = "crash" if target == "bit-rot" else target
-        return pytest.mark.sampled(SAMPLED[group], group)
-    package = "/".join(Path(catalogue.find(name).files[0]).parent.parts[:3])
-    return pytest.mark.sampled(1, package)
+def suite_of(name: str, in_the_gate: str) -> pytest.MarkDecorator:
+    return pytest.mark.gate if name == in_the_gate else pytest.mark.deep
 
 
 def cases_for(name: str, target: str, scenario: str) -> list[Case]:
@@ -60,24 +55,23 @@ def caught(name: str, cases: list[Case], runs: Path) -> RunResult:
 @pytest.mark.parametrize(
     ("name", "target", "scenario"),
     [
-        pytest.param(name, *where, id=f"{name}-in-{where[0]}", marks=suite_of(name, *where))
+        pytest.param(name, *where, id=f"{name}-in-{where[0]}", marks=suite_of(name, IN_THE_GATE))
         for name in catalogue.names()
         for where in catalogue.find(name).targets.items()
     ],
 )
-def test_a_mutant_is_caught_where_its_file_says(name: str, target: str, scenario: str, tmp_path: Path) -> None:
+def test_a_mutant_is_caught_where_the_catalogue_says(name: str, target: str, scenario: str, tmp_path: Path) -> None:
     if target == "crash":
         need_fuse()
     caught(name, cases_for(name, target, scenario), tmp_path)
 
 
-@pytest.mark.sampled(3)
 @pytest.mark.parametrize(
     ("name", "side"),
     [
-        *((name, "trace") for name in BY_TRACE),
-        *((name, "history") for name in BY_HISTORY),
-        *((name, "run") for name in BY_RUN),
+        pytest.param(name, side, marks=suite_of(name, names[0]))
+        for side, names in {"trace": BY_TRACE, "history": BY_HISTORY, "run": BY_RUN}.items()
+        for name in names
     ],
 )
 def test_a_mutant_is_found_within_a_few_seeds_by_the_side_that_can_see_it(name: str, side: str, tmp_path: Path) -> None:

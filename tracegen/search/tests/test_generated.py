@@ -101,7 +101,7 @@ def test_probes_change_nothing_and_are_hit_whenever_their_mutant_makes_a_differe
 
 
 def finding(runs: Path, find: str, replacement: str, cpu_s_max: float = 60) -> str:
-    catalogue.write_mutant([SourceChange(CHANGE, find, replacement)], file := runs / f"{hash(replacement)}.toml")
+    catalogue.write_mutant([SourceChange(find, replacement, file=CHANGE)], file := runs / f"{hash(replacement)}.toml")
     return run_isolated(Case(1, scenario="own-disk-hangs"), runs, (str(file),), cpu_s_max).headline
 
 
@@ -144,7 +144,7 @@ def test_a_mutant_is_caught_only_alone_and_by_a_run_that_the_unmutated_server_pa
     results = searched(tmp_path)
     statuses = [(one.status, one.runs) for one in results]
     assert statuses == [("caught", 1), ("caught", 2), ("not reached", 0), *[("survived", 2)] * len(SURVIVORS)]
-    assert catalogue.changes_of([results[-1].file]) == (SURVIVORS[-1].change,)
+    assert catalogue.changes_of([results[-1].file]) == (SURVIVORS[-1].change.located(),)
     monkeypatch.setattr(mutants, "run_isolated", lambda *_: pytest.fail("nothing is tried twice"))
     assert searched(tmp_path) == results
     monkeypatch.setattr(command, "generate", lambda _: MADE)
@@ -174,7 +174,7 @@ def test_a_sample_does_not_depend_on_the_mutants_that_it_leaves_out() -> None:
 
 
 def test_each_waiver_is_about_exactly_one_mutant() -> None:
-    made = Counter(one.key for one in generate(sorted({file for file, *_ in waived()})))
+    made = Counter(one.key for one in generate(()))
     assert [key for key in waived() if made[key] != 1] == []
 
 
