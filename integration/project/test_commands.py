@@ -59,6 +59,7 @@ ELSEWHERE = {
     "tracegen sim --seeds": "tracegen/search/tests/test_seeds.py",
     "tracegen sim --cluster": "integration/harness/test_dask_cluster.py",
     "tracegen sim --target behaviours": "tracegen/systems/amberio/tests/sim/test_behaviours.py",
+    "tracegen search": "tracegen/search/tests/test_search.py",
     "tracegen soak": "tracegen/search/tests/test_soak.py",
     "tracegen replay": "tracegen/search/tests/test_soak.py",
     "tracegen mutants": "tracegen/search/tests/test_mutants.py",

@@ -27,6 +27,7 @@ def test_no_folder_has_more_files_than_a_reader_can_take_in() -> None:
     tops = (*PACKAGES, "spec", "docs", "integration", "ci")
     kinds = (".py", ".md", ".toml", ".tla", ".cfg")
     counts = Counter(file.parent for top in tops for file in (ROOT / top).rglob("*") if file.suffix in kinds)
+    del counts[ROOT / "integration/simulation/found"]  # `make search` fills it, and nobody reads it in order
     assert {folder: count for folder, count in counts.items() if count > FILES_MAX} == {}
 
 

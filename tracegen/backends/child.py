@@ -20,6 +20,10 @@ END_S: Final = 10.0
 """How long a process may take to end after its pipe is closed."""
 
 
+class ChildDied(HarnessError):
+    """The process ended during a call."""
+
+
 class Child:
     """A process that executes calls, one at a time, until its parent is gone."""
 
@@ -34,12 +38,12 @@ class Child:
         theirs.close()
 
     def call(self, function: Callable[..., Any], *arguments: object) -> Any:
-        """Call the function in the process: returns or raises what it does. Raises HarnessError if the process dies."""
+        """Call the function in the process: returns or raises what it does. Raises ChildDied if the process dies."""
         try:
             self._pipe.send((function, arguments))
             is_returned, returned = self._pipe.recv()
         except (EOFError, OSError):
-            raise HarnessError(f"a worker process died {self.end()}, possibly out of memory") from None
+            raise ChildDied(f"a worker process died {self.end()}, possibly out of memory") from None
         if not is_returned:
             raise returned
         return returned

@@ -39,6 +39,11 @@ EXIT_CODES: Final = {
         "shows it)",
         "some run could not be executed",
     ),
+    "search": ExitCodes(
+        "no run failed",
+        "some run failed: the output names the test that was written for it",
+        "no run failed, but some target could not be run on this machine",
+    ),
     "soak": ExitCodes(
         "runs were accepted, and none failed",
         "some failed: they are kept, and `tracegen replay` runs them again",
@@ -67,6 +72,7 @@ GROUPS: Final[Groups] = {
     },
     "Search for bugs": {
         "sim": "tracegen.cli.sim:sim_command",
+        "search": "tracegen.cli.search:search_command",
         "soak": "tracegen.cli.soak:soak_command",
         "mutants": "tracegen.cli.mutants:mutants_command",
     },

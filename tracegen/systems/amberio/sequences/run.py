@@ -1,6 +1,7 @@
 """Runs a sequence in the simulator, and reduces one that fails to a short test."""
 
 import tempfile
+import time
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -16,8 +17,11 @@ from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.system import SequenceSystem
 from tracegen.systems.amberio.sequences.workload import as_test, kind_of
+from tracegen.systems.amberio.watch.check import check_run
 
 SHRINK_RUNS_MAX: Final = 300
+SHRINK_CPU_S_MAX: Final = 300.0
+"""One run of a cluster can take half a minute, so the number of runs alone does not bound the time."""
 
 
 @dataclass(frozen=True)
@@ -50,19 +54,30 @@ def run_sequence(
     return SequenceResult(setup, driver.taken, failure, kind, driver.requests.observed, driver.requests.counts)
 
 
+def check_sequence(setup: Setup, steps: Sequence[Step] | None = None) -> SequenceResult:
+    """Like `run_sequence`, but a cluster also fails if the spec does not allow its traces."""
+    with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
+        result = run_sequence(setup, steps, run_paths := RunPaths(Path(scratch)))
+        if result.failure or setup.nodes == 1 or not (anomalies := check_run(run_paths)[0].anomalies):
+            return result
+    return replace(result, failure=anomalies[0].explanation, kind=kind_of(anomalies[0].name))
+
+
 def replay(setup: Setup, *steps: Step) -> None:
-    """Raises AssertionError unless the server does what the model says."""
-    failure = run_sequence(setup, steps).failure
+    """Raises AssertionError unless the server does what the model and the spec say."""
+    failure = check_sequence(setup, steps).failure
     assert not failure, failure
 
 
 def shrink(failing: SequenceResult) -> SequenceResult:
     """Leave out the steps, parameters and features that a failure does not need."""
-    best, runs = failing, iter(range(SHRINK_RUNS_MAX))
+    best, runs, end_s = failing, iter(range(SHRINK_RUNS_MAX)), time.process_time() + SHRINK_CPU_S_MAX
 
     def fails(steps: Sequence[Step], setup: Setup | None = None) -> bool:
         nonlocal best
-        if next(runs, None) is None or (result := run_sequence(setup or best.setup, steps)).kind != failing.kind:
+        if next(runs, None) is None or time.process_time() >= end_s:
+            return False
+        if (result := check_sequence(setup or best.setup, steps)).kind != failing.kind:
             return False
         best = result
         return True

@@ -46,6 +46,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     - `counts`: how often things happened that the target cares about, such as operations or power cuts.
     - `injected`, `effective`: the faults of each kind, and those that a probe saw take effect.
     - `reached`: the parts of the spec that its traces reached.
+    - `exercised`: for a generated sequence, its features and the operator actions that it executed.
     - `probe_hits`: see `tracegen/mutants/probes.py`.
     - `kept`: the run directory, if it was kept.
     """
@@ -55,6 +56,7 @@ class RunResult(msgspec.Struct, frozen=True, kw_only=True):
     injected: dict[str, int] = {}
     effective: dict[str, int] = {}
     reached: frozenset[Reached] = frozenset()
+    exercised: frozenset[str] = frozenset()
     probe_hits: dict[str, int] = {}
     case: str = ""
     seed: int = 0

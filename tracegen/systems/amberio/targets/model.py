@@ -3,12 +3,14 @@
 import asyncio
 from collections import Counter
 
+from msgspec.structs import replace
+
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.runner.report import read_faults
 from tracegen.runner.run import run
 from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.run import run_sequence, shrink
+from tracegen.systems.amberio.sequences.run import check_sequence, run_sequence, shrink
 from tracegen.systems.amberio.sequences.system import SequenceSystem
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.watch.check import check_run
@@ -27,9 +29,11 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         scenario = system.bound(Scenario("", "", seed=case.seed))
         return RunResult(verdict=asyncio.run(run(system, scenario, run_paths, backend=case.backend)))
     result = run_sequence(setup_of(case), run_paths=run_paths)
+    actions = (each.step.operation for each in result.observed if each.step.api == "operator")
+    exercised = frozenset((*result.setup.features, *actions))
     if result.setup.nodes == 1 or not run_paths.run.exists():
         run_paths.run.unlink(missing_ok=True)  # there is nothing for TLC
-        return RunResult.of([result.failure] if result.failure else [], +result.counts)
+        return replace(RunResult.of([result.failure] if result.failure else [], +result.counts), exercised=exercised)
     (verdict, reached), faults = check_run(run_paths), read_faults(run_paths)
     return RunResult(
         verdict=verdict,
@@ -37,10 +41,11 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         injected=Counter(fault.kind for fault in faults),
         effective=Counter(fault.kind for fault in faults if fault.took_effect),
         reached=reached,
+        exercised=exercised,
     )
 
 
 def shrunk_test(case: Case) -> str:
-    """A short test that fails like this case; "" if only its traces are refused."""
-    result = run_sequence(setup_of(case))
+    """Return the source of a short test that fails like this case, or "" if the case passes."""
+    result = check_sequence(setup_of(case))
     return shrink(result).as_test() if result.failure else ""

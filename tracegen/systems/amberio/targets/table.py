@@ -38,6 +38,11 @@ class SimTarget:
         """Its fixed scenarios, if it has any."""
         return {} if self.generator else getattr(self._imported(), "SCENARIOS", {})
 
+    def drawn_scenario(self, seed: int) -> AmberioScenario | None:
+        """Return the cluster and the faults that a seed draws, or None if the target has no such scenario."""
+        draw = self.generator or getattr(self._imported(), "drawn_scenario", None)
+        return draw(seed) if draw else None
+
     def shrunk_test(self, case: Case) -> str:
         """The source of a short test that fails like this case, if the target can make one."""
         return str(getattr(self._imported(), "shrunk_test", lambda _: "")(case))

@@ -53,9 +53,14 @@ RECOVERY_S: Final = 60.0
 Work = Callable[[VolumeService], Awaitable[object]]
 
 
+def drawn_scenario(seed: int) -> AmberioScenario:
+    """Return the cluster and the faults of a seed. The scenario's own load is not used."""
+    return draw(seed)
+
+
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     """Execute a run, write its directory, and check its history."""
-    scenario = draw(case.seed)
+    scenario = drawn_scenario(case.seed) if isinstance(case.scenario, str) else case.scenario
     run_paths.make()
     needs_traces = any(fault.nemesis == "disk_restored" for fault in scenario.faults)
     shape = dataclasses.replace(scenario.cluster, limits="usual")

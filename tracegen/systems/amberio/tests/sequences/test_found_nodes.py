@@ -1,12 +1,8 @@
 """Sequences with operator actions that have shown bugs of the server."""
 
-from pathlib import Path
-
-from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.sequences.features import Setup
-from tracegen.systems.amberio.sequences.run import replay, run_sequence
-from tracegen.systems.amberio.watch.check import check_run
+from tracegen.systems.amberio.sequences.run import replay
 
 
 def test_a_rotation_is_refused_until_all_nodes_encrypt_with_the_new_key() -> None:
@@ -34,7 +30,6 @@ def test_a_node_that_first_starts_after_it_was_added_does_not_begin_an_archive()
     )
 
 
-def test_a_spare_that_was_never_added_need_not_fence_a_lost_disk(tmp_path: Path) -> None:
+def test_a_spare_that_was_never_added_need_not_fence_a_lost_disk() -> None:
     steps = Step(1, "alice", "s3:CreateBucket", Bucket="photos"), Step(2, "root", "operator:ReplaceDisk", node="n2")
-    run_sequence(Setup(1, 3, ("repairs", "membership")), steps, RunPaths(tmp_path))
-    assert check_run(RunPaths(tmp_path))[0].status == "accepted"
+    replay(Setup(1, 3, ("repairs", "membership")), *steps)

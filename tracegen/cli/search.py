@@ -1,0 +1,89 @@
+"""`tracegen search`: tries fresh seeds of all targets for some minutes, and writes a test for each failure."""
+
+import secrets
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+from rich.table import Table
+
+from checker.progress import Progress
+from checker.terminal import Terminal, echo_json
+from checker.verdict import ACCEPTED, REFUSED, UNCHECKED
+from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs
+from tracegen.core.errors import HarnessError
+from tracegen.mutants import catalogue
+from tracegen.search.exploration import Exploration, TargetTotals
+from tracegen.search.tally import failure_lines
+from tracegen.systems.amberio.targets.table import TARGETS, find_target
+
+FRESH_SEEDS: Final = range(10_000_000, 900_000_000)
+"""Tests use no seed in this range, and `tracegen sim --seeds` accepts all of them."""
+
+
+def search_command(
+    minutes: Annotated[float, typer.Option(min=0.01, max=7 * 24 * 60, help="Start no new run after this time.")] = 10,
+    seed: Annotated[
+        int | None, typer.Option(min=0, max=FRESH_SEEDS.stop, help="The first seed.", show_default="a random one")
+    ] = None,
+    target: Annotated[
+        list[str] | None, typer.Option(help="A target of `tracegen sim --list` (repeatable).", show_default="all")
+    ] = None,
+    tests: Annotated[Path, typer.Option(help="The directory for the tests of failures.")] = RUNS / "search",
+    runs: Runs = RUNS / "search",
+    mutant: Mutants = None,
+    jobs: Jobs = None,
+    as_json: AsJson = False,
+) -> None:
+    """Simulate fresh seeds for a time, and write a test for each failure.
+
+    Every target gets about the same time, and runs consecutive seeds from the first one. Each failure is shrunk, and
+    written as a small pytest module that fails until the bug is fixed. Shrinking the last failure can take a few
+    minutes beyond --minutes.
+
+    \b
+    Example: tracegen search --minutes 30
+             tracegen search --minutes 1 --target model --mutant range-off-by-one
+    """
+    for name in target or ():
+        find_target(name)
+    catalogue.changes_of(mutant or ())
+    for directory in (tests, runs):
+        _require_writable(directory)
+    first_seed = secrets.choice(FRESH_SEEDS) if seed is None else seed
+    console = Terminal(stderr=as_json, markup=False)
+    console.print(f"The first seed is {first_seed}.")
+    search, written = Exploration(target or list(TARGETS), first_seed, runs, tests, mutant or ()), []
+    with Progress("search") as progress:
+        for count, run in enumerate(search.results(60 * minutes, jobs or CORES), start=1):
+            if run.test:
+                written.append(str(run.test))
+                test = f"    The test is {run.test}{run.note and f'; {run.note}'}"
+                console.print("\n".join([*failure_lines(run.result), test]), soft_wrap=True)
+            progress.notify(f"{count} runs, {len(written)} failures")
+    errors = [f"{name} could not be run: {totals.error}" for name, totals in search.totals.items() if totals.error]
+    console.print(_table(search.totals))
+    total = sum(totals.runs for totals in search.totals.values())
+    console.print("\n".join([*errors, f"{len(written)} of {total} runs failed. The first seed was {first_seed}."]))
+    if as_json:
+        echo_json({"first_seed": first_seed, "targets": search.totals, "tests": written})
+    raise typer.Exit(REFUSED if written else UNCHECKED if errors or not total else ACCEPTED)
+
+
+def _require_writable(directory: Path) -> None:
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        tempfile.TemporaryFile(dir=directory).close()
+    except OSError as error:
+        raise HarnessError(f"{directory} cannot be written: {error.strerror}; name another directory") from None
+
+
+def _table(totals: Mapping[str, TargetTotals]) -> Table:
+    table = Table("target", box=None, pad_edge=False)
+    for title in ("runs", "failures", "seconds"):
+        table.add_column(title, justify="right")
+    for name, own in totals.items():
+        table.add_row(name, str(own.runs), str(own.failures), f"{own.seconds:.0f}")
+    return table

@@ -1,0 +1,124 @@
+"""Turns a failing simulated run into a regression test: a small pytest module that fails until the bug is fixed.
+
+The module lists the run's steps wherever the target has any, so that it outlives changes of the generators:
+
+- A sequence of the reference model becomes its shrunk list of requests and operator actions.
+- A cluster's scenario becomes its shrunk list of operations and faults.
+- If clients choose their operations while they run (`cache`, `volumes`), only the scenario's faults are reduced.
+- The other targets are single scripts that a seed varies. Their test names the script and the seed.
+"""
+
+import re
+import runpy
+import tempfile
+import textwrap
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import chdir, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+from tracegen.core.ddmin import ddmin
+from tracegen.core.errors import HarnessError
+from tracegen.core.nemesis import FaultSpec
+from tracegen.core.run_paths import RunPaths
+from tracegen.mutants.process import mutants_here
+from tracegen.runner.scenario_file import to_toml
+from tracegen.search.seeds import run_case
+from tracegen.search.shrink.attempts import signatures
+from tracegen.search.shrink.shrinking import BUDGET_S, shrink
+from tracegen.search.tally import failure_lines
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.scenario import AmberioScenario
+from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.targets.table import find_target
+
+RUNS: Final = Path("runs/regressions")
+"""The directory in which a regression test keeps its run if it fails."""
+COMMENT_COLUMNS: Final = 118
+
+
+def replay_seed(target: str, seed: int, scenario: str | AmberioScenario = "") -> None:
+    """Simulate one seed of a target. Raises AssertionError with the findings, if there are any."""
+    result = run_case(Case(seed, target, scenario), RUNS, mutants_here())
+    if result.found:
+        raise AssertionError("\n".join(failure_lines(result)))
+
+
+def replay_scenario(target: str, text: str) -> None:
+    """Simulate the scenario with this TOML text. Raises AssertionError with the findings, if there are any."""
+    with tempfile.TemporaryDirectory() as scratch:
+        (file := Path(scratch, "scenario.toml")).write_text(text, encoding="utf-8")
+        scenario = scenarios.load(file)
+    replay_seed(target, scenario.seed, scenario)
+
+
+def write_test(case: Case, result: RunResult, directory: Path, source: str = "") -> Path:
+    """Write the regression test of a failing run, and return its file. Without `source`, it repeats the run's seed."""
+    if not source:
+        arguments = (case.target, case.seed, case.scenario) if case.scenario else (case.target, case.seed)
+        source = f"from {__name__} import replay_seed\n\n\ndef test_seed() -> None:\n    replay_seed{arguments!r}\n"
+    finding = "".join(filter(str.isprintable, result.headline))
+    lines = [f"`tracegen search` found this in {case.name}:", *textwrap.wrap(finding, COMMENT_COLUMNS, max_lines=4)]
+    file = directory / f"test_{re.sub('[^a-z0-9]', '_', case.name)}.py"
+    # The first two lines are fixed, because Python would read a finding with "coding:" there as an encoding.
+    file.write_text(
+        "# A regression test.\n" + "".join(f"# {line}\n" for line in lines) + "\n" + source, encoding="utf-8"
+    )
+    return file
+
+
+def shrunk_source(case: Case, result: RunResult) -> str:
+    """Return the source of a small test that was seen to fail like this run, or "" if there is none.
+
+    The calling process must have the mutants that the run had.
+    """
+    return next((source for source in _candidates(case, result) if source and fails(source)), "")
+
+
+def fails(source: str) -> bool:
+    """Run the test in a regression test's source, and return whether it has a finding."""
+    with tempfile.TemporaryDirectory() as scratch:
+        (file := Path(scratch, "regression.py")).write_text(source, encoding="utf-8")
+        (test,) = (value for name, value in runpy.run_path(str(file)).items() if name.startswith("test_"))
+        try:
+            with chdir(scratch):
+                test()
+        except AssertionError:
+            return True
+    return False
+
+
+def _candidates(case: Case, result: RunResult) -> Iterator[str]:
+    """Yield the sources of possible tests, the smallest first."""
+    target = find_target(case.target)
+    yield target.shrunk_test(case)
+    if target.generator and result.kept and not result.is_crash:
+        with suppress(HarnessError):  # the run cannot be repeated operation by operation
+            yield _scenario_source(case.target, shrink(RunPaths(Path(result.kept))).scenario)
+    if scenario := target.drawn_scenario(case.seed):
+        yield _scenario_source(case.target, _with_fewer_faults(case, replace(scenario, seed=case.seed), result))
+
+
+def _with_fewer_faults(case: Case, scenario: AmberioScenario, result: RunResult) -> AmberioScenario:
+    end_s = time.process_time() + BUDGET_S
+
+    def still_fails(faults: Sequence[FaultSpec]) -> bool:
+        if time.process_time() >= end_s:
+            return False
+        with tempfile.TemporaryDirectory() as runs:
+            again = run_case(
+                replace(case, scenario=replace(scenario, faults=tuple(faults))), Path(runs), mutants_here()
+            )
+        return not signatures(again.verdict).isdisjoint(signatures(result.verdict))
+
+    return replace(scenario, faults=ddmin(scenario.faults, still_fails))
+
+
+def _scenario_source(target: str, scenario: AmberioScenario) -> str:
+    text = to_toml(replace(scenario, description="A failure that `tracegen search` found."))
+    return (
+        f"from {__name__} import replay_scenario\n\nSCENARIO = r'''\n{text}'''\n\n\n"
+        f"def test_scenario() -> None:\n    replay_scenario({target!r}, SCENARIO)\n"
+    )
