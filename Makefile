@@ -11,9 +11,9 @@ CLIENT ?= *
 SHARD ?= 1/1
 MINUTES ?= 60
 PYTEST = $(BIN)/pytest --numprocesses $(JOBS) --dist loadfile --no-loadscope-reorder --durations 10 \
-  $(if $(SAMPLE),--sample $(SAMPLE)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
+  $(if $(AREA),--area $(AREA)) $(if $(REPORTS),--junitxml "$(REPORTS)/$@.xml")
 
-.PHONY: help setup demo test gate test-deep lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
+.PHONY: help setup demo test gate test-gate test-deep search corpus lint atheris fuzz model mutants sim reach sim-long sim-mutants weaken clients engines pyiceberg-suite upgrade-test volumes log-tier guest bench bench-peers containers week image dist docs reference fixtures lock clean
 
 help:  ## list these targets
 	@grep -E '^[a-z-]+:.*##' Makefile | sed -E 's/:.*## /\t/' | expand -t 12
@@ -31,12 +31,20 @@ demo: .venv/.ready  ## break a three-node cluster on purpose and have TLC check 
 test: .venv/.ready  ## test every package, with real parts; REPORTS=DIR keeps JUnit files
 	$(PYTEST) --suite test $(TEST_OPTIONS)
 
-gate: lint  ## what a merge must pass: `make test`, models, simulations, mutants, clients, containers; needs root
-	$(MAKE) --no-print-directory test TEST_OPTIONS=--no-skips
+gate: .venv/.ready  ## what a merge must pass: lint, test, test-gate; AREA=origins: one of ci/areas.toml; needs root
+	$(BIN)/python -m ci.gate --reports "$(or $(REPORTS),build/gate)" --area "$(AREA)"
+
+test-gate: .venv/.ready  ## the last stage of the gate: incidents, the corpus of seeds, models, real nodes, containers, clients
 	$(PYTEST) --suite gate
 
 test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
 	$(PYTEST) --suite deep --shard $(SHARD) --journal build/test-deep
+
+search: .venv/.ready  ## try fresh seeds of all targets for MINUTES=60, and write a test for each failure; SEED=the first
+	$(BIN)/tracegen search --minutes $(MINUTES) --jobs $(JOBS) $(if $(SEED),--seed $(SEED)) --tests integration/simulation/found
+
+corpus: .venv/.ready  ## choose the gate's simulated runs again, by coverage for each CPU-second (ci/corpus.toml)
+	$(BIN)/python -m ci.corpus --jobs $(JOBS)
 
 lint: .venv/.ready  ## check style, imports and types
 	$(BIN)/ruff check .

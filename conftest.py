@@ -1,4 +1,4 @@
-"""Settings for all tests. ci/suites.py divides them into suites."""
+"""Settings for all tests. ci/suites.py divides them into suites, and ci/fixed_inputs.py seeds them."""
 
 import gc
 import os
@@ -6,9 +6,7 @@ import signal
 import sys
 from pathlib import Path
 
-from hypothesis import HealthCheck, settings
-
-pytest_plugins = ["ci.suites"]
+pytest_plugins = ["ci.suites", "ci.fixed_inputs"]
 
 # Many images turn the bytecode cache off. Each of the hundreds of processes that tests start would compile our sources.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -23,10 +21,6 @@ gc.set_threshold(20_000)
 # A shell makes its background jobs ignore Ctrl-C, and the programs that tests interrupt would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-
-# The machine may be busy.
-settings.register_profile("untimed", deadline=None, suppress_health_check=[HealthCheck.too_slow])
-settings.load_profile("untimed")
 
 
 def pytest_collection_finish() -> None:

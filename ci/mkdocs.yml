@@ -74,6 +74,7 @@ nav:
       - Write traces: verify/emitters.md
       - Gate merges: verify/gating.md
       - Contribute: internals/contributing.md
+      - Tests and the merge gate: internals/testing.md
   - Reference:
       - Configuration: reference/configuration.md
       - IAM and STS actions: reference/iam-actions.md

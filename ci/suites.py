@@ -1,57 +1,56 @@
 """The pytest plug-in that divides the tests into three suites. The Makefile has a target for each.
 
     --suite test   the tests without any of the marks below
-    --suite gate   what a merge needs beyond that: `gate`, `containers` and `clients`, and a sample of `sampled`
+    --suite gate   what a merge needs beyond that: `gate`, `containers` and `clients`
     --suite deep   every test, at its full size
 
 The mark `deep` keeps a test out of the first two. Without --suite, pytest runs all tests in the files or with the marks
 that it is given, or else the suite `test`.
 
-No test is repeated, and none is left out for lack of time. In `gate` and `deep`, a skipped test counts as failed.
+Only its marks decide to which suite a test belongs. No test is repeated, and none is left out for lack of time. In
+`gate` and `deep`, a skipped test counts as failed.
 """
 
 import hashlib
 import os
 import re
 import subprocess
-from collections import defaultdict
-from collections.abc import Generator, Iterable
+from collections import Counter
+from collections.abc import Generator
 from pathlib import Path
 from typing import Final
 
 import pytest
 from hypothesis import settings
 
+from ci.areas import BUDGETS, area_of
+
 MARKS: Final = {
     "gate": "too slow for `make test`, or needs root or a program that pip does not install",
     "containers": "in the gate; needs a Docker engine",
     "clients": "in the gate; runs third-party clients",
-    "sampled": "sampled(count, group): the gate draws `count` of the test's cases in each group",
     "deep": "only in `make test-deep`",
 }
 EXAMPLES_DIVISOR: Final = 5
 EXAMPLES_MIN: Final = 5
+CASES_IN_ONE_SHARD_MAX: Final = 20
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("suites")
     group.addoption("--suite", choices=("test", "gate", "deep"), help="which suite to run (see ci/suites.py)")
     group.addoption("--no-skips", action="store_true", help="a skipped test fails, as in the suites gate and deep")
-    group.addoption("--sample", metavar="SEED", help="what samples are drawn from; default: the commit's hash")
+    group.addoption("--area", choices=BUDGETS.areas, help="run only the tests of this area (see ci/areas.toml)")
     group.addoption("--shard", metavar="K/N", default="1/1", help="run only the Kth of N disjoint parts")
     group.addoption("--journal", metavar="DIR", type=Path, help="record results here, and resume from them")
 
 
-@pytest.hookimpl(tryfirst=True)  # before Hypothesis reads its seed
 def pytest_configure(config: pytest.Config) -> None:
     for mark, meaning in MARKS.items():
         config.addinivalue_line("markers", f"{mark}: {meaning}")
     option = config.option
     if not (option.suite or option.markexpr or option.file_or_dir):
         option.suite = "test"
-    option.sample = option.sample or _git(config, "rev-parse", "--short=12", "HEAD").strip() or "0"
-    if option.suite and option.hypothesis_seed is None:
-        option.hypothesis_seed = option.sample
     if option.suite == "test":
         os.environ["AMBERIO_INSTALL"] = "no"  # see ci/debian-packages
     shard, shards = _shard(config)
@@ -66,13 +65,18 @@ def is_small(pytestconfig: pytest.Config) -> bool:
     return _is_small(pytestconfig)
 
 
-@pytest.hookimpl(tryfirst=True)  # before -k and -m, so that they do not change the sample
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    if config.option.area and collection_path.match("test_*.py"):
+        return area_of(str(collection_path.relative_to(config.rootpath))) != config.option.area or None
+    return None
+
+
+@pytest.hookimpl(tryfirst=True)  # before -k and -m, so that they do not change the shards
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Function]) -> None:
     suite, (shard, shards) = config.option.suite, _shard(config)
     chosen = {item for item in items if suite in (None, "deep", _first_suite(item))}
-    if suite == "gate":
-        chosen -= _not_drawn(chosen, config.option.sample)
-    _keep(config, items, {item for item in chosen if _hash(_unit(item)) % shards == shard - 1})
+    cases = Counter(item.function for item in chosen)
+    _keep(config, items, {item for item in chosen if _hash(_unit(item, cases[item.function])) % shards == shard - 1})
     for test in {item.function for item in items} if _is_small(config) else ():
         # A profile cannot override a test's own number of examples, and there is no public way to do so.
         if full := getattr(test, "_hypothesis_internal_use_settings", None):
@@ -96,18 +100,9 @@ def pytest_make_collect_report(
     return report
 
 
-def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    suite, seed = config.option.suite, config.option.sample
-    if suite:
-        terminalreporter.write_line(f"Samples and examples were drawn from {seed}; SAMPLE={seed} draws them again.")
-    if suite == "gate":
-        drawn = defaultdict(list)
-        for report in (*terminalreporter.getreports("passed"), *terminalreporter.getreports("failed")):
-            if "sampled" in report.keywords:
-                test, _, case = report.nodeid.removesuffix("]").partition("[")
-                drawn[test].append(case)
-        for test, cases in sorted(drawn.items()):
-            terminalreporter.write_line(f"  {test}: {', '.join(sorted(cases))}")
+def pytest_sessionfinish(session: pytest.Session) -> None:
+    if session.config.option.area and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
+        session.exitstatus = pytest.ExitCode.OK  # for example, `make test` has no test of the area `clients`
 
 
 class Journal:
@@ -154,17 +149,9 @@ def _first_suite(item: pytest.Item) -> str:
     return "deep" if "deep" in marks else "gate" if marks else "test"
 
 
-def _not_drawn(items: Iterable[pytest.Function], seed: str) -> set[pytest.Function]:
-    groups = defaultdict(list)
-    for item in sorted(items, key=lambda item: _hash(f"{seed} {item.nodeid}")):
-        if mark := item.get_closest_marker("sampled"):
-            groups[item.function, *mark.args].append(item)
-    return {item for (_, count, *_), cases in groups.items() for item in cases[count:]}
-
-
-def _unit(item: pytest.Function) -> str:
-    """What stays together in one shard: a module, as its tests share clusters, except for its sampled cases."""
-    return item.nodeid if item.get_closest_marker("sampled") else item.nodeid.partition("::")[0]
+def _unit(item: pytest.Function, cases: int) -> str:
+    """A module stays in one shard, because its tests share clusters. A test with many cases is spread over all."""
+    return item.nodeid if cases > CASES_IN_ONE_SHARD_MAX else item.nodeid.partition("::")[0]
 
 
 def _keep(config: pytest.Config, items: list[pytest.Function], chosen: set[pytest.Function]) -> None:
@@ -188,11 +175,11 @@ def _shard(config: pytest.Config) -> tuple[int, int]:
 
 
 def _sources(config: pytest.Config) -> str:
-    """A digest of the seed and of all files that Git does not ignore, so that no result outlives a change."""
+    """A digest of all files that Git does not ignore, so that no result outlives a change."""
     names = _git(config, "ls-files", "-z", "--cached", "--others", "--exclude-standard")
     if not names:
         raise pytest.UsageError("--journal needs a Git checkout, to tell whether the sources have changed")
-    digest = hashlib.sha256(f"{config.option.sample} {names}".encode())
+    digest = hashlib.sha256(names.encode())
     for path in filter(Path.is_file, map(config.rootpath.joinpath, names.split("\0"))):
         digest.update(path.read_bytes())
     return digest.hexdigest()[:12]

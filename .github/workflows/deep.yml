@@ -1,4 +1,4 @@
-# All tests, every night, in shards.
+# Every night: a search with fresh seeds, and all tests, in shards.
 name: deep
 
 on:
@@ -8,6 +8,19 @@ on:
 permissions: {contents: read}
 
 jobs:
+  search:
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with: {python-version: "3.11"}
+      - run: sudo ci/debian-packages fusermount3=fuse3 # for the target `crash`
+      - run: sudo env "PATH=$PATH" make search MINUTES=120 JOBS="$(nproc)"
+      - if: failure() || cancelled()
+        uses: actions/upload-artifact@v4
+        with: {name: found, path: integration/simulation/found}
+
   deep:
     runs-on: ubuntu-latest
     timeout-minutes: 360

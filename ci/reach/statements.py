@@ -47,13 +47,14 @@ def by_package(directory: Path) -> dict[str, tuple[int, int]]:
         package = "/".join(file.relative_to(SOURCES).parent.parts[:2])
         if not str(file.relative_to(SOURCES)).startswith(LEFT_OUT) and "tests" not in file.relative_to(SOURCES).parts:
             _, statements, _, missing, _ = measured.analysis2(str(file))
-            counted = set(statements).intersection(_lines_in_functions(file))
+            counted = set(statements).intersection(lines_in_functions(file))
             there[package] += len(counted)
             ran[package] += len(counted.difference(missing))
     return {f"impl/{package}": (ran[package], count) for package, count in sorted(there.items()) if count}
 
 
-def _lines_in_functions(file: Path) -> Iterator[int]:
+def lines_in_functions(file: Path) -> Iterator[int]:
+    """Yield the numbers of the lines that belong to the bodies of a file's functions."""
     for node in ast.walk(ast.parse(file.read_bytes())):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             yield from range(max(node.body[0].lineno, node.lineno + 1), (node.end_lineno or 0) + 1)

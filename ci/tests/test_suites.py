@@ -34,11 +34,24 @@ def test_client(): note("client")
 @pytest.mark.deep
 def test_long_client(): note("long")
 """
-SAMPLED = """
-CASES = [pytest.param(f"{area}{n}", marks=pytest.mark.sampled(2, area)) for area in "ab" for n in range(20)]
-
-@pytest.mark.parametrize("case", CASES)
+MANY_CASES = """
+@pytest.mark.parametrize("case", range(40))
 def test_case(case): note(case)
+"""
+GENERATED = """
+import random
+
+AT_IMPORT = random.random()
+
+def test_other():
+    import literals
+    random.random()
+
+@settings(max_examples=1000)
+@given(st.integers())
+def test_property(number): note(number)
+
+def test_random(): note(f"{AT_IMPORT},{random.random()},{hash('text')}")
 """
 INTERRUPTED = """
 def test_first():
@@ -64,7 +77,7 @@ def run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Run:
     def run(tests: str, *options: str) -> tuple[int, Counter[str], str]:
         (tmp_path / "test_it.py").write_text(HEAD + tests)
         (tmp_path / "ran").write_text("")
-        command = [sys.executable, "-m", "pytest", "-p", "ci.suites", *options]
+        command = [sys.executable, "-m", "pytest", "-p", "ci.suites", "-p", "ci.fixed_inputs", *options]
         ended = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
         return ended.returncode, Counter((tmp_path / "ran").read_text().split()), ended.stdout + ended.stderr
 
@@ -83,15 +96,25 @@ def test_a_suite_runs_its_tests_at_its_size(run: Run, options: tuple[str, ...], 
     assert run(MARKED, *options)[:2] == (0, ran)
 
 
-def test_the_sample_has_every_group_depends_only_on_the_commit_and_is_printed(run: Run, tmp_path: Path) -> None:
+def test_inputs_depend_neither_on_chance_nor_on_the_commit_nor_on_other_tests(
+    run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "literals.py").write_text(f"NUMBERS = {list(range(7000, 7100))}")
+    monkeypatch.delenv("PYTHONHASHSEED", raising=False)
+    monkeypatch.delenv("CI", raising=False)
+    code, first, _ = run(GENERATED, "--suite=test", "-n1")
     git = ["git", "-C", str(tmp_path), "-c", "user.name=test", "-c", "user.email=test@example.com"]
     subprocess.run([*git, "commit", "--quiet", "--allow-empty", "--message=first"], check=True)
-    commit = subprocess.check_output([*git, "rev-parse", "HEAD"], text=True)[:12]
-    _, drawn, output = run(SAMPLED, "--suite=gate", "-n1")
-    assert Counter(case[0] for case in drawn) == {"a": 2, "b": 2}
-    assert f"SAMPLE={commit}" in output and ", ".join(sorted(drawn)) in output
-    assert run(SAMPLED, "--suite=gate", f"--sample={commit}")[1] == drawn
-    assert run(SAMPLED, "--suite=gate", "--sample=1")[1] != run(SAMPLED, "--suite=gate", "--sample=2")[1]
+    monkeypatch.setenv("CI", "true")
+    assert code == 0 and len(first) > 100
+    assert run(GENERATED, "--suite=test", "-n1", "-k", "not other")[1] == first
+
+
+def test_an_area_runs_only_the_tests_in_its_folders(run: Run, tmp_path: Path) -> None:
+    for folder in ("impl/node", "impl/api", "impl/api/block"):
+        (tmp_path / folder).mkdir(parents=True)
+        (tmp_path / folder / f"test_{Path(folder).name}.py").write_text(f"{HEAD}\ndef test_it(): note({folder!r})")
+    assert run(MARKED, "--area=apis")[:2] == (0, {"impl/api": 1})
 
 
 @pytest.mark.parametrize(
@@ -109,9 +132,9 @@ def test_a_test_that_does_not_run_fails_the_gate(run: Run, tests: str) -> None:
 
 
 def test_the_shards_run_each_test_once(run: Run) -> None:
-    first, second = (run(SAMPLED, "--suite=deep", f"--shard={shard}/2")[1] for shard in (1, 2))
+    first, second = (run(MANY_CASES, "--suite=deep", f"--shard={shard}/2")[1] for shard in (1, 2))
     assert first and second and list((first + second).values()) == [1] * 40
-    assert "use K/N" in run(SAMPLED, "--shard=3/2")[2]
+    assert "use K/N" in run(MANY_CASES, "--shard=3/2")[2]
 
 
 @pytest.mark.parametrize("passes", [True, False])

@@ -1,6 +1,7 @@
 """Master keys over time: rotated, wrong, lost, kept in Vault, and all that is left beside the archive."""
 
 import os
+import random
 import shutil
 import signal
 import subprocess
@@ -69,7 +70,7 @@ def test_after_a_rotation_beside_writes_and_a_kill_nothing_needs_the_old_key(tmp
 
         def write(count: int) -> None:
             for number in range(count):
-                mode, body, key = ENCRYPTED[number % 3], os.urandom(9), at(f"k{number % 4}")
+                mode, body, key = ENCRYPTED[number % 3], random.randbytes(9), at(f"k{number % 4}")
                 put = s3.put_object(**key, Body=body, ObjectLockLegalHoldStatus="ON", **WRITING[mode])
                 written.append((key | {"VersionId": put["VersionId"]}, mode, body, put["ETag"]))
 
@@ -234,6 +235,7 @@ def test_a_reload_that_drops_a_key_in_use_says_so(tmp_path: Path) -> None:
             assert (reloaded.code, used in reloaded.err) == (code, bool(code)), reloaded
 
 
+@pytest.mark.deep
 def test_the_clusters_secret_is_changed_one_node_at_a_time_even_if_it_is_the_master_key(tmp_path: Path) -> None:
     with running(nodes := OperatedNodes(tmp_path, 2, more={"encryption": {"keys": [], "rotation_grace_s": 0.1}})):
 

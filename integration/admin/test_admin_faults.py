@@ -2,6 +2,7 @@
 
 import itertools
 import os
+import random
 import shutil
 import signal
 import time
@@ -145,7 +146,7 @@ def test_a_rolling_restart_under_load_fails_no_request(tmp_path: Path) -> None:
 
 
 def test_a_node_comes_back_from_an_intact_backup_only(tmp_path: Path) -> None:
-    nodes, body = Nodes(tmp_path, 1, preset=presets.CLOSED, more=OPEN), os.urandom(300_000)
+    nodes, body = Nodes(tmp_path, 1, preset=presets.CLOSED, more=OPEN), random.randbytes(300_000)
     backup, damaged = tmp_path / "n1.zip", tmp_path / "damaged.zip"
     with running(nodes):
         which = ("--conf", nodes.config("n1"))

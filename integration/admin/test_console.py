@@ -3,6 +3,7 @@
 import hmac
 import json
 import os
+import random
 import re
 import shlex
 import subprocess
@@ -114,6 +115,7 @@ def test_a_table_is_browsed_and_a_recipient_gets_its_profile(console: Console, n
     console.inspect("tables")
 
 
+@pytest.mark.deep
 def test_a_bucket_is_attached_warmed_steered_and_detached(console: Console, nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     for key in ("hot/k", *(f"cold/{number}" for number in range(70))):
@@ -153,6 +155,7 @@ def test_a_bucket_is_attached_warmed_steered_and_detached(console: Console, node
         commands(group).commands[group].commands[verb].make_context(verb, rest)  # type: ignore[attr-defined]
 
 
+@pytest.mark.deep
 def test_the_lag_of_write_back_is_shown_and_flushed(console: Console, nodes: Nodes, moto: Moto) -> None:
     bucket = unattached(nodes, moto)
     console.sign_in("cache")
@@ -179,7 +182,7 @@ def test_files_are_uploaded_previewed_shared_deleted_and_restored(
     console: Console, nodes: Nodes, tmp_path: Path
 ) -> None:
     large, picture = tmp_path / "video archive.bin", ROOT / "docs/verify/report.png"
-    large.write_bytes(os.urandom(17 * 1024 * 1024))
+    large.write_bytes(random.randbytes(17 * 1024 * 1024))
     console.sign_in("buckets")
     console.submit("Create bucket", Name="media")
     console.submit("Set the quota of media", Size="0.03125")
@@ -237,6 +240,7 @@ def test_a_stored_page_cannot_read_the_credentials(console: Console, nodes: Node
     assert console.page.title() == "SecurityError"
 
 
+@pytest.mark.deep
 def test_a_user_whose_policy_names_one_bucket_sees_only_that(console: Console) -> None:
     console.sign_in("policies")
     console.submit("Create policy", Name="read-photos")
@@ -387,6 +391,7 @@ def test_each_command_of_a_dialog_does_what_its_button_does(
     console.inspect(f"dialog-{page}")
 
 
+@pytest.mark.deep
 def test_verify_shows_the_decision_and_a_timeline(console: Console) -> None:
     console.sign_in("verify")
     console.submit("Verify now")
@@ -398,6 +403,7 @@ def test_verify_shows_the_decision_and_a_timeline(console: Console) -> None:
     assert "What happened" in Path(download.value.path()).read_text()
 
 
+@pytest.mark.deep
 def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: Nodes) -> None:
     console.sign_in("cluster")
     with repeating(lambda: (nodes.request("GET /photos/2026/notes.txt", at="n2"), time.sleep(0.05))):
@@ -414,6 +420,7 @@ def test_the_map_follows_the_cluster_without_a_reload(console: Console, nodes: N
     console.sees("3 of 3 nodes up")
 
 
+@pytest.mark.deep
 def test_a_page_that_is_open_follows_the_replacement_of_a_node(tab: Any, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 3, preset=presets.ADMINISTERED, replication={"total_slots": 32})) as nodes:
         for number in range(100):

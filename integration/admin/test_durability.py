@@ -1,6 +1,6 @@
 """`amberio durability` finds out by reading: whatever kind of stored data is destroyed, its report says so."""
 
-import os
+import random
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -95,7 +95,7 @@ def tagged(nodes: Everything, bucket: str, marker: bytes) -> None:
 
 
 def shipped(nodes: Everything, path: str, marker: bytes) -> None:
-    nodes.write(path, os.urandom(20_000) + marker)  # which compression leaves as it is
+    nodes.write(path, random.randbytes(20_000) + marker)  # which compression leaves as it is
     nodes.json("log", "release", nodes.status()["last"])
     nodes.await_shipped()
 
@@ -164,7 +164,7 @@ def test_every_kind_is_reported_and_has_a_case(nodes: Everything) -> None:
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 def test_destroyed_data_is_reported(nodes: Everything, case: Case) -> None:
-    marker = os.urandom(16).hex().encode()
+    marker = random.randbytes(16).hex().encode()
     case.store(nodes, case.name, marker)
     wait_until(lambda: len(nodes.holding(case.files, marker)) >= case.copies and nodes.report() == (0, set()))
     with replaced(nodes.holding(case.files, marker), case.damage):
@@ -203,7 +203,7 @@ def test_a_prefix_is_no_object_and_is_not_called_safe(nodes: Everything) -> None
 
 
 def test_heal_ships_what_the_archive_has_lost_and_a_loss_degrades_the_cluster(nodes: Everything) -> None:
-    marker = os.urandom(16).hex().encode()
+    marker = random.randbytes(16).hex().encode()
     small(nodes, "plain/archived-again", marker)
     evicted(nodes, "plain/archived-lost", marker)
     for file in nodes.holding(ARCHIVE, marker):
@@ -216,7 +216,7 @@ def test_heal_ships_what_the_archive_has_lost_and_a_loss_degrades_the_cluster(no
 
 
 def test_nothing_is_claimed_of_an_archive_that_cannot_be_read(nodes: Everything) -> None:
-    evicted(nodes, "plain/archived-unknown", os.urandom(16).hex().encode())
+    evicted(nodes, "plain/archived-unknown", random.randbytes(16).hex().encode())
     with replaced({nodes.root / "archive": b""}, None):
         ended = nodes.amberio("durability", "plain/archived-unknown")
     assert ended.code == 2 and "NOT CHECKED" in ended.out and "survives" not in ended.out

@@ -3,6 +3,7 @@
 import hashlib
 import itertools
 import os
+import random
 import re
 import shutil
 import signal
@@ -35,7 +36,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WatchedNodes]:
 
 def parts_of_new(nodes: WatchedNodes, path: str, replicas: int = 3) -> list[Path]:
     """Write an object of one part, and return the files of that."""
-    body = os.urandom(PART_BYTES)
+    body = random.randbytes(PART_BYTES)
     assert nodes.put("n1", path, body).status == 201
     pattern = f"disks/*/*/slots/*/parts/{hashlib.sha256(body).hexdigest()}"
     wait_until(lambda: len([*nodes.root.glob(pattern)]) == replicas)
@@ -95,7 +96,7 @@ def test_by_an_unauthenticated_link(nodes: WatchedNodes) -> None:
 
 
 def test_by_shipping_evicting_and_fetching(nodes: WatchedNodes) -> None:
-    assert nodes.put("n1", "cold", os.urandom(PART_BYTES)).status == 201
+    assert nodes.put("n1", "cold", random.randbytes(PART_BYTES)).status == 201
     nodes.assert_moved(
         metrics.ARCHIVE_UP, metrics.SHIPPED, metrics.SHIPPED_BYTES, metrics.ARCHIVE_REQUESTS,
         metrics.ARCHIVE_SECONDS, metrics.ARCHIVE_SENT_BYTES, metrics.ARCHIVE_CIRCUIT, metrics.ARCHIVE_RETRIES_LEFT,

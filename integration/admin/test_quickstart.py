@@ -129,6 +129,7 @@ def _runs(process: int) -> bool:
         return False
 
 
+@pytest.mark.deep
 @pytest.mark.clients
 def test_the_examples_for_clients_work_as_they_are_written(tmp_path: Path, shell: dict[str, str]) -> None:
     port = str(free_ports(1)[0])

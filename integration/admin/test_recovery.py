@@ -2,7 +2,7 @@
 
 import itertools
 import json
-import os
+import random
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.gate
 
 OLD, NEW = "the old master key", "the new master key"
 SSE = {"ServerSideEncryption": "AES256"}
-BODY = os.urandom(100_000)
+BODY = random.randbytes(100_000)
 
 
 @dataclass
@@ -140,6 +140,7 @@ def test_restore_and_heal_bring_evicted_bodies_back_whatever_code_is_configured(
         assert all(nodes.read(f"cold/{key}") == BODY + key.encode() for key in ("restored", "healed"))
 
 
+@pytest.mark.deep
 def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> None:
     nodes, uploads = site(tmp_path, logged=("first",), healing={"parts_every_s": 0.1}), {}
     with running(nodes):

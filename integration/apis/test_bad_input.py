@@ -2,7 +2,7 @@
 
 import hashlib
 import json
-import os
+import random
 import socket
 import subprocess
 import sys
@@ -152,12 +152,12 @@ def test_a_node_starts_on_a_full_disk_to_be_read_and_takes_writes_once_there_is_
             health = nodes.ask("n1", "GET", "/_/api/v1/healthz").json
             assert (health["status"], health["disks"]) == ("degraded", [{"disk": 1, "status": "full"}])
             assert '\namberio_disk_full{disk="1"} 1.0\n' in nodes.scrape().decode()
-            refused = nodes.put("n1", "more", os.urandom(60_000))  # before either side times out (60 s, 600 s)
+            refused = nodes.put("n1", "more", random.randbytes(60_000))  # before either side times out (60 s, 600 s)
             assert (refused.status, refused.code) == (507, "DiskFull")
             nodes.kill("n1")
         nodes.start("n1")
         filler.unlink()
-        assert nodes.put("n1", "more", os.urandom(60_000)).status == 201
+        assert nodes.put("n1", "more", random.randbytes(60_000)).status == 201
         wait_until(lambda: nodes.ask("n1", "GET", "/_/api/v1/healthz").json["status"] == "ok")
 
 
@@ -170,7 +170,7 @@ def test_a_full_disk_is_emptied_by_deletes(tmp_path: Path, small_disk: Path, siz
         paths: list[str] = []
 
         def write_until_full() -> None:
-            while (reply := nodes.put("n1", f"full/{len(paths)}", os.urandom(size_bytes))).status == 201:
+            while (reply := nodes.put("n1", f"full/{len(paths)}", random.randbytes(size_bytes))).status == 201:
                 paths.append(f"full/{len(paths)}")
             assert reply.status == 507
 
@@ -179,7 +179,7 @@ def test_a_full_disk_is_emptied_by_deletes(tmp_path: Path, small_disk: Path, siz
         write_until_full()
         assert {nodes.delete("n1", path).status for path in paths} == {200}
         filler.unlink()
-        wait_until(lambda: nodes.put("n1", "more", os.urandom(size_bytes)).status == 201)
+        wait_until(lambda: nodes.put("n1", "more", random.randbytes(size_bytes)).status == 201)
 
 
 @pytest.mark.deep
@@ -188,10 +188,10 @@ def test_a_retry_is_answered_though_the_disk_has_filled_up_since(
     tmp_path: Path, small_disk: Path, size_bytes: int
 ) -> None:
     with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"})) as nodes:
-        body = os.urandom(size_bytes)
+        body = random.randbytes(size_bytes)
         assert nodes.put("n1", "kept", body, x_amberio_write_id="w1").status == 201
         fill(small_disk)
-        while (refused := nodes.put("n1", "more", os.urandom(size_bytes))).status != 507:
+        while (refused := nodes.put("n1", "more", random.randbytes(size_bytes))).status != 507:
             assert refused.status in (200, 201)  # there was space in the database
         for _ in range(3):
             again = nodes.put("n1", "kept", body, x_amberio_write_id="w1")
@@ -201,7 +201,7 @@ def test_a_retry_is_answered_though_the_disk_has_filled_up_since(
 def test_a_full_disk_refuses_writes_and_keeps_everything_it_acknowledged(tmp_path: Path, small_disk: Path) -> None:
     with running(Nodes(tmp_path, 1, disks={"n1": small_disk / "data"})) as nodes:
         acknowledged = {}
-        body = os.urandom(60_000)
+        body = random.randbytes(60_000)
         refused = None
         for number in range(1000):
             reply = nodes.put("n1", f"full/{number}", body)
@@ -211,7 +211,7 @@ def test_a_full_disk_refuses_writes_and_keeps_everything_it_acknowledged(tmp_pat
             acknowledged[f"full/{number}"] = body
         assert refused is not None and (refused.status, refused.code) == (507, "DiskFull")
         assert "full" in refused.json["error"]["message"]
-        large = nodes.put("n1", "large", os.urandom(16 * 1024 * 1024))
+        large = nodes.put("n1", "large", random.randbytes(16 * 1024 * 1024))
         assert (large.status, large.code) == (507, "DiskFull")
         for path, expected in acknowledged.items():
             assert nodes.get("n1", path).body == expected

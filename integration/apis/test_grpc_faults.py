@@ -2,6 +2,7 @@
 
 import json
 import os
+import random
 import signal
 import threading
 from collections.abc import Iterator
@@ -74,7 +75,7 @@ def test_a_full_disk_refuses_writes_and_serves_reads(tmp_path: Path, small_disk:
         filler = fill(small_disk)
         with status("RESOURCE_EXHAUSTED", "InsufficientStorage"):
             for _ in range(20):  # the node may free some space by cutting its log
-                client.call("PutObject", "bucket/b", data=os.urandom(200_000))
+                client.call("PutObject", "bucket/b", data=random.randbytes(200_000))
         assert client.call("GetObject", "bucket/a").data == b"kept"
         wait_until(lambda: readiness(nodes) == (200, "degraded", ["disks"]))
         assert_moved(nodes.scrape(), metrics.DISK_FULL)

@@ -4,7 +4,7 @@ The routes come from the server's own tables, so that new ones are covered autom
 """
 
 import json
-import os
+import random
 import re
 import select
 import socket
@@ -154,6 +154,7 @@ def flood(node: Node, reader: Reader, is_finished: bool) -> None:
                     writable.unregister(number)
 
 
+@pytest.mark.deep
 def test_no_route_reads_a_document_before_it_has_reserved_the_memory(readers: list[Reader]) -> None:
     assert len(readers) > 50
     assert {each[1:3] for each in readers if each.reserved_bytes < each.size_bytes - FREE_BYTES} == OBJECT_UPLOADS
@@ -164,6 +165,7 @@ def test_no_route_reads_a_large_body_that_it_could_refuse_by_the_head(readers: l
     assert not [each for each in readers if each.who == "bob" and each.target.startswith((TABLE, f"/{BUCKET}/"))]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("reader", "is_finished"),
     [
@@ -246,7 +248,7 @@ def test_a_body_of_unknown_length_is_stored_if_it_fits_the_quota_and_else_leaves
     node.ok("alice", "PUT", f"/{way}")
     node.ok("alice", "PUT", f"/{way}?policy", {"Statement": [public]})
     node.ok("root", "PUT", f"/_admin/v1/buckets/{way}/quota", {"bytes_max": 20 * MIB})
-    body, before = os.urandom(20 * MIB), set(node.disk("n1").glob("slots/*/parts/*"))
+    body, before = random.randbytes(20 * MIB), set(node.disk("n1").glob("slots/*/parts/*"))
     assert upload(body + b"!") == 403
     assert set(node.disk("n1").glob("slots/*/parts/*")) == before
     assert upload(body) < 300 and node.ok("alice", "GET", f"/{way}/k").body == body

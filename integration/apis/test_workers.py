@@ -265,7 +265,7 @@ def test_a_stop_waits_for_the_requests_of_workers_and_their_number_may_change(tm
         wait_until(lambda: not any(map(is_worker, workers)), "a worker has outlived its node")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_run_in_which_buckets_change_and_workers_and_nodes_are_killed_is_accepted(tmp_path: Path) -> None:
     system, scenario = load_scenario("leases-recalled", options={"workers": "2"})
     paths, killed = RunPaths(tmp_path / "run"), []

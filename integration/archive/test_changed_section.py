@@ -1,6 +1,6 @@
 """The objects that exist follow when the section `archive` is added, changed or removed."""
 
-import os
+import random
 import shutil
 import subprocess
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ from integration.support.presets import ADMINISTERED
 
 pytestmark = pytest.mark.gate
 
-BODIES = {f"bucket/k{number}": os.urandom(100_000) for number in range(8)}
+BODIES = {f"bucket/k{number}": random.randbytes(100_000) for number in range(8)}
 
 
 class Site(Nodes):
@@ -54,6 +54,7 @@ def site(root: Path, count: int, archive: Mapping[str, object] | None) -> Site:
     return nodes
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("before", [None, {"mode": "none"}, {"key_prefix": "former/"}])
 def test_a_new_archive_or_mode_gets_the_objects_that_exist(tmp_path: Path, before: dict[str, object] | None) -> None:
     with running(nodes := site(tmp_path, 1, before)):
@@ -81,6 +82,7 @@ def test_a_path_that_was_shipped_through_any_node_is_kept_up_to_date(tmp_path: P
         assert not nodes.readable()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("command", [("cluster", "heal"), ("origin", "restore", "bucket/")])
 def test_an_archive_is_given_up_only_after_evicted_bodies_are_back(tmp_path: Path, command: tuple[str, ...]) -> None:
     is_coded = "restore" in command

@@ -178,6 +178,7 @@ def test_a_write_replaces_only_what_the_default_origin_had_when_it_was_taken_ove
         assert [nodes.ask("n1", "PUT", f"/old/{key}", b"ours").status for key in ("before", "since")] == [200, 409]
 
 
+@pytest.mark.deep
 def test_a_bucket_that_was_there_before_the_cluster_is_taken_over_on_demand(moto: Moto, tmp_path: Path) -> None:
     """Row A5: import, with bodies fetched on demand; a node is killed meanwhile, and the others continue."""
     nodes = tiered(moto, tmp_path, 3, mode="write_back")
@@ -282,6 +283,7 @@ def test_only_what_the_archive_has_leaves_the_disk_and_is_read_all_the_same(moto
             assert nodes.ask("n2", "GET", blob(path)).body == body
 
 
+@pytest.mark.deep
 def test_what_is_deleted_is_forgotten_when_it_is_gone_from_the_archive_for_good(moto: Moto, tmp_path: Path) -> None:
     """Row B5, with an archive: not while the deletion is waiting, nor while an older request may still arrive."""
     lifetime_s = 4.0

@@ -2,6 +2,7 @@
 
 import json
 import os
+import random
 from pathlib import Path
 
 import pytest
@@ -34,7 +35,7 @@ def test_an_ext4_image_survives_its_gateway_and_is_whole_in_a_flattened_clone(
 ) -> None:
     need("mke2fs=e2fsprogs")
     (tmp_path / "tree").mkdir()
-    (tmp_path / "tree/file").write_bytes(content := os.urandom(5 * MIB))
+    (tmp_path / "tree/file").write_bytes(content := random.randbytes(5 * MIB))
     run("mke2fs", "-t", "ext4", "-d", tmp_path / "tree", tmp_path / "image", "64M")
     created = nodes.do("volumes create ext4 64M")
     run("nbdcopy", "--flush", tmp_path / "image", nodes.nbd("ext4"))
@@ -54,6 +55,7 @@ def test_an_ext4_image_survives_its_gateway_and_is_whole_in_a_flattened_clone(
     assert_moved(nodes.scrape(), metrics.VOLUME_COLLECTED_BYTES)
 
 
+@pytest.mark.deep
 def test_fio_verifies_its_random_writes_after_all_nodes_were_killed(nodes: BlockNodes) -> None:
     need("fio")
     nodes.do("volumes create fio 9M")
@@ -69,7 +71,7 @@ def test_fio_verifies_its_random_writes_after_all_nodes_were_killed(nodes: Block
 
 def test_images_and_incremental_backups_come_back_as_they_were(nodes: BlockNodes, tmp_path: Path) -> None:
     image = tmp_path / "image"
-    image.write_bytes(os.urandom(MIB) + bytes(5 * MIB) + os.urandom(700))
+    image.write_bytes(random.randbytes(MIB) + bytes(5 * MIB) + random.randbytes(700))
     assert nodes.do(f"volumes import data {image}")["used_bytes"] == MIB + 1024
     for line in ("buckets create backups", "volumes snapshots create data@one", "volumes resize data 8M"):
         nodes.do(line)
@@ -119,7 +121,7 @@ def test_qemu_is_redirected_to_the_holder_and_writes_an_image_by_iscsi(
     qemu = unpacked("qemu-block-extra", "qemu-utils")  # the iSCSI module loads only into a QEMU of the same build
     monkeypatch.setenv("PATH", str(qemu / "usr/bin"), prepend=os.pathsep)
     monkeypatch.setenv("QEMU_MODULE_DIR", str(next(qemu.glob("usr/lib/*/qemu"))))
-    (image := tmp_path / "image").write_bytes(os.urandom(3 * MIB) + bytes(MIB))
+    (image := tmp_path / "image").write_bytes(random.randbytes(3 * MIB) + bytes(MIB))
     nodes.do("volumes create lun 4M")
     nodes.do("volumes attach lun n3")
     run("qemu-img", "convert", "-n", "-f", "raw", "-O", "raw", image, nodes.iscsi("lun"))

@@ -13,7 +13,7 @@ from integration.support.packages import need
 from tracegen.backends.spawning import free_ports
 from tracegen.cli.main import app
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 NBDKIT = "nbdkit -f -i 127.0.0.1 -p {port}"
 TGTADM = "tgtadm -C {control} --lld iscsi --tid 1"

@@ -2,7 +2,6 @@
 
 import os
 import re
-import secrets
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,6 +15,7 @@ from integration.support.attached import ORIGIN_SECRET, BucketClient, refusal
 from integration.support.clients import installed
 from integration.support.cluster import PROGRAM, server, wait_until
 from integration.support.moto_server import Moto
+from integration.support.names import unique_name
 from tracegen.backends.spawning import free_ports
 
 pytestmark = pytest.mark.gate
@@ -32,7 +32,7 @@ def cloud(moto: Moto, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bucket
         "AWS_EC2_METADATA_DISABLED": "true",
     }.items():
         monkeypatch.setenv(name, value)
-    bucket = BucketClient(moto.client, f"photos-{secrets.token_hex(4)}")
+    bucket = BucketClient(moto.client, unique_name("photos-"))
     bucket.create_bucket()
     bucket.put("2026/cat.jpg", b"cat", ACL="public-read")
     return bucket

@@ -1,6 +1,6 @@
 """Attaching, changing and detaching an exclusive origin, in a cluster that has no section `archive` to ship to."""
 
-import os
+import random
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -16,7 +16,7 @@ from integration.support.presets import ADMINISTERED
 
 pytestmark = pytest.mark.gate
 
-LARGE = os.urandom(100_000)
+LARGE = random.randbytes(100_000)
 LAG_BYTES = 3 * len(LARGE)
 
 

@@ -87,6 +87,7 @@ def test_a_small_write_takes_one_request_and_an_overwrite_two(tmp_path: Path, mo
         assert cost("theirs", b"overwritten", 18).total() <= 2 * 9 + len(own.names)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("writer", ["origin", "cluster"])
 def test_cold_readers_fetch_only_what_they_read_and_only_once(nodes: Nodes, moto: Moto, writer: str) -> None:
     bucket = cold(nodes, moto, writer)
@@ -213,6 +214,7 @@ def test_an_operator_resolves_conflicts_either_way(nodes: Nodes, moto: Moto) -> 
         assert bucket.origin.get(choice) == bucket.clients[1].get(choice) == kept
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [60 * KIB, 500 * KIB])
 def test_the_disk_holds_the_limit_after_several_times_as_much(
     tmp_path: Path, moto: Moto, size_bytes: int, is_small: bool
@@ -244,6 +246,7 @@ def test_the_disk_holds_the_limit_after_several_times_as_much(
         assert fits()
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("kind", ["plain", "much metadata", "streamed", "uploaded", "copied", *encrypting.ENCRYPTED])
 def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto, kind: str) -> None:
     """Only Last-Modified becomes the origin's. A list looks up no plain object, unless others are encrypted."""

@@ -41,6 +41,7 @@ REQUESTS: dict[str, tuple[str, bytes | None, dict[str, str]]] = {
 }
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("size_bytes", [1000, len(OURS)])
 @pytest.mark.parametrize("writer", ["cluster", "origin"])
 def test_a_changed_object_that_is_not_cached_is_a_conflict(

@@ -1,7 +1,6 @@
 """An origin with versioning and object lock keeps each version once, under its key, with its lock."""
 
-import os
-import secrets
+import random
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any
@@ -12,6 +11,7 @@ from botocore.credentials import Credentials
 from integration.support.attached import ORIGIN_SECRET, Attached, BucketClient, refusal
 from integration.support.cluster import Nodes, boto_client, running, wait_until
 from integration.support.moto_server import Moto
+from integration.support.names import unique_name
 from integration.support.other_stores import minio
 from integration.support.presets import ADMINISTERED
 
@@ -38,7 +38,7 @@ def store(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
 
 @pytest.fixture
 def bucket(nodes: Nodes, store: Any) -> Attached:
-    name = f"locked-{secrets.token_hex(4)}"
+    name = unique_name("locked-")
     made = Attached(nodes, name, BucketClient(store, name))
     for side in (made.origin, made.clients[0]):
         side.create_bucket(ObjectLockEnabledForBucket=True)
@@ -58,7 +58,7 @@ def bodies(bucket: Attached, prefix: str) -> list[bytes]:
 
 def test_each_version_is_stored_once_until_it_is_deleted(bucket: Attached) -> None:
     client, written = bucket.clients[0], {}
-    for body in map(os.urandom, (9 << 20, 999, LARGE)):
+    for body in map(random.randbytes, (9 << 20, 999, LARGE)):
         written[client.put_object(Key="k", Body=body)["VersionId"]] = body
         client.put_object_tagging(Key="k", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     client.delete_object(Key="k")
@@ -89,10 +89,10 @@ def test_the_origin_itself_refuses_to_delete_a_locked_version(bucket: Attached, 
 
 
 def test_so_it_does_for_an_evicted_object_from_before_versioning(nodes: Nodes, store: Any) -> None:
-    bucket = Attached(nodes, name := f"locked-{secrets.token_hex(4)}", BucketClient(store, name))
+    bucket = Attached(nodes, name := unique_name("locked-"), BucketClient(store, name))
     bucket.origin.create_bucket(ObjectLockEnabledForBucket=True)
     bucket.admin("PUT origin", **bucket.settings(), mode="write_through")
-    (client := bucket.clients[0]).put("k", body := os.urandom(LARGE))
+    (client := bucket.clients[0]).put("k", body := random.randbytes(LARGE))
     bucket.evict_all()
     client.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
     client.put_object_lock_configuration(ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
@@ -120,6 +120,6 @@ def test_no_body_is_left_to_a_native_version_that_the_origin_lets_expire(bucket:
     rule = {"Status": "Enabled", "Filter": {"Prefix": "k"}, "NoncurrentVersionExpiration": {"NoncurrentDays": 1}}
     bucket.origin.put_bucket_lifecycle_configuration(LifecycleConfiguration={"Rules": [rule]})
     bucket.origin.put(".amberio/linked")  # as if the rule had come after other versions
-    bucket.clients[0].put("k", body := os.urandom(LARGE))
+    bucket.clients[0].put("k", body := random.randbytes(LARGE))
     assert bodies(bucket, ".amberio/bodies/") == [body]
     assert f"the origin of {bucket.name} has the only" in str(bucket.nodes.request("GET /_admin/v1/cluster").json)

@@ -18,7 +18,7 @@ from integration.support.cluster import Nodes, boto_client, running
 from integration.support.other_stores import minio, seaweedfs
 from integration.support.presets import ADMINISTERED, Preset
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 BODY = random.Random(6).randbytes(17 * MIB)
 
 

@@ -117,7 +117,7 @@ def test_a_large_write_reaches_the_origin_while_it_arrives(nodes: Nodes, moto: M
     assert bucket.origin.get("k") == LARGE
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_disk_stays_within_the_limit_and_a_scan_spares_what_is_pinned_or_used(moto: Moto, tmp_path: Path) -> None:
     limit_bytes = 8 * MIB
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"cache": {"size_bytes": limit_bytes}})) as node:

@@ -107,7 +107,7 @@ def test_a_node_that_was_cut_off_serves_nothing_that_was_overwritten_meanwhile(n
     wait_until(has_its_partitions_back, every_s=0.5)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_cache_outlasts_a_kill_and_is_fetched_again_if_its_file_is_damaged(moto: Moto, tmp_path: Path) -> None:
     body = random.Random(4).randbytes(2**20)
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED)) as node:

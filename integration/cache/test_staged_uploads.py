@@ -102,6 +102,7 @@ def test_an_upload_has_the_clients_parts_and_etag_at_the_origin(nodes: Nodes, mo
     assert mode == "write_back" or moto.received_bytes < len(BODY) + XML_BYTES
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", encrypting.ENCRYPTED)
 @pytest.mark.parametrize("sizes_mib", [(9,), (14,), (5, 1), (5, 5)], ids=str)
 def test_an_encrypted_write_streams_and_its_object_is_enough_to_read_it(
@@ -173,6 +174,7 @@ def test_the_upload_of_a_write_that_fails_at_the_last_moment_is_aborted(tmp_path
         wait_until(lambda: not has_uploads(bucket))
 
 
+@pytest.mark.deep
 def test_after_a_crash_shipments_resume_however_slow_and_outdated_ones_are_aborted(tmp_path: Path, moto: Moto) -> None:
     def is_interrupted(key: str) -> bool:
         """Has a second shipment begun? Each begins with a probe."""
@@ -268,6 +270,7 @@ def with_destination(nodes: Nodes, moto: Moto, state: str, mode: str = "write_ba
     return bucket
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("mode", ["write_through", "write_back"])
 @pytest.mark.parametrize("state", ["written", "imported", "copied", "deleted"])
 def test_a_copy_onto_a_used_key_transfers_none_of_it(nodes: Nodes, moto: Moto, state: str, mode: str) -> None:
@@ -350,6 +353,7 @@ def as_clients_see(bucket: Attached) -> object:
     return body, about, client.get_object_tagging(Key="b")["TagSet"], client.list_objects_v2()["Contents"]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("state", ["written", "inline", "imported", "copied", "deleted"])
 def test_a_lost_copy_brings_back_what_it_has_replaced(nodes: Nodes, moto: Moto, state: str) -> None:
     bucket = with_destination(nodes, moto, state)
@@ -420,6 +424,7 @@ def test_copied_parts_are_fetched_if_their_key_is_written_meanwhile(nodes: Nodes
     assert client.get("b") == bucket.origin.get("b") == BODY[5:70_005] and not has_uploads(bucket)
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("then", "expected"),
     [("nothing", BODY[:100_000]), ("lost", None), ("refused", None), ("written", b"new")],

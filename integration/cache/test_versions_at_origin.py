@@ -1,6 +1,6 @@
 """Every version of an exclusive bucket reaches its origin, below a prefix that clients cannot use."""
 
-import os
+import random
 
 import pytest
 
@@ -46,7 +46,7 @@ def test_no_delete_marker_is_made_that_could_never_be_shipped(nodes: Nodes, moto
 
 
 def test_each_change_of_a_version_is_at_the_origin_when_it_is_acknowledged(nodes: Nodes, moto: Moto) -> None:
-    bucket, large = versioned(nodes, moto, "write_through"), os.urandom(100_000)
+    bucket, large = versioned(nodes, moto, "write_through"), random.randbytes(100_000)
     client = bucket.clients[0]
     bucket.origin.put("k", b"from before")
     assert client.get("k") == b"from before"
@@ -64,7 +64,7 @@ def test_each_change_of_a_version_is_at_the_origin_when_it_is_acknowledged(nodes
 
 @pytest.mark.parametrize("size_mib", [2, 9])  # the second is streamed
 def test_a_large_version_is_sent_once_and_not_for_new_tags(nodes: Nodes, moto: Moto, size_mib: int) -> None:
-    bucket, body = versioned(nodes, moto, "write_through"), os.urandom(size_mib << 20)
+    bucket, body = versioned(nodes, moto, "write_through"), random.randbytes(size_mib << 20)
     bucket.clients[0].put("k", body)
     bucket.clients[1].put_object_tagging(Key="k", Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
     assert len(body) < moto.received_bytes < 1.1 * len(body)
@@ -74,7 +74,9 @@ def test_a_large_version_is_sent_once_and_not_for_new_tags(nodes: Nodes, moto: M
 def test_old_and_current_versions_are_evicted_read_from_the_origin_and_restored(nodes: Nodes, moto: Moto) -> None:
     bucket = versioned(nodes, moto, "write_back")
     client = bucket.clients[0]
-    bodies = {client.put_object(Key="k", Body=body)["VersionId"]: body for body in map(os.urandom, [999, 99_999] * 2)}
+    bodies = {
+        client.put_object(Key="k", Body=body)["VersionId"]: body for body in map(random.randbytes, [999, 99_999] * 2)
+    }
     bucket.evict_versions()
     moto.reset()
     assert {version: client.get("k", VersionId=version) for version in bodies} == bodies

@@ -33,7 +33,7 @@ from integration.support.clients import (
     tree,
 )
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 CONFIG = """
 [default]

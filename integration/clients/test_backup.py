@@ -5,6 +5,7 @@
 import base64
 import hashlib
 import os
+import random
 import subprocess
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -27,7 +28,7 @@ from integration.support.clients import (  # noqa: F401
 from integration.support.packages import need
 from integration.support.presets import KEYS
 
-pytestmark = [pytest.mark.clients, on_three_nodes]
+pytestmark = [pytest.mark.clients, pytest.mark.deep, on_three_nodes]
 
 
 def named(s3: Any, bucket: str, kind: str) -> list[dict[str, str]]:
@@ -81,7 +82,7 @@ def test_blocks_that_are_locked_one_by_one_and_extended_are_read_by_their_versio
     }
     index = {}
     for number in range(12):
-        body, block = os.urandom(256 * 1024), {"Bucket": "blocks", "Key": f"Backup/Blocks/{number}.blk"}
+        body, block = random.randbytes(256 * 1024), {"Bucket": "blocks", "Key": f"Backup/Blocks/{number}.blk"}
         md5 = base64.b64encode(hashlib.md5(body).digest()).decode()
         made = s3.put_object(
             **block, Body=body, ContentMD5=md5, ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=until

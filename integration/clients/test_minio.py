@@ -27,7 +27,7 @@ from integration.support.clients import (
     tree,
 )
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 
 def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:

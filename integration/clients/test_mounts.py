@@ -35,6 +35,7 @@ from integration.support.packages import need
 
 pytestmark = [
     pytest.mark.clients,
+    pytest.mark.deep,
     pytest.mark.skipif(not os.access("/dev/fuse", os.W_OK), reason="there is no /dev/fuse to mount with"),
 ]
 UPLOADS_S = 300.0

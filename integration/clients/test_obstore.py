@@ -24,7 +24,7 @@ from integration.support.clients import (
     tree,
 )
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 EACH = 8
 

@@ -15,7 +15,7 @@ from integration.support.clients import (
 )
 from integration.support.tripwire import Tripwire
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 ROW_BYTES = 16
 

@@ -25,7 +25,7 @@ from integration.support.clients import (
 from integration.support.cluster import Nodes, running
 from integration.support.encrypting import encrypt_by_default, selected
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 
 def test_a_tree_goes_up_and_comes_down(place: ClusterUnderTest, bucket: str, tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from integration.support.bucket_properties import BUCKET, LOGS, PROPERTIES, Prop
 from integration.support.clients import ROOT, keys_of, run, tool
 from integration.support.cluster import Nodes, running
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 
 class S3Api:

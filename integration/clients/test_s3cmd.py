@@ -29,7 +29,7 @@ from integration.support.clients import (
 )
 from integration.support.presets import KEYS
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 S3cmd = Callable[..., str]
 

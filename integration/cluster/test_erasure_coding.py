@@ -4,6 +4,7 @@ The intervals are the defaults unless a test says otherwise, so it is a node's r
 """
 
 import os
+import random
 import shutil
 import signal
 from collections.abc import Iterator
@@ -50,7 +51,7 @@ def six(tmp_path: Path) -> Iterator[Coded]:
 
 @pytest.mark.deep
 def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(six: Coded) -> None:
-    body = os.urandom(12 * MIB)
+    body = random.randbytes(12 * MIB)
     assert six.put("n1", "one", body).status == 201
     wait_until(lambda: len(six.files("shards")) == 12)
     assert [len(six.files("shards", node)) for node in six.names] == [2] * 6 and not six.files("parts")
@@ -93,7 +94,7 @@ def test_six_nodes_store_half_as_much_again_and_serve_it_while_any_two_are_down(
 
 @pytest.mark.deep
 def test_a_node_is_removed_only_once_its_shards_are_elsewhere(six: Coded) -> None:
-    bodies = {f"kept/{number}": os.urandom(100_000) for number in range(8)}
+    bodies = {f"kept/{number}": random.randbytes(100_000) for number in range(8)}
     assert {six.put("n1", path, body).status for path, body in bodies.items()} == {201}
     wait_until(lambda: len(six.files("shards")) == 48)
     six.json("members", "replace", "n6", "n7", "--address", six.address("n7"))
@@ -110,7 +111,7 @@ def test_a_node_is_removed_only_once_its_shards_are_elsewhere(six: Coded) -> Non
 def test_a_cluster_is_not_healthy_until_the_shards_of_a_new_disk_are_rebuilt(tmp_path: Path) -> None:
     bodies = {"rs": {"k": 2, "m": 1}, "repair_bytes_per_s": 500_000}
     with running(Coded(tmp_path, 3, replication={"total_slots": 1}, more={"bodies": bodies})) as nodes:
-        assert {nodes.put("n1", f"kept/{number}", os.urandom(100_000)).status for number in range(30)} == {201}
+        assert {nodes.put("n1", f"kept/{number}", random.randbytes(100_000)).status for number in range(30)} == {201}
         wait_until(lambda: len(nodes.files("shards")) == 90)
         nodes.stop("n2")
         backup = ("backup", "node", tmp_path / "n2.zip", "--conf", nodes.config("n2"), "--node", "n2")
@@ -131,7 +132,7 @@ def test_a_cluster_is_not_healthy_until_the_shards_of_a_new_disk_are_rebuilt(tmp
 
 def test_heal_rebuilds_shards_that_are_missing(tmp_path: Path) -> None:
     with running(Coded(tmp_path, 3, more={"bodies": {"rs": {"k": 2, "m": 1}}})) as nodes:
-        assert {nodes.put("n1", f"kept/{number}", os.urandom(100_000)).status for number in range(4)} == {201}
+        assert {nodes.put("n1", f"kept/{number}", random.randbytes(100_000)).status for number in range(4)} == {201}
         wait_until(lambda: len(nodes.files("shards")) == 12)
         nodes.wait_for("healthy")
         for file in nodes.files("shards", "n2"):
@@ -155,7 +156,7 @@ def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Pat
 
     with running(Coded(tmp_path, 3, replication={"total_slots": 4}, healing=SOON)) as nodes:
         for path in ("kept/a", "kept/a", "scratch/a"):
-            assert nodes.ask("n1", "PUT", f"{blob(path)}?versioned=true", os.urandom(200_000)).status == 201
+            assert nodes.ask("n1", "PUT", f"{blob(path)}?versioned=true", random.randbytes(200_000)).status == 201
         before = seen("n1")
         restart_with({**RS, "rules": [{"prefix": "scratch/", "replication": 1}]})
         wait_until(lambda: (len(nodes.files("parts")), len(nodes.files("shards"))) == (0, 13))
@@ -174,7 +175,7 @@ def test_versions_are_converted_and_back_and_clients_see_no_change(tmp_path: Pat
 @pytest.mark.deep
 def test_a_version_whose_body_is_lost_keeps_no_other_from_being_converted(tmp_path: Path) -> None:
     with running(Coded(tmp_path, 3, replication={"total_slots": 1}, healing=SOON)) as nodes:
-        bodies = [os.urandom(100_000) for _ in range(3)]
+        bodies = [random.randbytes(100_000) for _ in range(3)]
         for body in bodies:
             assert nodes.ask("n1", "PUT", f"{blob('kept/a')}?versioned=true", body).status == 201
         wait_until(lambda: len(nodes.files("parts")) == 9)
@@ -193,7 +194,7 @@ def test_a_coded_body_is_archived_and_comes_back_when_all_its_shards_are_gone(tm
     (tmp_path / "archive").mkdir()
     archive = {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}
     with running(Coded(tmp_path, 3, more={"bodies": {"rs": {"k": 2, "m": 1}}, "archive": archive})) as nodes:
-        body = os.urandom(9 * MIB)
+        body = random.randbytes(9 * MIB)
         assert nodes.put("n1", "photos/one", body).status == 201
         wait_until(lambda: len(nodes.files("shards")) == 6)
         for file in nodes.files("shards"):

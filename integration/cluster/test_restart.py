@@ -113,6 +113,7 @@ def test_a_write_that_certainly_failed_is_never_seen_afterwards(nodes: Nodes) ->
         assert again.json["generation"] == 1
 
 
+@pytest.mark.deep
 def test_a_retry_after_the_coordinator_was_killed_has_the_first_outcome(nodes: Nodes) -> None:
     for number in range(4):
         path, write_id = f"retried/{number}", f"retry-{number}"

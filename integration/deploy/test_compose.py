@@ -6,6 +6,7 @@ PyPI's moto stand in for their images, Grafana is left out, and the published po
 
 import json
 import os
+import random
 import secrets
 import subprocess
 from collections.abc import Iterator
@@ -145,13 +146,14 @@ def test_the_files_that_a_composition_mounts_are_right_and_its_ports_are_local(f
             assert float(service["stop_grace_period"].removesuffix("s")) > stop_s
 
 
+@pytest.mark.deep
 @pytest.mark.containers
 @pytest.mark.parametrize(
     "file", [pytest.param(file, marks=pytest.mark.deep if len(nodes_of(file)) > 1 else ()) for file in FILES]
 )
 def test_a_composition_serves_and_keeps_its_data(file: str, tmp_path: Path) -> None:
     settings = nodes_of(file)
-    nodes, bodies = list(settings), {f"{BLOBS}/docs/{size}": os.urandom(size) for size in (100, 1_000_000)}
+    nodes, bodies = list(settings), {f"{BLOBS}/docs/{size}": random.randbytes(size) for size in (100, 1_000_000)}
     replication = settings[nodes[0]].replication
     spare = nodes[: replication.factor - replication.min_write_replicas]
 

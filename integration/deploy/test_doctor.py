@@ -411,7 +411,7 @@ def test_a_file_with_which_a_node_would_not_start_again(nodes: Nodes) -> None:
     assert while_running(nodes, "--node", "n1").has("configuration", "error", "total_slots is 32", "set it back")
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_wrong_clock(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
     need("faketime")
     fake = ("env", "FAKETIME_FORCE_MONOTONIC_FIX=0", "faketime", "-m", "--exclude-monotonic", "-f")

@@ -1,6 +1,6 @@
 """The unit in examples/deploy/systemd is valid and confined, and a node works in that confinement."""
 
-import os
+import random
 import re
 import secrets
 import shutil
@@ -119,7 +119,7 @@ def test_a_node_that_is_installed_by_the_manual_works_under_systemd(tmp_path: Pa
         node.client(key=KEY).create_bucket(Bucket="lake")
         for feature in FEATURES:
             feature(node)
-        node.client(key=KEY).put_object(Bucket="lake", Key="large", Body=(body := os.urandom(1_000_000)))
+        node.client(key=KEY).put_object(Bucket="lake", Key="large", Body=(body := random.randbytes(1_000_000)))
         assert {each["check"] for each in node.json("doctor") if each["severity"] == "ok"} >= {"fsync", "files"}
 
         shell("systemctl reload amberio")

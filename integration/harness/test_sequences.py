@@ -17,15 +17,7 @@ from tracegen.systems.amberio.targets.case import Case, findings
 from tracegen.systems.loading import default_scenario, load
 
 
-@pytest.mark.parametrize(
-    "case",
-    [
-        *(Case(seed, "model") for seed in range(1, 4)),
-        *(pytest.param(Case(seed, "model"), marks=pytest.mark.sampled(10, "model")) for seed in range(4, 31)),
-        *(pytest.param(Case(seed, "model-cluster"), marks=pytest.mark.sampled(2, "cluster")) for seed in range(1, 7)),
-    ],
-    ids=lambda case: case.name,
-)
+@pytest.mark.parametrize("case", [Case(1, "model"), Case(2, "model")], ids=lambda case: case.name)
 def test_the_server_does_what_the_model_says(case: Case, tmp_path: Path) -> None:
     assert run_case(case, tmp_path).found == ()
 

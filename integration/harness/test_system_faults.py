@@ -27,7 +27,7 @@ from tracegen.systems.loading import TOY, load
 from tracegen.systems.tests.support import run_system
 from tracegen.systems.toy.system import ToySystem
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 RELAY = """
 import os, socket, socketserver, sys
@@ -188,7 +188,6 @@ def test_packet_filters_cut_udp_between_real_addresses_although_the_image_has_no
     assert max(map(int, missed)) >= 10, "so many in a row are not lost at random"
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("fault", ["disk_lost", pytest.param("power_cut", marks=needs_fuse)])
 def test_a_system_with_one_unsynced_copy_loses_writes(fault: str, tmp_path: Path) -> None:
     def write_once(session: ClientSession) -> None:

@@ -41,7 +41,7 @@ from integration.support.clients import (
 from integration.support.packages import from_crate, need
 from tracegen.backends.spawning import free_ports
 
-pytestmark = pytest.mark.clients
+pytestmark = [pytest.mark.clients, pytest.mark.deep]
 
 WRITERS = 4
 EACH = 8
@@ -150,7 +150,6 @@ def zerofs(url: str, bucket: str) -> Iterator[tuple[str, str]]:
             process.kill()
 
 
-@pytest.mark.deep
 def test_zerofs_finds_what_was_flushed_before_it_was_killed(
     place: ClusterUnderTest, bucket: str, tmp_path: Path
 ) -> None:
@@ -232,7 +231,6 @@ def test_deltalake_processes_that_append_through_several_nodes_lose_no_row_and_n
 # -- Lance: columns with versions and indices
 
 
-@pytest.mark.deep
 def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_what_they_index(
     place: ClusterUnderTest, bucket: str
 ) -> None:
@@ -269,7 +267,6 @@ def test_lance_versions_that_processes_race_for_are_each_one_commit_and_find_wha
 # -- Databend: a column store
 
 
-@pytest.mark.deep
 def test_databend_attaches_a_table_that_it_has_never_seen_by_its_objects_alone(
     place: ClusterUnderTest, bucket: str
 ) -> None:

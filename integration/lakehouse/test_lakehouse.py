@@ -208,6 +208,7 @@ def test_neither_an_expired_token_nor_a_log_that_points_outside_its_table_gets_a
     assert query(lake.do("sharing recipients create evil --share evil"), "t", "evil") == 403
 
 
+@pytest.mark.deep
 def test_eight_processes_append_each_row_once_without_a_conflict_while_a_node_is_killed(lake: Lake) -> None:
     table = {"name": "race", "schema": SCHEMA, "properties": REBASING | {"commit.retry.num-retries": "0"}}
     assert lake.request(f"POST {TABLES}", json.dumps(table).encode(), at="n2").status == 200

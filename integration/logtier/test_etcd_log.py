@@ -3,7 +3,6 @@
 import asyncio
 import base64
 import contextlib
-import os
 import random
 import shutil
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
@@ -95,7 +94,7 @@ COMMIT = b'"failure":[{'
 
 
 def blind(token: int, size_bytes: int = 10) -> list[AppendRequest]:
-    return [AppendRequest(token, 0, BLIND, os.urandom(size_bytes))]
+    return [AppendRequest(token, 0, BLIND, random.randbytes(size_bytes))]
 
 
 async def entries(log: OrderedLog, after: int = 0) -> list[tuple[int, bytes]]:
@@ -109,8 +108,7 @@ async def trim_all(log: OrderedLog) -> None:
     await log.trim((await log.release(2**60)).lwm)
 
 
-@pytest.mark.sampled(1)
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.deep) for seed in (1, 2))])
 def test_clients_of_etcd_answer_any_calls_as_the_file_log_does(etcd: EtcdSettings, tmp_path: Path, seed: int) -> None:
     rng, model = random.Random(seed), FileLog(RealFiles(tmp_path), RealClock())
 

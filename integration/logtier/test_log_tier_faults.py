@@ -1,7 +1,7 @@
 """The log-authoritative tier on real nodes, while its archive, its disks, its log and its nodes fail."""
 
 import contextlib
-import os
+import random
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager
@@ -32,7 +32,7 @@ def flip_a_bit(file: Path, offset: int) -> None:
 
 def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: Path) -> None:
     with running(node := Logged(tmp_path, 1, settings={"bytes_max": 500_000, "fanout": 64})):
-        s3, written = node.client(), {"first": os.urandom(300_000)}
+        s3, written = node.client(), {"first": random.randbytes(300_000)}
         s3.create_bucket(Bucket="logged")
         s3.put_object(Bucket="logged", Key="first", Body=written["first"])
         node.await_shipped()
@@ -41,7 +41,7 @@ def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: 
         (tmp_path / "archive").touch()
         with refused("SlowDown", 503):
             for number in range(20):
-                s3.put_object(Bucket="logged", Key=f"k{number}", Body=(body := os.urandom(60_000)))
+                s3.put_object(Bucket="logged", Key=f"k{number}", Body=(body := random.randbytes(60_000)))
                 written[f"k{number}"] = body
         assert 5 < len(written) <= 11
         assert s3.get_object(Bucket="logged", Key="k0")["Body"].read() == written["k0"]
@@ -58,7 +58,7 @@ def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: 
 def test_corruption_in_the_hot_tier_is_healed_and_corruption_in_the_archive_is_reported(tmp_path: Path) -> None:
     settings = {"hot_bytes": 10**8, "pool_bytes": 50_000, "fanout": 64}
     with running(node := Logged(tmp_path, 1, settings=settings, wal={"segment_bytes": 20_000})):
-        s3, written = node.client(), {f"k{number}": os.urandom(50_000) for number in range(8)}
+        s3, written = node.client(), {f"k{number}": random.randbytes(50_000) for number in range(8)}
         s3.create_bucket(Bucket="logged")
         for key, body in written.items():
             s3.put_object(Bucket="logged", Key=key, Body=body)
@@ -90,7 +90,7 @@ def test_the_runs_outlive_a_manifest_that_does_not_name_them(tmp_path: Path, is_
         node.start("n1")
 
     with running(node := Logged(tmp_path, 1, settings={"fanout": 64})):
-        s3, written = node.client(), {"key": os.urandom(300_000)}
+        s3, written = node.client(), {"key": random.randbytes(300_000)}
         s3.create_bucket(Bucket="logged")
         node.await_shipped()
         s3.put_object(Bucket="logged", Key="key", Body=written["key"])

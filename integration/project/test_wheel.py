@@ -115,6 +115,7 @@ def test_the_demo_is_accepted(shell: Shell) -> None:
     shell("tracegen demo")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("backend", ["process", "sim", pytest.param("docker", marks=pytest.mark.containers)])
 def test_a_scenario_runs_with_an_archive(backend: str, shell: Shell, tmp_path: Path) -> None:
     if backend == "docker":
@@ -171,6 +172,7 @@ def assert_reports(folder: Path, verdict: str) -> str:
     return summary
 
 
+@pytest.mark.deep
 def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
     install, check = (step for step in ACTION["runs"]["steps"] if "run" in step)
     job_summary = tmp_path / "job-summary"
@@ -196,6 +198,7 @@ def test_the_action_reports_each_verdict(source: Path, tmp_path: Path) -> None:
     assert not (tmp_path / "injected").exists()
 
 
+@pytest.mark.deep
 def test_the_template_reports_each_verdict_on_a_new_system(wheel: Path, shell: Shell, tmp_path: Path) -> None:
     install, check = TEMPLATE["script"]
     runner = {"CI_JOB_ID": 1, "TMPDIR": tmp_path, "PATH": f"{Path(sys.executable).parent}:{os.defpath}"}

@@ -9,7 +9,7 @@ from integration.support.attached import Attached, BucketClient, unattached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.lost_site import ORIGIN_KEY, RECOVERABLE, Successor
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 KEYS = ("deleted", "hidden", "kept", "rewritten", "thinned")
 

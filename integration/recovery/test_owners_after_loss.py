@@ -12,6 +12,7 @@ from integration.support.lost_site import ORIGIN_KEY, RECOVERABLE, Successor
 pytestmark = pytest.mark.gate
 
 
+@pytest.mark.deep
 def test_a_bucket_gets_neither_a_former_owners_objects_nor_foreign_ones(tmp_path: Path) -> None:
     with moto_server.running() as moto:
         origin = BucketClient(moto.client, "with-two-owners")

@@ -1,7 +1,7 @@
 """What the generator's `LoseSite` does not reach: streamed bodies, the costs of an import, and damaged records."""
 
 import io
-import os
+import random
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,7 @@ from integration.support.lost_site import RECOVERABLE, Successor
 from integration.support.moto_server import Moto
 
 pytestmark = pytest.mark.gate
-STREAMED = os.urandom(9 << 20)
+STREAMED = random.randbytes(9 << 20)
 
 
 @pytest.fixture

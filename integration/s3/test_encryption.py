@@ -3,7 +3,7 @@
 import base64
 import hashlib
 import json
-import os
+import random
 from collections.abc import Iterator
 from typing import Any
 
@@ -220,7 +220,7 @@ def test_a_retry_gets_the_first_outcome_unless_it_asks_for_another_key(s3: Any, 
 
 
 def test_no_disk_archive_log_or_trace_has_plaintext_or_a_key(nodes: Nodes, s3: Any, at: At) -> None:
-    secret, public, pin = os.urandom(12).hex().encode(), os.urandom(12).hex().encode(), b"4711"
+    secret, public, pin = random.randbytes(12).hex().encode(), random.randbytes(12).hex().encode(), b"4711"
     for mode in WRITING:
         body = public if mode == "plain" else secret
         s3.put_object(**at | {"Key": f"small-{mode}"}, Body=body, **WRITING[mode])

@@ -8,7 +8,8 @@ import pytest
 
 from integration.support import presets
 from integration.support.cluster import Nodes, blob, running, wait_until
-from integration.support.s3_fixtures import outcome, policy_of, refused, unique, who
+from integration.support.names import unique_name
+from integration.support.s3_fixtures import outcome, policy_of, refused, who
 
 NOW = datetime.now(UTC).replace(microsecond=0)
 
@@ -26,7 +27,7 @@ def s3(nodes: Nodes) -> Any:
 
 @pytest.fixture
 def bucket(s3: Any) -> str:
-    s3.create_bucket(Bucket=(name := f"locked-{next(unique)}"), ObjectLockEnabledForBucket=True)
+    s3.create_bucket(Bucket=(name := unique_name("locked-")), ObjectLockEnabledForBucket=True)
     return name
 
 

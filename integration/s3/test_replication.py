@@ -11,8 +11,9 @@ from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.iam_cluster import Caller
+from integration.support.names import unique_name
 from integration.support.presets import KEYS
-from integration.support.s3_fixtures import LARGE, outcome, policy_of, refused, unique
+from integration.support.s3_fixtures import LARGE, outcome, policy_of, refused
 
 pytestmark = pytest.mark.gate
 
@@ -52,7 +53,7 @@ def replicate(s3: Any, bucket: str, to: str, **more: object) -> None:
 @pytest.fixture
 def bucket(sites: Sites) -> str:
     """A bucket in each cluster, each replicated to the other."""
-    name = f"both-{next(unique)}"
+    name = unique_name("both-")
     for s3 in (sites.here, sites.there):
         s3.create_bucket(Bucket=name, ObjectLockEnabledForBucket=True)
         replicate(s3, name, name)

@@ -13,8 +13,9 @@ from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.amberio_command import amberio
 from integration.support.cluster import Nodes, running, wait_until
+from integration.support.names import unique_name
 from integration.support.presets import KEYS
-from integration.support.s3_fixtures import LARGE, outcome, refused, unique, who
+from integration.support.s3_fixtures import LARGE, outcome, refused, who
 from integration.support.webhook import Webhook, webhook
 
 EVERYTHING = ["s3:ObjectCreated:*", "s3:ObjectRemoved:*", "s3:ObjectTagging:*", "s3:LifecycleExpiration:*"]
@@ -48,7 +49,7 @@ def s3(nodes: Nodes) -> Any:
 
 @pytest.fixture
 def bucket(s3: Any) -> str:
-    s3.create_bucket(Bucket=(name := f"rules-{next(unique)}"))
+    s3.create_bucket(Bucket=(name := unique_name("rules-")))
     return name
 
 

@@ -14,8 +14,9 @@ import pytest
 
 from integration.support import presets
 from integration.support.cluster import Nodes, running
+from integration.support.names import unique_name
 from integration.support.presets import KEYS
-from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, refused, s3, unique  # noqa: F401
+from integration.support.s3_fixtures import LARGE, bucket, everywhere, nodes, refused, s3  # noqa: F401
 
 NASTY = (
     "plain", "a b", "a+b", "a%20b", "a//b", "/leading", "//two", "trailing/", ".", "..", "../up", "./here", "a/../b",
@@ -71,7 +72,7 @@ def test_a_bucket_with_objects_cannot_be_deleted(s3: Any, bucket: str) -> None:
 
 
 def test_list_buckets_pages_by_prefix(s3: Any) -> None:
-    names = [f"paged-{number:02}-{next(unique)}" for number in range(5)]
+    names = [unique_name(f"paged-{number:02}-") for number in range(5)]
     for name in reversed(names):
         s3.create_bucket(Bucket=name)
     pages = list(s3.get_paginator("list_buckets").paginate(Prefix="paged-", PaginationConfig={"PageSize": 2}))

@@ -114,6 +114,7 @@ def test_an_error_with_an_unread_body_reaches_a_tls_client(nodes: TlsNodes) -> N
     assert "Traceback" not in nodes.log("n1")
 
 
+@pytest.mark.deep
 def test_a_tls_client_that_does_not_read_is_cut_off(nodes: TlsNodes, s3: Any) -> None:
     s3.put_object(Bucket="bucket", Key="unread", Body=LARGE * 4)
     url = s3.generate_presigned_url("get_object", Params={"Bucket": "bucket", "Key": "unread"})

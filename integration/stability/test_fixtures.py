@@ -70,7 +70,7 @@ def test_a_link_of_the_release_is_accepted_in_both_directions_with_every_kind_of
     assert names.breaks((release / "payloads.txt").read_text(), links.layouts()) == []
 
 
-@pytest.mark.sampled(2, "data directories")
+@pytest.mark.gate
 @each(SUPPORTED)
 @pytest.mark.parametrize("name", sites.SITES)
 def test_the_data_of_the_release_is_served_before_and_after_finalizing(
@@ -87,7 +87,7 @@ def test_the_data_of_the_release_is_served_before_and_after_finalizing(
         assert responses(nodes, expected) == expected
 
 
-@pytest.mark.sampled(1, "archives")
+@pytest.mark.gate
 @each(list(RELEASES))
 def test_a_site_of_the_release_is_recovered_from_its_archive(release: Path, tmp_path: Path) -> None:
     expected = sites.unpack("single", release, tmp_path)
@@ -96,7 +96,7 @@ def test_a_site_of_the_release_is_recovered_from_its_archive(release: Path, tmp_
         assert responses(nodes, expected) == expected
 
 
-@pytest.mark.sampled(1, "traces")
+@pytest.mark.gate
 @each(list(RELEASES))
 def test_the_traces_of_the_release_are_accepted(release: Path, tmp_path: Path) -> None:
     sites.unpack("cluster", release, tmp_path)
@@ -104,7 +104,7 @@ def test_the_traces_of_the_release_are_accepted(release: Path, tmp_path: Path) -
     assert (ended := run("checker", "verify", tmp_path)).returncode == 0, ended
 
 
-@pytest.mark.sampled(1, "manifests")
+@pytest.mark.gate
 @each(STABLE)
 def test_a_manifest_of_the_release_gives_the_same_verdicts_and_exit_codes(release: Path, tmp_path: Path) -> None:
     lock = shutil.copytree(release / "lock", tmp_path / "lock")
@@ -117,7 +117,7 @@ def test_a_manifest_of_the_release_gives_the_same_verdicts_and_exit_codes(releas
     assert run(*verify).returncode == 2
 
 
-@pytest.mark.sampled(1, "plug-ins")
+@pytest.mark.gate
 @each(STABLE)
 @pytest.mark.parametrize("plugin", ["system.py", "system.toml"])
 def test_a_plugin_of_the_release_runs(plugin: str, release: Path, tmp_path: Path) -> None:

@@ -1,7 +1,6 @@
 """Buckets that are attached to a bucket in moto, with clients for both."""
 
 import json
-import secrets
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
@@ -12,6 +11,7 @@ from botocore.exceptions import ClientError
 from impl.origin.definition import SITE_START
 from integration.support.cluster import Nodes, Reply, wait_until
 from integration.support.moto_server import Moto
+from integration.support.names import unique_name
 
 ORIGIN_SECRET = "the-secret-of-the-origin"
 
@@ -104,7 +104,7 @@ class Attached:
 
 def unattached(nodes: Nodes, moto: Moto) -> Attached:
     """A new bucket in moto, and an unused name in the cluster."""
-    name = f"edge-{secrets.token_hex(4)}"
+    name = unique_name("edge-")
     origin = BucketClient(moto.client, name.replace("edge", "cloud"))
     origin.create_bucket()
     return Attached(nodes, name, origin)

@@ -1,6 +1,5 @@
 """Real nodes with an operator's key, and boto3 clients of S3, IAM and STS for any caller."""
 
-import itertools
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
@@ -13,9 +12,8 @@ from botocore.credentials import Credentials
 from impl.access.tests.policies import document
 from integration.support import presets
 from integration.support.cluster import Nodes, boto_client
+from integration.support.names import unique_name
 from integration.support.presets import OPERATOR, Preset
-
-_numbers = itertools.count(1)
 
 
 @dataclass
@@ -74,7 +72,7 @@ class Caller:
 
     def bucket(self, *keys: str, **more: str) -> str:
         """The name of a new bucket with these objects."""
-        name = f"bucket-{next(_numbers)}"
+        name = unique_name("bucket-")
         self.s3.create_bucket(Bucket=name, **more)
         for key in keys:
             self.s3.put_object(Bucket=name, Key=key, Body=b"content")
@@ -93,4 +91,4 @@ class IamNodes(Nodes):
 
     def tenant(self, name: str = "") -> Caller:
         """A new tenant."""
-        return Caller(self, self.operator.query("CreateTenant", TenantName=name or f"t{next(_numbers)}")["AccessKey"])
+        return Caller(self, self.operator.query("CreateTenant", TenantName=name or unique_name("t"))["AccessKey"])

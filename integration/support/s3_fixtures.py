@@ -1,6 +1,5 @@
 """Fixtures for the S3 tests, their callers (owner, another key, anonymous), and checks of S3 errors."""
 
-import itertools
 import json
 import random
 from collections.abc import Callable, Iterator
@@ -13,6 +12,7 @@ import botocore.exceptions
 import pytest
 
 from integration.support.cluster import Nodes
+from integration.support.names import unique_name
 
 SHAPES = {"one": (1, ()), "one-tornado": (1, ("--http-server=tornado",)), "three": (3, ())}
 LARGE = random.Random(1).randbytes(9 * 1024 * 1024 + 17)
@@ -33,12 +33,9 @@ def s3(nodes: Nodes) -> Any:
     return nodes.client()
 
 
-unique = itertools.count(1)
-
-
 @pytest.fixture
 def bucket(s3: Any) -> str:
-    name = f"bucket-{next(unique)}"
+    name = unique_name("bucket-")
     s3.create_bucket(Bucket=name)
     return name
 

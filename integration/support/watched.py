@@ -1,7 +1,7 @@
 """A cluster with everything that has metrics, whose maintenance runs often, and a workload that touches most of it."""
 
 import json
-import os
+import random
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -48,7 +48,7 @@ class WatchedNodes(GrpcNodes):
         """A few requests by S3 and gRPC, of which one fails."""
         client, keys = self.grpc(), credentials("AKIAALICE")
         client.call("CreateBucket", bucket={"name": "bucket"})
-        client.call("PutObject", "bucket/large", data=os.urandom(PART_BYTES))
+        client.call("PutObject", "bucket/large", data=random.randbytes(PART_BYTES))
         for method, key, expected in (("GET", "large", 200), ("GET", "missing", 404), ("POST", "new?uploads", 200)):
             assert self.ask("n2", method, f"/bucket/{key}", b"", keys).status == expected
 

@@ -102,6 +102,7 @@ def assert_same_verdict(run: Path, count: int, seed: int) -> None:
     assert len(pieces.refused.items() - whole.refused.items()) <= 1
 
 
+@pytest.mark.deep
 def test_pieces_refuse_the_same_events_as_the_whole_run(tmp_path: Path) -> None:
     assert_same_verdict(mixed_run(tmp_path / "run"), 3, seed=1)
 

@@ -60,6 +60,7 @@ def behaviour(name: str, steps: list[Step]) -> Behaviour:
     return trace.behaviour()
 
 
+@pytest.mark.deep
 def test_a_proposal_is_refused_unless_it_follows_from_all_versions_of_its_path(tmp_path: Path) -> None:
     traces = {name: behaviour(name, steps) for name, steps in (VALID | FALSE).items()}
     run = write(tmp_path / "run", list(traces.items()))

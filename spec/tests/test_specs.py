@@ -10,6 +10,8 @@ from checker.tla import tla_source, tlc
 
 SUITES: Final = model.read_suites(SPECS)
 REGISTER: Final = SUITES["register"]
+IN_THE_GATE: Final = (REGISTER.mutants[0], SUITES["tiering"].mutants[0])
+"""These show that TLC can refute a model at all. The other spec mutants run every night."""
 TIMEOUT_S: Final = 6 * 3600.0
 
 
@@ -33,7 +35,12 @@ def test_a_model_holds_with_the_promised_number_of_states(bounded: model.Bounded
 @pytest.mark.parametrize(
     ("suite", "mutant"),
     [
-        pytest.param(suite, mutant, id=f"{spec}-{mutant.name}", marks=pytest.mark.sampled(3, spec))
+        pytest.param(
+            suite,
+            mutant,
+            id=f"{spec}-{mutant.name}",
+            marks=pytest.mark.gate if mutant in IN_THE_GATE else pytest.mark.deep,
+        )
         for spec, suite in SUITES.items()
         for mutant in suite.mutants
     ],

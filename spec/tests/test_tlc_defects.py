@@ -33,7 +33,7 @@ def trapped(tmp_path_factory: pytest.TempPathFactory) -> tlc.Tool:
     return tool
 
 
-@pytest.mark.sampled(2, "lazy functions")
+@pytest.mark.deep
 @pytest.mark.parametrize("name", [name for name in LONG if name != DEFERRING])
 def test_random_behaviours_of_a_long_model_defer_no_except(trapped: tlc.Tool, name: str, tmp_path: Path) -> None:
     bounded, config = LONG[name], tmp_path / "walks.cfg"

@@ -5,10 +5,10 @@ A branch is one value of a field that spec/register/manifest.toml lists in an ac
 
 import heapq
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
 from math import fsum
-from typing import Final
+from typing import Final, TypeVar
 
 from checker.errors import CannotCheck
 from checker.resources import spec_file
@@ -96,6 +96,8 @@ def _all() -> tuple[Branch, ...]:
 # diminishing returns: reaching something once seldom shows its bug, so each repetition still counts, but less. A large
 # search at night can thus choose the few seeds that gate merges by day.
 
+Run = TypeVar("Run", int, str)
+
 RANKED_MAX: Final = 200
 REPETITION: Final = 0.5
 """Each time that something is reached again, it is worth this share of the last time."""
@@ -107,28 +109,43 @@ def features(reached: Iterable[Reached], faults: Iterable[str]) -> frozenset[Rea
     return states | {("fault", fault, state[0]) for fault in faults for state in states}
 
 
-def ranked(runs: Mapping[int, frozenset[Reached]]) -> list[int]:
-    """The best seeds, best first, given the `features` of each.
+def ranked(
+    runs: Mapping[Run, frozenset[Reached]], cost: Callable[[Run], float] = lambda _: 1.0, first: Sequence[Run] = ()
+) -> list[Run]:
+    """Order runs so that each adds the most coverage for its cost to the runs before it.
 
     All actions weigh about the same, however many classes of states they have; otherwise, Propose would decide alone.
+
+    Args:
+        runs: The `features` of each run, by its seed or name.
+        cost: Returns the cost of a run, a positive number such as its CPU-seconds.
+        first: The runs that begin the result, whatever they cover.
+
+    Returns:
+        The best runs, up to RANKED_MAX of them.
     """
     everything = frozenset[Reached]().union(*runs.values())
     classes = Counter(map(_kind, everything))
     worth = {feature: 1 / classes[_kind(feature)] for feature in everything}
+    best: list[Run] = []
 
-    def entry(seed: int) -> tuple[float, int]:
-        return -fsum(worth[feature] for feature in runs[seed]), seed
+    def entry(run: Run) -> tuple[float, Run]:
+        return -fsum(worth[feature] for feature in runs[run]) / cost(run), run
 
-    best: list[int] = []
-    left = sorted(map(entry, runs))
+    def take(run: Run) -> None:
+        best.append(run)
+        for feature in runs[run]:
+            worth[feature] *= REPETITION
+
+    for run in first:
+        take(run)
+    left = sorted(entry(run) for run in runs if run not in first)
     while left and len(best) < RANKED_MAX:
         now = entry(left[0][1])
-        if now != left[0]:  # scores only fall, so the others need no update
+        if now == left[0]:
+            take(heapq.heappop(left)[1])
+        else:  # scores only fall, so the others need no update
             heapq.heapreplace(left, now)
-            continue
-        best.append(heapq.heappop(left)[1])
-        for feature in runs[best[-1]]:
-            worth[feature] *= REPETITION
     return best
 
 

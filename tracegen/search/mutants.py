@@ -216,7 +216,9 @@ def simulated_cases(target: str, scenario: str, seeds: Sequence[int] = ()) -> li
     if scenario:
         own = cases_of(target, [scenario], seeds)
         return own if seeds else list(dict.fromkeys(own + cases_of(target, [scenario], SCENARIO_SEEDS)))
-    written = [Case(seed, scenario=name) for seed in (1, 2) for name in _written()] if target == "cluster" else []
+    written = (
+        [Case(seed, scenario=name) for seed in (1, 2) for name in written_scenarios()] if target == "cluster" else []
+    )
     return cases_of(target, (), seeds or (() if find_target(target).scenarios() else SEEDS)) + written
 
 
@@ -225,7 +227,7 @@ def survey() -> list[Case]:
     return [
         *(case for target, seeds in SURVEYED.items() for case in cases_of(target, (), range(1, seeds + 1))),
         *cases_of("incidents"),
-        *cases_of("cluster", _written()),
+        *cases_of("cluster", written_scenarios()),
         *(Case(1, scenario=name, backend="process") for name in SURVEYED_ON_PROCESSES),
     ]
 
@@ -249,6 +251,6 @@ def real_baselines(seeds: Sequence[int], backend: str) -> list[Case]:
 
 
 @cache
-def _written() -> list[str]:
-    """The scenarios that come with the harness and can be simulated."""
+def written_scenarios() -> list[str]:
+    """Return the names of the scenarios that come with the harness and can be simulated."""
     return [name for name in scenarios.names() if can_do("sim", scenarios.find(name))]

@@ -10,7 +10,7 @@ from checker.modelcheck.weakenings import parts, weakened, weakenings
 from checker.tests.conftest import LockRun
 from checker.trace import manifest as manifests
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 SURVIVOR = "ReplayMake: TRUE instead of Make_by(e) = Param_by(trace)"
 EXPLAINED = """[[survivor]]

@@ -24,6 +24,7 @@ def test_a_rule_is_found_in_the_source_and_is_weak_only_while_it_is_tried() -> N
     assert clients.check(history)
 
 
+@pytest.mark.deep
 def test_every_weakening_lets_a_corruption_through_or_is_waived(tmp_path: Path) -> None:
     found = let_through(CORRUPTIONS, tmp_path)
     assert {name for name, corruption in found.items() if not corruption} == WAIVED.keys()

@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 from checker.cli.main import app
 from checker.tla import tlc, user_cache
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 TOOLS, COMMUNITY = "tlaplus/tlaplus/releases/tags/v1.8.0", "tlaplus/CommunityModules/releases/latest"
 MODULES = {

@@ -10,7 +10,7 @@ from tracegen.backends.docker.network import make_network
 from tracegen.backends.tests.engine import need_engine
 from tracegen.cli.main import app
 
-pytestmark = pytest.mark.containers
+pytestmark = [pytest.mark.containers, pytest.mark.deep]
 
 DEAD = "999999999:1"
 

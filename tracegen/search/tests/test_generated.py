@@ -23,7 +23,7 @@ from tracegen.search.isolation import HUNG, MEMORY_BYTES_MAX, run_isolated
 from tracegen.search.mutants import MutantSearch
 from tracegen.systems.amberio.targets.case import Case, RunResult
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 SOURCE = """
 async def take(self, count):

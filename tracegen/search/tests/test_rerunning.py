@@ -12,7 +12,7 @@ from typer.testing import CliRunner, Result
 from tracegen.cli.main import app
 from tracegen.systems.loading import TOY
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 PLUGIN = """
 import os

@@ -19,7 +19,7 @@ from tracegen.systems.amberio.tests.stub import running
 from tracegen.systems.loading import TOY, load
 from tracegen.systems.tests.test_systems import IMPORTS, tracegen, verdict_on
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 FORWARDERS = f"""{IMPORTS}
 class Forwarders(ToySystem):
@@ -71,7 +71,6 @@ def test_drawn_faults_overlap_and_each_has_its_evidence() -> None:
     assert second.start_us < (first.end_us or 0) and verdict["notes"] == []
 
 
-@pytest.mark.deep
 def test_the_verdict_notes_it_if_no_faults_can_overlap() -> None:
     (note,) = verdict_on("toy", 0, "--faults", "partition", "--overlap", "2")["notes"]
     assert note.startswith("no faults overlapped")
@@ -110,7 +109,6 @@ def test_a_spare_replaces_a_removed_node_and_faults_and_clients_follow() -> None
     assert {each.node for each in operations if each.invoke_us > kill.start_us} == {*left, "d"}
 
 
-@pytest.mark.deep
 def test_a_node_that_does_not_start_is_rebuilt_for_the_next_damage() -> None:
     Path("rebuilt.py").write_text(f"""{FORWARDERS}
     names = frozenset(nodes)

@@ -85,7 +85,7 @@ def run(scenario: Callable[[Rig], Awaitable[None]]) -> None:
     asyncio.run(serve())
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @both_servers
 @pytest.mark.parametrize("state", ENDLESS)
 def test_a_state_of_the_parser_that_gets_bytes_without_end_ends_the_connection(http_server: str, state: str) -> None:

@@ -71,7 +71,7 @@ LOG: Final[Sections] = {
 class Feature(NamedTuple):
     """`share` of the seeds have it. One that `is_configured` applies to all requests, and the others to some.
 
-    One with a share of 0 must be asked for by name. It `needs` and `excludes` features before it in the table.
+    The features that it `needs` or `excludes` must come before it in the table.
     """
 
     share: float = 0.4
@@ -91,6 +91,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     "phases": Feature(0.6, is_configured=True),
     "reads_after_writes": Feature(0.5, is_configured=True),
     "locality": Feature(0.3),
+    "every_action": Feature(0.2, is_configured=True),  # each permitted operator action is taken, however rare it is
     "faults": Feature(0.8, nodes_min=3),
     "full_disks": Feature(0.2, nodes_min=3),
     # -- objects
@@ -171,7 +172,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
         0.5, is_configured=True, needs=("large_bodies",), excludes=("eviction",), nodes_min=3, shape={"code": "rs 2+1"}
     ),
     "disk_changes": Feature(
-        0.0, excludes=("eviction", "log_tier"), shape={**DURABLE, "disks_per_node": DISKS, "code": "rs 2+1"}
+        0.15, excludes=("eviction", "log_tier"), shape={**DURABLE, "disks_per_node": DISKS, "code": "rs 2+1"}
     ),
     # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
     "exclusive_origins": Feature(

@@ -5,6 +5,7 @@ import pkgutil
 import random
 import re
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from itertools import accumulate
 from typing import Any, Final
 
@@ -43,6 +44,10 @@ KEPT_SHARE: Final = 0.5
 """Of the steps that the model refuses."""
 KEPT_IF_ABSENT_SHARE: Final = 0.1
 """The same if what they name does not exist, which is true of most steps early in a run."""
+BUILD_UP_SHARE: Final = 0.3
+"""With `every_action`, this share of a run's steps is drawn as usual, so that the actions find data to work on."""
+MISSING_ACTION_SHARE: Final = 0.3
+"""The probability that a later step is an operator action which the run has not taken yet."""
 
 Steps = Sequence[Step]
 """One step, or several concurrent ones."""
@@ -55,6 +60,7 @@ class Generator:
         self.operations = sorted(name for name, each in DRAWS.items() if each.feature in ("", *setup.features))
         self.used: dict[int, set[str]] = {}
         self._count = count
+        self._missing_actions = {name for name in self.operations if name.startswith("operator:")}
         self._postponed: list[str] = []
         self._recent: dict[str, Any] = {}
         self._setup = setup
@@ -67,7 +73,7 @@ class Generator:
             if start and "phases" in self._setup.features:
                 self._weights = self._weights_for(rng.choices(features, k=PHASE_FEATURES), PHASE_FACTOR)
             while len(self.used) < min(start + PHASE_STEPS, self._count):
-                yield self.steps(state(), rng)
+                yield self._missing_action(state(), rng) or self.steps(state(), rng)
 
     def any_operation(self, rng: random.Random) -> str:
         """One of the run's operations, by their weights."""
@@ -106,9 +112,25 @@ class Generator:
             if rival and draw.uses("concurrency", 1.0):
                 step = step.but(is_concurrent=True)
             if (not rival or _may_race(step)) and _is_kept(draw, step):
-                self.used[step.number] = draw.used
-                self._recent |= step.parameters
-                return step
+                return self._record(step, draw)
+
+    def _missing_action(self, state: State, rng: random.Random) -> list[Step]:
+        """With the feature `every_action`, sometimes return a permitted operator action that the run still lacks."""
+        is_due = "every_action" in self._setup.features and len(self.used) >= BUILD_UP_SHARE * self._count
+        if not is_due or rng.random() >= MISSING_ACTION_SHARE:
+            return []
+        for operation in rng.sample(sorted(self._missing_actions), len(self._missing_actions)):
+            with suppress(Prerequisite):
+                draw = Draw(rng, state, None, self._recent)
+                if _is_kept(draw, step := self.draw_step(draw, operation)):
+                    return [self._record(step, draw)]
+        return []
+
+    def _record(self, step: Step, draw: Draw) -> Step:
+        self.used[step.number] = draw.used
+        self._recent |= step.parameters
+        self._missing_actions.discard(step.operation)
+        return step
 
     def draw_step(self, draw: Draw, operation: str) -> Step:
         """A candidate for the next step, which may succeed or fail. Raises Prerequisite."""

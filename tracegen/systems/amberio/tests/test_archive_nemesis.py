@@ -31,7 +31,7 @@ from tracegen.systems.amberio.scenario import ArchiveShape
 from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.tests.stub import stub_cluster
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 NODES = ("n1", "n2")
 LABEL = ObjectLabel("text/plain", {"amberio-generation": "1"})

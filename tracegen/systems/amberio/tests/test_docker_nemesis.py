@@ -1,7 +1,7 @@
 """Each nemesis on real nodes in containers: its probe notices whether the fault takes effect, and everything heals."""
 
 import asyncio
-import os
+import random
 from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
@@ -23,7 +23,7 @@ from tracegen.runner.backends import cluster_on
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape
 from tracegen.systems.amberio.system import Amberio
 
-pytestmark = pytest.mark.containers
+pytestmark = [pytest.mark.containers, pytest.mark.deep]
 
 SHAPE = ClusterShape(3, 3, 2)
 CALM_S = 5.0
@@ -59,7 +59,7 @@ class World:
 
         async def write(number: int) -> None:
             with closing(self.cluster.connection(node)) as connection, suppress(NotSent, Lost):
-                await connection.request("PUT", f"/_/api/v1/blobs/{number}", (), os.urandom(8 * 2**20), CALM_S)
+                await connection.request("PUT", f"/_/api/v1/blobs/{number}", (), random.randbytes(8 * 2**20), CALM_S)
 
         await asyncio.sleep(1)
         await asyncio.gather(*map(write, range(8)))

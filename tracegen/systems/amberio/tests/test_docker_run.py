@@ -50,6 +50,7 @@ def test_a_run_with_a_partition_a_kill_and_an_archive_is_accepted_and_leaves_not
     assert left_by(connect(), harness=RunLabel().harness).count == 0
 
 
+@pytest.mark.deep
 def test_shared_buckets_keep_their_promises_beside_a_foreign_writer_and_under_faults(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     asyncio.run(execute_on("docker", scenarios.find("shared-origin"), 1, run_paths))
@@ -80,7 +81,7 @@ def _serves(run: Path) -> bool:
     return any((run / "traces").glob("*.ndjson")) if run.is_dir() else False
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.deep
 @pytest.mark.parametrize("number", [signal.SIGKILL, signal.SIGINT, signal.SIGTERM], ids=lambda number: number.name)
 def test_nothing_stays_of_a_run_whose_harness_is_ended(
     started: tuple[subprocess.Popen[str], str], number: signal.Signals

@@ -18,7 +18,7 @@ from tracegen.faults.registry import NEMESES
 from tracegen.faults.schedule import PlannedFault, links
 from tracegen.systems.amberio.tests.stub import stub_cluster
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 NODES = ("n1", "n2")
 QUICK = {"kill": 0.05, "pause": 0.1, "restart": 0.3, "flap": 1.0, "drop": 0.5}

@@ -90,7 +90,7 @@ def test_a_list_is_done_in_its_order_at_its_times_at_its_nodes(tmp_path: Path) -
     assert sorted(round(start_s, 3) for start_s in starts) == [0.1, 0.2, 0.2, 0.3, 0.4]
 
 
-@pytest.mark.sampled(12)
+@pytest.mark.deep
 @pytest.mark.parametrize(("api", "kind"), [(api, kind) for api, kinds in KINDS_OF.items() for kind in kinds])
 def test_every_kind_can_be_listed_and_a_correct_cluster_answers_it_well(api: str, kind: str, tmp_path: Path) -> None:
     again = ", again = 1" if kind in REPLAYS else ""

@@ -28,7 +28,7 @@ from tracegen.systems.s3.tests.small_s3 import Message, Response, Version, error
 from tracegen.systems.s3.tests.small_s3_server import Server, serving
 from tracegen.systems.s3.verdict import PROFILES
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 ROOT: Final = Path(__file__).parents[4]
 KEYS: Final = {"AWS_ACCESS_KEY_ID": "key", "AWS_SECRET_ACCESS_KEY": "very-secret"}
@@ -122,7 +122,6 @@ def test_the_time_limit_ends_the_load_but_every_promise_is_still_observed() -> N
     assert not_held(verdict) == {"durable-writes": "not observable"}
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize(("clients", "operations"), [("2", "200"), ("200", "5001")])
 def test_few_or_many_clients_observe_every_promise(clients: str, operations: str) -> None:
     with serving() as server:
@@ -152,7 +151,6 @@ def test_a_store_with_a_flaw_is_refused_for_just_that(flaw: str) -> None:
     assert witnessed_history(flaw)
 
 
-@pytest.mark.deep
 def test_the_switch_of_every_promise_is_caught_and_tlc_agrees() -> None:
     """One test, so that Java starts once. Durability has a test of its own."""
     histories = {flaw: witnessed_history(flaw) for flaw in PROMISES if flaw != "durable-writes"}
@@ -160,7 +158,6 @@ def test_the_switch_of_every_promise_is_caught_and_tlc_agrees() -> None:
     assert {flaw for flaw, calls in histories.items() if verdicts[calls[0].folder] != "refused"} <= {*BEYOND_THE_REPLAY}
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("flaw", ["", "durable-writes"])
 def test_a_kill_shows_whether_writes_are_durable(flaw: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tracegen.cli.s3.FAULT_S", 0.3)

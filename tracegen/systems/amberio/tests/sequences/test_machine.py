@@ -5,8 +5,7 @@ import tempfile
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-import pytest
-from hypothesis import HealthCheck, note, seed, settings
+from hypothesis import HealthCheck, note, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_state_machine_as_test
 
@@ -27,7 +26,7 @@ class OneNode(RuleBasedStateMachine):
         self.cleanup = ExitStack()
         self.is_consistent = False
 
-    @initialize(switches=st.fixed_dictionaries({name: st.booleans() for name, each in FEATURES.items() if each.share}))
+    @initialize(switches=st.fixed_dictionaries({name: st.booleans() for name in FEATURES}))
     def start(self, switches: dict[str, bool]) -> None:
         setup = Setup(1, 1, tuple(filter(switches.get, switches))).permitted()
         paths = RunPaths(Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(dir=IN_MEMORY))))
@@ -56,15 +55,5 @@ class OneNode(RuleBasedStateMachine):
 OPTIONS = settings(stateful_step_count=100, suppress_health_check=list(HealthCheck))
 
 
-@seed(1)
-class FixedExamples(OneNode):
-    """For the gate: a new example may find a difference that the commit under test did not cause."""
-
-
-def test_a_node_does_what_the_model_says() -> None:
-    run_state_machine_as_test(FixedExamples, settings=settings(OPTIONS, max_examples=5, database=None))
-
-
-@pytest.mark.deep
-def test_a_node_does_what_the_model_says_in_new_sequences() -> None:
-    run_state_machine_as_test(OneNode, settings=settings(OPTIONS, max_examples=500))
+def test_a_node_does_what_the_model_says(is_small: bool) -> None:
+    run_state_machine_as_test(OneNode, settings=settings(OPTIONS, max_examples=5 if is_small else 500))

@@ -84,7 +84,7 @@ def need_fuse() -> None:
         pytest.skip(str(error))
 
 
-IN_THE_GATE = ("sqlite", "migration", "log-tier")
+IN_THE_GATE = ("migration", "log-tier")  # the first of these also runs the engine sqlite
 
 
 @pytest.mark.parametrize(
@@ -98,7 +98,7 @@ def test_all_that_was_acknowledged_is_there_after_any_crash(name: str, tmp_path:
     assert result.counts["states"] > 100
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_corrupt_page_of_any_kind_costs_no_more_than_the_manual_says(tmp_path: Path) -> None:
     result = run_case(Case(1, "bit-rot"), tmp_path)
     assert result.found == ()

@@ -20,7 +20,7 @@ from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, Clu
 from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run, check_traces
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.deep
 
 LOAD = LoadShape(
     clients_per_node=2,
@@ -91,7 +91,6 @@ def test_events_that_are_corrupted_before_they_are_in_the_trace_cause_no_false_p
     assert len(disk_generations) == 1
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("node", ["n1", "n2", "n3", "n4", "n5"])
 def test_a_node_that_is_no_replica_reports_a_lost_disk_too(node: str, tmp_path: Path) -> None:
     """The only path is in the only slot, which has replicas on three of the five nodes."""
@@ -110,7 +109,6 @@ def test_no_copy_is_put_back_that_is_younger_than_the_server_can_tell(tmp_path: 
 
 
 @pytest.mark.parametrize("nemesis", ["kill", "power_cut"])
-@pytest.mark.deep
 def test_a_node_may_be_hit_in_the_middle_of_a_write(nemesis: str, tmp_path: Path) -> None:
     report = simulated(tmp_path / "run", FaultSpec(nemesis, at_s=0.4, for_s=0.5, target="n1", when="mid_write"))
     assert report.inadequate == [] and report.problems == []
@@ -153,7 +151,6 @@ def test_a_simulation_refuses_what_takes_a_kernel(nemesis: str) -> None:
         check_backend("sim", scenario)
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("shape", ["bridge", "ring"])
 def test_a_partition_may_have_the_shape_of_a_bridge_or_of_a_ring(shape: str, tmp_path: Path) -> None:
     target = "all" if shape == "ring" else "n3"
@@ -225,7 +222,6 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
         ("ship-old-over-new", "the archive went back: "),
     ],
 )
-@pytest.mark.deep
 def test_the_final_audit_of_the_archive_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
     scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)
     faults = tuple(replace(fault, at_s=0.3, for_s=1.5) for fault in scenario.faults)
@@ -235,7 +231,6 @@ def test_the_final_audit_of_the_archive_finds_what_a_mutant_did(mutant: str, fou
     assert any(found in problem for problem in report.problems), report.problems
 
 
-@pytest.mark.deep
 @pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unfinalized", "collect-unfinalized-tombstone"])
 def test_the_traces_show_what_a_mutant_did_with_the_archive(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)

@@ -35,13 +35,13 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
     assert (verdict.status, verdict.replay.never_taken) == ("accepted", []), verdict
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.deep
 @pytest.mark.parametrize("seed", range(31, 41))
 def test_tlc_accepts_the_trace_of_a_random_run(seed: int, tmp_path: Path) -> None:
     assert verify(simulated(Case(seed), tmp_path).root, ONE_JVM).check("trace").status == "accepted"
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("true", "forged", "action"),
     [
@@ -57,7 +57,7 @@ def test_tlc_refuses_a_forged_trace(run: RunPaths, true: str, forged: str, actio
     assert action in refused_actions(copy.root)
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("mutant", "action"),
     [

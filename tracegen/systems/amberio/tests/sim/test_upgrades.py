@@ -36,7 +36,8 @@ def prefer(cluster: Operated, node: str, version: int) -> None:
 
 @pytest.mark.parametrize("engine", ["sqlite", "files"])
 @pytest.mark.parametrize("victim", ["n1", "n2"])
-@pytest.mark.parametrize("after_ms", [pytest.param(ms, marks=pytest.mark.sampled(6, "cuts")) for ms in range(2, 32, 2)])
+@pytest.mark.gate
+@pytest.mark.parametrize("after_ms", range(2, 32, 2))
 def test_after_a_power_cut_at_any_moment_of_finalizing_all_nodes_have_the_same_version(
     after_ms: int, victim: str, engine: str, tmp_path: Path
 ) -> None:

@@ -1,6 +1,6 @@
 """Simulations of every kind find nothing wrong with the unmutated server, and reach everything in the spec.
 
-The gate draws some seeds of each kind. `make sim-long` searches 10,000.
+These fixed seeds run every night. The gate has a smaller corpus (test_corpus.py), and `make search` tries new seeds.
 """
 
 import asyncio
@@ -18,39 +18,34 @@ from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.table import cases_of
 
+pytestmark = pytest.mark.deep
+
 SEEDS: Final = range(1, 201)
 TLC_EVERY: Final = 50
 """TLC checks one in this many runs, too."""
-SAMPLES: Final = {
-    "cluster": (range(201, 401), 12),
-    "membership": (range(1_000_000, 1_000_040), 2),
-    "brief-membership": (range(3_000_000, 3_000_040), 3),
-    "erasure": (range(2_000_000, 2_000_040), 3),
-    "glitches": (range(4_000_201, 4_000_401), 4),
-    "lookups": (range(1, 11), 2),
-    "cache": (range(111, 171), 4),
-    **dict.fromkeys(("store", "volumes", "log-tier"), (range(1, 21), 2)),
+SEEDS_OF: Final = {
+    "cluster": range(201, 401),
+    "membership": range(1_000_000, 1_000_040),
+    "brief-membership": range(3_000_000, 3_000_040),
+    "erasure": range(2_000_000, 2_000_040),
+    "glitches": range(4_000_201, 4_000_401),
+    "lookups": range(1, 11),
+    "cache": range(111, 171),
+    "model": range(3, 31),
+    "model-cluster": range(1, 7),
+    **dict.fromkeys(("store", "volumes", "log-tier"), range(1, 21)),
 }
-"""The seeds of each target, and how many of them the gate draws."""
 ALWAYS_ADEQUATE: Final = {name for name in scenarios.names() if name.startswith(("glitches-", "stripes-"))}
 OF_MUTANTS: Final = {catalogue.find(name).targets["cluster"] for name in catalogue.names("cluster")} - {""}
 
 
-@pytest.mark.parametrize(
-    ("target", "seed"),
-    [
-        pytest.param(target, seed, marks=pytest.mark.sampled(count, target))
-        for target, (seeds, count) in SAMPLES.items()
-        for seed in seeds
-    ],
-)
+@pytest.mark.parametrize(("target", "seed"), [(target, seed) for target, seeds in SEEDS_OF.items() for seed in seeds])
 def test_a_seed_has_no_finding(target: str, seed: int, tmp_path: Path) -> None:
     assert run_case(Case(seed, target), tmp_path).found == (), (
         f"to repeat it: tracegen sim --target {target} --seeds {seed}"
     )
 
 
-@pytest.mark.sampled(10)
 @pytest.mark.parametrize("name", sorted({*OF_MUTANTS, *ALWAYS_ADEQUATE, "members-at-random", "members-dead-for-good"}))
 def test_a_scenario_has_no_finding(name: str, tmp_path: Path) -> None:
     scenario = scenarios.find(name)
@@ -59,7 +54,6 @@ def test_a_scenario_has_no_finding(name: str, tmp_path: Path) -> None:
     assert outcomes[1].is_adequate or name not in ALWAYS_ADEQUATE
 
 
-@pytest.mark.deep
 def test_every_seed_passes_and_all_of_the_spec_is_reached(tmp_path: Path) -> None:
     outcomes = list(SeedSearch(tmp_path, keep_every=TLC_EVERY).results(cases_of("cluster", (), SEEDS)))
     assert {outcome.seed: outcome.found for outcome in outcomes if outcome.found} == {}

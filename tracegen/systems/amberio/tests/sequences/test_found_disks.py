@@ -1,21 +1,8 @@
-"""Sequences in which disks are drained, added and replaced. No seed draws that feature by itself."""
+"""Sequences with changes of disks that have shown bugs of the server."""
 
-from pathlib import Path
-
-import pytest
-
-from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.model.steps import Chosen, Content, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
-from tracegen.systems.amberio.targets.case import Case
-
-
-@pytest.mark.deep
-@pytest.mark.parametrize("seed", [1, 2])
-@pytest.mark.parametrize(("target", "others"), [("model", "uploads,administration"), ("model-cluster", "faults")])
-def test_users_see_nothing_of_changes_of_disks(target: str, others: str, seed: int, tmp_path: Path) -> None:
-    assert run_case(Case(seed, target, f"disk_changes,large_bodies,{others}"), tmp_path).found == ()
 
 
 def test_garbage_is_not_reported_as_damaged_because_an_upload_has_the_same_bytes_in_another_slot() -> None:

@@ -24,7 +24,7 @@ SEEDS = {
 }
 
 
-@pytest.mark.sampled(1)
+@pytest.mark.deep
 @pytest.mark.parametrize(("target", "seed"), [(target, seed) for target, seeds in SEEDS.items() for seed in seeds])
 def test_a_seed_that_once_failed_passes(target: str, seed: int, tmp_path: Path) -> None:
     assert run_case(Case(seed, target), tmp_path).found == ()

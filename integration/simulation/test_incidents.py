@@ -14,7 +14,7 @@ QUICK: Final = ("node-with-a-failed-disk-is-replaced", "import-is-corrupt", "onl
 
 
 @pytest.mark.parametrize(
-    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.sampled(12)) for name in INCIDENTS]
+    "name", [pytest.param(name, marks=() if name in QUICK else pytest.mark.gate) for name in INCIDENTS]
 )
 def test_the_unmutated_server_keeps_its_promise(name: str, tmp_path: Path) -> None:
     assert [run_case(Case(seed, "incidents", name), tmp_path).found for seed in (1, 2)] == [(), ()]

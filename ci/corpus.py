@@ -1,0 +1,224 @@
+"""Chooses the corpus: the fixed set of simulated runs that the gate repeats at every merge (`make corpus`).
+
+Each candidate runs once, while its processor time and its coverage are measured. The coverage of a run consists of the
+server's statements, the states of the spec, and the faults that took effect. The corpus first gets the cheapest runs
+that meet `requirements`. The remaining time goes to the runs that add the most coverage for each CPU-second.
+"""
+
+import json
+import sys
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from functools import cache
+from multiprocessing import get_context
+from pathlib import Path
+from typing import Annotated, Final
+
+import coverage
+import msgspec
+import typer
+
+from checker.progress import Progress
+from ci.reach.goals import OPERATOR_ACTIONS
+from ci.reach.statements import SOURCES, lines_in_functions
+from tracegen.search.coverage import features, ranked
+from tracegen.search.mutants import written_scenarios
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.sequences.draws.draw import DRAWS
+from tracegen.systems.amberio.sequences.features import FEATURES
+from tracegen.systems.amberio.targets.case import Case, RunResult
+from tracegen.systems.amberio.targets.model import setup_of
+from tracegen.systems.amberio.targets.table import cases_of
+from tracegen.systems.amberio.watch.reached import Reached
+
+CORPUS: Final = Path(__file__).with_suffix(".toml")
+OUTPUT: Final = SOURCES.parent / "build/corpus"
+MODEL_TARGETS: Final = ("model", "model-cluster")
+CANDIDATES: Final = {
+    "model": 16,
+    "model-cluster": 8,
+    "faults": 12,
+    "corners": 3,
+    "hangs": 2,
+    "membership": 2,
+    "brief-membership": 4,
+    "erasure": 4,
+    "glitches": 3,
+    "lookups": 3,
+    "cache": 6,
+    "volumes": 3,
+    "log-tier": 4,
+    "store": 10,
+    "bit-rot": 1,
+}
+"""The number of seeds that are tried for each target. The written scenarios are candidates, too. Targets with fixed
+scripts, such as `incidents`, have their own tests in the gate."""
+SETUPS: Final = range(1, 3001)
+"""The seeds among which the candidates of the reference model are selected, by the features that they switch on."""
+FOCUSED_SEEDS: Final = (1, 2)
+HEADER: Final = """\
+# The simulated runs of the gate (integration/simulation/test_corpus.py). `make corpus` chooses them.
+# To repeat one: `tracegen sim SCENARIO`, or `tracegen sim --target TARGET --seeds SEED`.
+# For a key TARGET/FEATURES, append FEATURES to the second command.
+"""
+
+Requirement = tuple[str, str]
+"""A target, and a feature or operator action that one of its runs must exercise. With "", any run is enough."""
+
+
+class Measurement(msgspec.Struct, frozen=True):
+    """The result of one candidate: its cost, the requirements that it meets, and its first finding or ""."""
+
+    cpu_s: float
+    meets: frozenset[Requirement]
+    covers: frozenset[Reached]
+    failure: str = ""
+
+
+def read_corpus(file: Path = CORPUS) -> list[Case]:
+    """Return the runs of a corpus. A written scenario runs with the seed in its own file."""
+    listed = msgspec.toml.decode(file.read_bytes())
+    seeds = [Case(seed, *key.split("/")) for key, own in listed["seeds"].items() for seed in own]
+    return seeds + [case for name in listed["scenarios"] for case in cases_of("cluster", [name])]
+
+
+def write_corpus(cases: Iterable[Case], file: Path = CORPUS) -> None:
+    """Write the file that `read_corpus` reads."""
+    scenarios, seeds = [], defaultdict(list)
+    for case in cases:
+        if case.target == "cluster":
+            scenarios.append(str(case.scenario))
+        else:
+            seeds[f'"{case.target}/{case.scenario}"' if case.scenario else case.target].append(case.seed)
+    lines = [HEADER, f"scenarios = {json.dumps(sorted(scenarios), indent=4)}", "", "[seeds]"]
+    lines += [f"{target} = {sorted(own)}" for target, own in sorted(seeds.items())]
+    file.write_text("\n".join(lines) + "\n", encoding="utf-8")
+
+
+def requirements() -> set[Requirement]:
+    """Return what a corpus must run: every target, and every feature and operator action on one node and a cluster."""
+    required = {(target, "") for target in CANDIDATES}
+    for target in MODEL_TARGETS:
+        nodes = setup_of(Case(1, target)).nodes
+        possible = tuple(name for name, feature in FEATURES.items() if feature.nodes_min <= nodes)
+        actions = (name for name in OPERATOR_ACTIONS if DRAWS[name].feature in ("", *possible))
+        required |= {(target, name) for name in (*possible, *actions)}
+    return required
+
+
+def met_by(case: Case, result: RunResult) -> frozenset[Requirement]:
+    """Return the requirements that a finished run has met."""
+    return frozenset((case.target, name) for name in ("", *result.exercised))
+
+
+def choose(measured: Mapping[str, Measurement], cpu_s: float) -> list[str]:
+    """Return the names of the best candidates that together take at most `cpu_s` seconds.
+
+    The result meets every requirement that any candidate meets, even if that takes longer.
+    """
+    missing = {requirement for each in measured.values() for requirement in each.meets}
+    chosen: list[str] = []
+    while missing:
+        chosen.append(max(measured, key=lambda name: len(missing & measured[name].meets) / measured[name].cpu_s))
+        missing -= measured[chosen[-1]].meets
+    order = ranked({name: each.covers for name, each in measured.items()}, lambda name: measured[name].cpu_s, chosen)
+    for name in order[len(chosen) :]:
+        if sum(measured[each].cpu_s for each in (*chosen, name)) <= cpu_s:
+            chosen.append(name)
+    return chosen
+
+
+def main(
+    share: Annotated[float, typer.Option(min=0, max=1, help="The corpus's share of all candidates' CPU time.")] = 0.25,
+    jobs: Annotated[int, typer.Option(min=1, help="The number of processes.")] = 2,
+    reuse: Annotated[bool, typer.Option("--reuse", help="Keep the measurements of the last call.")] = False,
+) -> None:
+    """Measure the candidates, and write ci/corpus.toml.
+
+    Exits with 1 if a candidate fails, or if no candidate meets some requirement. Measuring is much faster on
+    Python 3.12 and later than on 3.11.
+    """
+    cases = {case.name: case for case in _candidates()}
+    measured = _measure_all(list(cases.values()), jobs, reuse)
+    focused = _focused_candidates(measured.values())
+    cases |= {case.name: case for case in focused}
+    measured |= _measure_all(focused, jobs, reuse)
+    passed = {name: each for name, each in measured.items() if not each.failure}
+    chosen = choose(passed, share * sum(each.cpu_s for each in passed.values()))
+    write_corpus(cases[name] for name in chosen)
+    for title, runs in (("candidates", list(passed.values())), ("corpus", [passed[name] for name in chosen])):
+        is_line = Counter(kind.endswith(".py") for kind, *_ in {point for each in runs for point in each.covers})
+        print(
+            f"{title}: {len(runs)} runs in {sum(each.cpu_s for each in runs):.0f} CPU-seconds cover "
+            f"{is_line[True]:,} lines of the server, and {is_line[False]:,} combinations of spec states and faults"
+        )
+    problems = [f"{name} fails, and was left out: {each.failure}" for name, each in measured.items() if each.failure]
+    for target, name in sorted(requirements().difference(*(each.meets for each in passed.values()))):
+        problems.append(
+            f"No candidate of {target} exercises {name or 'anything'}; extend FOCUSED_SEEDS in ci/corpus.py."
+        )
+    for problem in problems:
+        print(problem, file=sys.stderr)
+    raise typer.Exit(1 if problems else 0)
+
+
+def _candidates() -> list[Case]:
+    cases = []
+    for target, count in CANDIDATES.items():
+        seeds = _varied_seeds(target)[:count] if target in MODEL_TARGETS else range(1, count + 1)
+        cases += cases_of(target, (), seeds)
+    return cases + cases_of("cluster", written_scenarios())
+
+
+def _focused_candidates(measured: Iterable[Measurement]) -> list[Case]:
+    """For each feature or action that no run has exercised, return runs that have only the features that it needs."""
+    missing = requirements().difference(*(each.meets for each in measured if not each.failure))
+    needed = {(target, DRAWS[name].feature if name in DRAWS else name) for target, name in missing if name}
+    return [Case(seed, target, f"every_action,{name}") for target, name in sorted(needed) for seed in FOCUSED_SEEDS]
+
+
+def _varied_seeds(target: str) -> list[int]:
+    """Order the seeds of the reference model so that the first few switch on all features, rare ones included.
+
+    Only seeds with `every_action` qualify. They keep their actions when a change of the server shifts their steps.
+    """
+    drawn = {seed: setup_of(Case(seed, target)).features for seed in SETUPS}
+    return ranked({seed: frozenset((name,) for name in own) for seed, own in drawn.items() if "every_action" in own})
+
+
+def _measure_all(cases: Sequence[Case], jobs: int, reuse: bool) -> dict[str, Measurement]:
+    OUTPUT.mkdir(parents=True, exist_ok=True)
+    files = {case: OUTPUT / f"{case.name}.json" for case in cases}
+    pending = [case for case in cases if not (reuse and files[case].exists())]
+    with Progress("corpus") as progress, ProcessPoolExecutor(jobs, get_context("spawn")) as pool:
+        for done, (case, measurement) in enumerate(zip(pending, pool.map(_measure, pending), strict=True), start=1):
+            files[case].write_bytes(msgspec.json.encode(measurement))
+            progress.notify(f"{done} of {len(pending)} candidates")
+    return {case.name: msgspec.json.decode(file.read_bytes(), type=Measurement) for case, file in files.items()}
+
+
+def _measure(case: Case) -> Measurement:
+    tracer = coverage.Coverage(data_file=None, config_file=False, include=f"{SOURCES}/*")
+    if sys.version_info >= (3, 12):
+        tracer.set_option("run:core", "sysmon")
+    with tracer.collect():
+        result = run_case(case, OUTPUT)
+    executed = tracer.get_data()
+    lines = {
+        (str(Path(file).relative_to(SOURCES)), str(line))
+        for file in executed.measured_files()
+        for line in _counted_lines(file).intersection(executed.lines(file) or ())
+    }
+    covers = features(result.reached, result.effective) | lines
+    return Measurement(max(result.cpu_s, 0.01), met_by(case, result), covers, result.headline)
+
+
+@cache
+def _counted_lines(file: str) -> frozenset[int]:
+    """Other lines run on import, and would count only for the first candidate of each process."""
+    return frozenset(lines_in_functions(Path(file)))
+
+
+if __name__ == "__main__":
+    typer.run(main)
