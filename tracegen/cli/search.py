@@ -37,7 +37,7 @@ def search_command(
     jobs: Jobs = None,
     as_json: AsJson = False,
 ) -> None:
-    """Simulate fresh seeds for a time, and write a test for each failure.
+    """Try fresh seeds, and write a test for each failure.
 
     Every target gets about the same time, and runs consecutive seeds from the first one. Each failure is shrunk, and
     written as a small pytest module that fails until the bug is fixed. Shrinking the last failure can take a few
