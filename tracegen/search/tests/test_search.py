@@ -79,15 +79,16 @@ def test_a_run_that_ends_its_process_is_a_failure(fake: FakeRuns, tmp_path: Path
     assert "replay_seed('store', 5)" in Path(*report["tests"]).read_text()
 
 
+@pytest.mark.deep  # how far a failure shrinks depends on the speed of the machine
 @pytest.mark.parametrize(
     ("target", "mutant", "steps"),
     [
-        pytest.param("faults", "range-off-by-one", "[[operations]]", marks=pytest.mark.gate),
-        pytest.param("model", "range-off-by-one", "Step(", marks=pytest.mark.deep),
-        pytest.param("model-cluster", "promise-lower", "Step(", marks=pytest.mark.deep),
-        pytest.param("cache", "condition-is-not-passed-on", "[workload]", marks=pytest.mark.deep),
-        pytest.param("volumes", "record-before-extents", "[workload]", marks=pytest.mark.deep),
-        pytest.param("store", "cold-step-on-old", "replay_seed(", marks=pytest.mark.deep),
+        ("faults", "range-off-by-one", "operations = ["),
+        ("model", "range-off-by-one", "Step("),
+        ("model-cluster", "promise-lower", "Step("),
+        ("cache", "condition-is-not-passed-on", "[workload]"),
+        ("volumes", "record-before-extents", "[workload]"),
+        ("store", "cold-step-on-old", "replay_seed("),
     ],
 )
 def test_a_failure_becomes_a_test_that_fails_only_with_the_bug(
