@@ -1,12 +1,14 @@
 """Writes that nodes make by themselves, and of which no client knows.
 
 The archive holds one version of each path. So before a path gets a version of its own, a node writes the null version
-again, unchanged, to have its body on the disks. That makes a generation, as changing the tags of an object does.
+again, unchanged, to have its body on the disks. It does the same before it changes the tags of an imported object.
+Each such write makes a generation, as changing the tags of an object does.
 """
 
 from collections import defaultdict
 from collections.abc import Iterable
 
+from checker.history.amberio.existing import is_existing
 from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.traced import TracedEvent, TracedResponses
 
@@ -15,7 +17,7 @@ CLIENT = "node"
 
 def rewrites(served: TracedResponses, operations: Iterable[ObjectOperation]) -> list[ObjectOperation]:
     """The applied proposals that no client asked for and that changed no byte, as tags of unknown outcome."""
-    if not any(operation.versioned for operation in operations):
+    if not any(operation.versioned or is_existing(operation) for operation in operations):
         return []
     proposed: defaultdict[tuple[str, int], list[TracedEvent]] = defaultdict(list)
     for (path, _), proposal in served.proposals.items():
