@@ -193,6 +193,7 @@ class Lookup:
         asked: dict[str, float] = {}
         for attempt in range(ATTEMPTS_MAX):
             route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
+            concurrent = self._asking.get(path)  # its import may come too late for the read, and yet end before it
             head = await self._read(path)
             if (tier := route.lookup) is None or not self.may_have(tier, path):
                 return head, math.inf
@@ -204,8 +205,8 @@ class Lookup:
             if self._clock.monotonic_s() - since_s < self.valid_s:
                 return head, since_s + self.valid_s
             note_miss()
-            if path in self._asking and not attempt and not is_optional:
-                await self._asking[path].wait()
+            if (concurrent := concurrent or self._asking.get(path)) and not attempt and not is_optional:
+                await concurrent.wait()
                 continue
             if attempt or tier.monitor.trouble:  # the link may be too slow for more
                 body_bytes = min(body_bytes, INLINE_BODY_BYTES_MAX)
