@@ -20,7 +20,6 @@ SEEDS = {
     ),
     "membership": (1_000_064, 1_000_085, 1_000_120, 1_002_529, 1_005_053),
     "brief-membership": (3_000_084, 3_001_279, 3_001_336),
-    "model-cluster": (2217,),  # not fixed yet: on Python 3.11, the cluster reports a version as lost
     "glitches": (4_000_258, 4_000_305),
 }
 

@@ -372,6 +372,23 @@ class Tiering(Job):
             raise ChecksumMismatch(f"the origin has no intact copy: {error}") from error
         return True
 
+    async def has_amended_body(self, path: str) -> bool:
+        """Return whether a path's last write changed only attributes, and the origin has all parts of its body intact.
+
+        Raises ArchiveError or NoQuorum if that is unknown.
+        """
+        head = await self.lookup.head(path)
+        if head is None or has_history(head) or not self._settings.is_cache(head.origin):
+            return False
+        if (source := self.source(path, head)) is None or head.recent[-1].is_put:
+            return False
+        try:
+            for ref in head.parts:
+                await source(ref)
+        except (NotInArchive, ArchiveCorrupted):
+            return False
+        return True
+
     async def _with_body(self, path: str, head: Head) -> Head:
         register = await self.lookup.head(version_path(path, head.version)) if head.is_indexed else None
         if register is None or register.is_imported or position_in(register) != position_of(head, head.version):

@@ -261,9 +261,12 @@ class Ledger:
         if newest.uploaded and replicated(parts):
             body = await self._uploaded(entry.path, slot, replicated(parts), repairs)
             entry = min(entry, body, key=lambda each: len(each.verified))
+        ballots = {node: copy.accepted for node, copy in copies.items()}
         archived = max(copy.archived for copy in copies.values() if copy.accepted == newest.accepted)
         if archived or newest.is_imported:
             entry = await self._with_archive(entry, archived, repairs)
+        elif current := tuple(node for node in entry.missing if ballots.get(node) == newest.accepted):
+            entry = await self._with_evicted_body(entry, current)
         if stripes := [ref for ref in dict.fromkeys(parts) if ref.code is not None]:
             entry = replace(entry, shards=await self._shards(slot, stripes, repairs))
             if repairs and archived and self.survives(entry).nodes < 0:
@@ -311,6 +314,23 @@ class Ledger:
                 return entry
         lacking = tuple(node for node in entry.verified if node not in whole)
         return replace(entry, verified=whole, missing=entry.missing + lacking)
+
+    async def _with_evicted_body(self, entry: LedgerEntry, without_body: tuple[str, ...]) -> LedgerEntry:
+        """Count the replicas that lack only the body of an unshipped head, if the origin has that body.
+
+        This is the normal state after the tags of an evicted object have changed, until the change is shipped.
+        """
+        try:
+            if self._tiering is None or not await self._tiering.has_amended_body(entry.path):
+                return entry
+        except AmberioError as error:
+            return replace(entry, archive=InArchive("unchecked", str(error), is_needed=not entry.verified))
+        return replace(
+            entry,
+            verified=entry.verified + without_body,
+            missing=tuple(node for node in entry.missing if node not in without_body),
+            archive=InArchive("verified", is_needed=not entry.verified),
+        )
 
     async def _in_archive(self, path: str, generation: int) -> InArchive | None:
         """None if there is no origin, or the path has been changed meanwhile."""

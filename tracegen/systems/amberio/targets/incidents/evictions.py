@@ -8,7 +8,7 @@ from typing import Final
 from impl.model import BUCKETS_START
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
-from tracegen.systems.amberio.scripting import completion, expect, until, versioning
+from tracegen.systems.amberio.scripting import completion, expect, tagging, until, versioning
 from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.incidents.archive import BACK, IMPORTING, ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
@@ -182,6 +182,22 @@ async def part_occurs_twice(site: IncidentSite) -> None:
     await site.must(200, "POST", f"{STATE}/restore/bucket/a")
 
 
+async def evicted_body_is_tagged(site: IncidentSite) -> None:
+    """An evicted body does not count as lost while its new tags wait for the origin, unless the origin loses it."""
+    await site.create("bucket")
+    await site.put("bucket/a")
+    await until("it is evicted", lambda: not site.holders("bucket/a"))
+    site.archive.faults.outage = "refuses"
+    await site.must(200, "PUT", "/bucket/a?tagging", tagging("key", "value").encode())
+    totals = await site.durability("n1")
+    expect("the lost and the unchecked objects", (totals.lost, totals.kinds["archive"].unchecked), (0, 1))
+    site.archive.flip_bit(f"{KEY_PREFIX}bucket/a")
+    site.archive.faults.outage = None
+    await asyncio.sleep(4 * A_WHILE_S)
+    expect("the lost objects", (await site.durability("n1")).lost, 1)
+    await site.put("bucket/a")
+
+
 async def import_is_corrupt(site: IncidentSite) -> None:
     """A new cluster does not serve an object that is corrupt in the archive of the old one."""
     await site.put("a")
@@ -211,6 +227,7 @@ INCIDENTS: Final = {
         older_version_shares_a_part, replace(ONE, slots=1), replace(EVICTING, rules=(ModeRule("local/", "none"),))
     ),
     "part-occurs-twice": Incident(part_occurs_twice, ONE, EVICTING),
+    "evicted-body-is-tagged": Incident(evicted_body_is_tagged, THREE, EVICTING),
     "reader-hangs-up": Incident(reader_hangs_up, ONE, EVICTING),
     "import-is-read-in-ranges": Incident(import_is_read_in_ranges, ONE, IMPORTING, seeds=range(1, 7)),
     "import-is-corrupt": Incident(import_is_corrupt, ONE, IMPORTING),
