@@ -47,9 +47,8 @@ Connect = Callable[[], Awaitable[OriginClient]]
 """Returns a client with the origin's current credentials."""
 
 
-def open_origin(origin: Origin, connect: Connect, clock: Clock, random: Random) -> RemoteArchive:
+def open_origin(origin: Origin, connect: Connect, limits: ArchiveLimits, clock: Clock, random: Random) -> RemoteArchive:
     """An archive whose keys include the origin's prefix. Its timeouts allow for the origin's bandwidth caps."""
-    limits = ArchiveLimits()
     if rates := [rate for rate in (origin.upload_bytes_per_s, origin.download_bytes_per_s) if rate]:
         capped_s = limits.in_flight_max * limits.part_bytes / min(rates)
         limits = dataclasses.replace(limits, attempt_s=limits.attempt_s + capped_s)

@@ -2,11 +2,12 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from impl.archive.interface import Archive
+from impl.archive.retries import ArchiveLimits
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
 from impl.environment import Clock, Disk, Network, Random
@@ -43,5 +44,7 @@ class NodeEnvironment:
     """Called before the first request to an origin."""
     open_log_tier: OpenLogTier
     """Opens the log, archive and files of a node's log tier, and adds their locks to the stack."""
+    origin_limits: ArchiveLimits = field(default_factory=ArchiveLimits)
+    """The time-outs, retries and part sizes of requests to exclusive origins. The simulator draws smaller ones."""
     is_new: bool = False
     """The caller's assurance that the disks were never used (startup/bootstrap.py)."""

@@ -283,7 +283,13 @@ class _Origins:
 
     async def open(self, origin: Origin, key: AccessKey | None) -> Archive:
         """See `OpenOrigin`."""
-        return open_origin(origin, lambda: self._client(origin, key), self._environment.clock, self._environment.random)
+        return open_origin(
+            origin,
+            lambda: self._client(origin, key),
+            self._environment.origin_limits,
+            self._environment.clock,
+            self._environment.random,
+        )
 
     async def _client(self, origin: Origin, key: AccessKey | None) -> OriginClient:
         if origin.credentials == "environment" and (key := await self.transport.default_key()) is None:

@@ -20,6 +20,8 @@ from checker.trace.load import run_events
 
 RECORD: Final = "archive.ndjson"
 LINES_MAX: Final = 20
+_RESERVED: Final = "/.amberio"
+"""Marks the keys that are no objects of clients, such as records of versions and the test of an attachment."""
 _KINDS: Final = ("Stage", "Ship", "Shipped", "Probe", "Invalidate", "Finalize", "Admit")
 
 
@@ -102,7 +104,7 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[ArchiveEvent], ke
             deletions[each.path].add(each.generation)
     arrived: defaultdict[str, list[Arrival]] = defaultdict(list)
     for write in writes:
-        if write.key.startswith(keys.prefix + keys.paths):
+        if write.key.startswith(keys.prefix + keys.paths) and _RESERVED not in write.key:
             arrived[write.key.removeprefix(keys.prefix)].append(write)
     stages = {each.id for each in events if each.event == "Stage"}
     yield from _never_taken(writes, [each for each in events if each.path.startswith(keys.paths)], stages)

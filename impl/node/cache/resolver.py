@@ -214,7 +214,13 @@ class Resolver:
         """The fence of an origin that is being attached or detached."""
         from impl.archive.origin import open_origin  # lazy import, as below
 
-        archive = open_origin(origin, partial(self._connect, bucket, origin), self._context.clock, self._context.random)
+        archive = open_origin(
+            origin,
+            partial(self._connect, bucket, origin),
+            self._context.environment.origin_limits,
+            self._context.clock,
+            self._context.random,
+        )
         try:
             with closing(self.site.fence(archive, origin.location.prefix, may_claim=True)) as fence:
                 yield fence
@@ -271,7 +277,13 @@ class Resolver:
         key = (origin.id, origin.is_read_only, origin.upload_bytes_per_s, origin.download_bytes_per_s)
         settings = _settings_of(origin, context.settings.archive)
         if key not in self._clients:
-            archive = open_origin(origin, lambda: self._connect(bucket, client.origin), context.clock, context.random)
+            archive = open_origin(
+                origin,
+                lambda: self._connect(bucket, client.origin),
+                context.environment.origin_limits,
+                context.clock,
+                context.random,
+            )
             fence = self.site.fence(archive, settings.key_prefix, writes=not origin.is_read_only)
             archive = archive.guarded(fence.guard)
             monitor = OriginMonitor(archive, settings, context.store.records, was_there=True)

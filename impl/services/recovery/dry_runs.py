@@ -82,4 +82,6 @@ class DryRuns(Job):
 
         origins, link = self._runtime.cache.origins, OriginLink(self._clock)
         connect = partial(origins.client_with, origin, key or await origins.credentials(origin), link)
-        return open_origin(origin, connect, self._clock, self._runtime.context.random)
+        return open_origin(
+            origin, connect, self._runtime.context.environment.origin_limits, self._clock, self._runtime.context.random
+        )

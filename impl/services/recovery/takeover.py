@@ -131,7 +131,13 @@ class Takeover(JobGroup):
         bucket, _, prefix = site.url.removeprefix("s3://").partition("/")
         origin, link = Origin("", Location(bucket, prefix, site.endpoint, site.region)), OriginLink(context.clock)
         key = await origins.credentials(origin)
-        archive = open_origin(origin, lambda: origins.client_with(origin, key, link), context.clock, context.random)
+        archive = open_origin(
+            origin,
+            lambda: origins.client_with(origin, key, link),
+            context.environment.origin_limits,
+            context.clock,
+            context.random,
+        )
         try:
             yield SiteStore(archive, prefix)
         finally:

@@ -86,7 +86,7 @@ def node_config(
         "trace": {"enabled": True, "directory": own.traces},
         "logging": {"format": "json", "level": "info"},
         "s3": {"anonymous": True, "part_bytes_min": 1}
-        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" or shape.version or "cache" in archive else {}),
+        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" or shape.version or archive else {}),
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
         "healing": healing,

@@ -21,6 +21,7 @@ from tracegen.systems.amberio.codes import read_code
 from tracegen.systems.amberio.operations import Listed
 
 KINDS: Final = ("none", "s3", "directory")
+SCOPES: Final = ("cluster", "bucket")
 MODES: Final = ("none", "write_through", "write_back")
 BYTES_MAX: Final = 2**50
 RULES_MAX: Final = 64
@@ -52,6 +53,8 @@ class ModeRule:
 class ArchiveShape:
     """`mode` applies to all paths that match no rule.
 
+    - `scope`: with "cluster", the section `archive` of the nodes' configuration names the origin. With "bucket", the
+      harness attaches the scenario's bucket to the same location, as `amberio origin attach` does.
     - `lag_bytes_max`: how many bytes may wait on a node to be shipped. 0: the server's default.
     - `evict_above_bytes`: the nodes' `cache.size_bytes`, with `archive.evict`. 0: they evict nothing.
     - `request_lifetime_s`: how long after it was sent a request can still take effect. Nodes are configured with it,
@@ -68,10 +71,21 @@ class ArchiveShape:
     request_lifetime_s: float = 5.0
     holds: int = 0
     settings: Mapping[str, Knob] = field(default_factory=dict)
+    scope: str = "cluster"
 
     @property
     def is_there(self) -> bool:
         return self.kind != "none"
+
+    @property
+    def is_attached(self) -> bool:
+        """Whether the origin is the bucket's own."""
+        return self.scope == "bucket"
+
+    @property
+    def looks_up(self) -> bool:
+        """Whether nodes ask the origin for keys that have no register."""
+        return self.is_attached or self.holds > 0
 
     def mode_of(self, path: str) -> str:
         """The archive mode of this path."""
@@ -83,16 +97,16 @@ class ArchiveShape:
         config: dict[str, object] = {"archive_type": self.kind, "mode": self.mode, "key_prefix": KEY_PREFIX, **place}
         if self.rules:
             config["rules"] = [{"prefix": rule.prefix, "mode": rule.mode} for rule in self.rules]
-        if self.lag_bytes_max:
-            config["lag_bytes_max"] = self.lag_bytes_max
         if self.evict_above_bytes:
             config["evict"] = True
-        times = {"request_lifetime_s": self.request_lifetime_s, "quarantine_retry_s": REFUSED_AGAIN_S}
-        return config | times | dict(self.settings)
+        limits = {"request_lifetime_s": self.request_lifetime_s, "quarantine_retry_s": REFUSED_AGAIN_S}
+        if self.lag_bytes_max:
+            limits["lag_bytes_max"] = self.lag_bytes_max
+        return {**({} if self.is_attached else config), **limits, **self.settings}
 
     def sections(self, place: Mapping[str, object]) -> dict[str, object]:
         """All sections of a node's configuration that are about the archive."""
-        scan = {"enabled": self.holds > 0, "page_size": IMPORT_PAGE}
+        scan = {"enabled": self.holds > 0 and not self.is_attached, "page_size": IMPORT_PAGE}
         cache = {"cache": {"size_bytes": self.evict_above_bytes}} if self.evict_above_bytes else {}
         return {"archive": self.node_config(place), "init_scan": scan, "recovery": {"enabled": False}, **cache}
 
@@ -125,7 +139,10 @@ def read_archive(reader: TableReader, key_prefix: str) -> ArchiveShape:
         request_lifetime_s=reader.number("request_lifetime_s", usual.request_lifetime_s, 0.1, REQUEST_LIFETIME_S_MAX),
         holds=reader.integer("holds", usual.holds, 0, HOLDS_MAX),
         settings=_settings(reader.table("settings")),
+        scope=reader.choice("scope", usual.scope, SCOPES),
     )
+    if shape.is_attached and (rules or kind != "s3"):
+        reader.error("scope", "is 'bucket'", 'such an origin has one mode, and is an S3: use kind = "s3" and no rules')
     reader.finish()
     return shape
 
@@ -446,7 +463,7 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
     if scenario.origin and (archive.is_there or scenario.operations or unused):
         remedy = f"leave out [archive] and operations, and of [workload] all but {', '.join(OF_SHARED)}"
         reader.error("origin", "has clients of its own", remedy)
-    if workload.api == "s3" and not _BUCKET.fullmatch(scenario.bucket):
+    if (workload.api == "s3" or archive.is_attached) and not _BUCKET.fullmatch(scenario.bucket):
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
     if not cluster.version and {Capability.RELEASES, Capability.VERSIONS} & {*needs_of(scenario).values()}:

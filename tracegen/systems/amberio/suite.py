@@ -18,6 +18,7 @@ from tracegen.core.nemesis import Capability
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.faults.registry import needs_of
 from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
+from tracegen.systems.amberio.archive.attachment import attach
 from tracegen.systems.amberio.archive.audit import audit, finalized_early
 from tracegen.systems.amberio.archive.s3 import ProxiedArchive
 from tracegen.systems.amberio.archive.shared_buckets import SharedBucketClients
@@ -126,6 +127,11 @@ class ObjectClients(_OfScenario):
     async def set_up(self) -> None:
         if not self.is_simulated:
             await self.until_recovered()
+        if self.scenario.archive.is_attached:
+            bucket, mode = self.scenario.bucket, self.scenario.archive.mode
+            await attach(
+                self.context.cluster, bucket, f"{KEY_PREFIX}{bucket}/", mode=mode, accepts_ignored_conditions=True
+            )
         await self.shared.api.begin(self.context.cluster)
         if self.scenario.workload.versioning != "off":
             await write_first(self.shared, self.scenario.archive)
@@ -201,7 +207,7 @@ class ObjectClients(_OfScenario):
         """Errors outside the API that the injected faults explain."""
         nemeses = {fault.nemesis for fault in self.scenario.faults}
         archive = self.scenario.archive
-        is_read_refused = "archive_refuse" in nemeses and (archive.holds or archive.evict_above_bytes)
+        is_read_refused = "archive_refuse" in nemeses and (archive.looks_up or archive.evict_above_bytes)
         return [
             *(_DISK_FAILED if "disk_error" in nemeses else ()),
             *(["ArchiveDenied", "403 AccessDenied"] if is_read_refused else ()),
@@ -293,7 +299,7 @@ class TombstoneAudit(_OfScenario):
         if self.scenario.archive.is_there and grace_s:
             problems += islice(recorded_in_vain(traces), PROBLEMS_MAX)
         archive = self.scenario.archive
-        evicts_registers = archive.holds and archive.evict_above_bytes and self.scenario.cluster.limits == "small"
+        evicts_registers = archive.looks_up and archive.evict_above_bytes and self.scenario.cluster.limits == "small"
         if self.are_clocks_right and not evicts_registers:  # which waits for no grace time
             problems += forgotten_early(traces, grace_s)[:PROBLEMS_MAX]
         return problems

@@ -181,7 +181,7 @@ class Amberio(System):
         return AmberioUpgrades(cluster, self._on_previous)
 
     def environment(self, node: Node) -> Mapping[str, str]:
-        return self._s3.environment(node.name) if self._s3 and self._origin else {}
+        return self._s3.environment(node.name) if self._s3 and (self._origin or self._archive.is_attached) else {}
 
     def prepare(self, node: Node) -> None:
         write_config(node.home / "config.yaml", self.config_of(node))

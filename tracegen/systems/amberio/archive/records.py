@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 RESERVED: Final = ".amberio/"
+PROBES: Final = ".amberio-probe-"
+"""The prefix of the temporary objects with which a cluster tests an origin."""
 RECORDS: Final = RESERVED + "versions/"
 
 
@@ -20,7 +22,7 @@ class ArchivedVersion(NamedTuple):
 
 def is_reserved(key: str) -> bool:
     """Is this key, with any prefix, no object of a client?"""
-    return RESERVED in key
+    return RESERVED in key or PROBES in key
 
 
 def is_record_of(key: str, path: str) -> bool:

@@ -13,26 +13,22 @@ from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Any, Final
 
-import msgspec
-
 from checker.history.amberio.shared_cache import VERSION, WRITES
 from checker.operations import Operation, Outcome
 from tracegen.core.calling import together
 from tracegen.core.cluster import Connection, PluginCluster, Response
-from tracegen.core.errors import HarnessError, Lost, NotSent
+from tracegen.core.errors import Lost, NotSent
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.systems.amberio import CACHE_MANIFEST_NAME
+from tracegen.systems.amberio.archive.attachment import attach
 from tracegen.systems.amberio.archive.metadata import GENERATION
 from tracegen.systems.amberio.archive.s3 import BUCKET, SOMEBODY
-from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
 from tracegen.systems.amberio.probes import until_connected
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
-from tracegen.systems.amberio.scripting import TIMEOUT_S, BrokenPromise, send_once, texts, until
+from tracegen.systems.amberio.scripting import BrokenPromise, texts, until
 
 SITES: Final = ("east", "west")
 DIRECT: Final = "origin"
-ENDPOINT: Final = "http://127.0.0.1:9"
-"""Nothing listens there. Each node has its own route to the origin, as its HTTP proxy."""
 STAMP: Final = f"x-amz-meta-{GENERATION}"
 """The origin logs this header of each version."""
 MIX: Final = {"get": 8, "range": 3, "head": 2, "revalidate": 2, "bypass": 2, "list": 2}
@@ -84,13 +80,10 @@ class SharedBucketClients(Workload):
     async def set_up(self) -> None:
         if isinstance(self._cluster, PluginCluster):
             await self.until_recovered()
-        place = {"url": f"s3://{BUCKET}/{KEY_PREFIX}", "endpoint_url": ENDPOINT}
-        body = msgspec.json.encode(place | {"ttl_s": self._origin.ttl_s, "serves_stale": self._origin.serves_stale})
         for site in SITES:
-            target, headers = f"/_admin/v1/buckets/{site}/origin", {"authorization": f"Bearer {OPERATOR_TOKEN}"}
-            response = await send_once(self._cluster, self._cluster.nodes[0], "PUT", target, body, headers, TIMEOUT_S)
-            if response is None or response.status != 200:
-                raise HarnessError(f"{site} cannot be attached: {response}")
+            await attach(
+                self._cluster, site, KEY_PREFIX, ttl_s=self._origin.ttl_s, serves_stale=self._origin.serves_stale
+            )
 
     async def run(self, phase: LoadPhase) -> None:
         rng, clock, load = self._rng, self._recorder.clock, self._load

@@ -169,6 +169,7 @@ class SimCluster:
             cache = CacheSettings(origin.cache_bytes, trace_file=run_paths.cache_trace)
             settings = msgspec.structs.replace(settings, cache=cache)
         self._settings, self._is_cache = settings, origin is not None
+        self._evicts = archive.evict_above_bytes > 0
         self._bucket: SimBucket | None = None
         if archive.is_there:
             rng = random.Random(f"{seed}/archive")
@@ -199,7 +200,7 @@ class SimCluster:
         }
         for node in self._nodes.values():
             node.on_removed = functools.partial(self._removed, node)
-            if origin or shape.version:
+            if origin or archive.is_attached or shape.version:
                 node.access_keys = OPERATOR_KEYS
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape)
@@ -383,7 +384,7 @@ class SimCluster:
             archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
             self._run_paths.archive_changes.write_bytes(b"".join(lines))
-        table, evicts = self._table, self._settings.archive.evict
+        table, evicts = self._table, self._evicts or self._settings.archive.evict
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += corrupt_rows(self._databases)
         if self.operators.shape.tombstone_grace_s:

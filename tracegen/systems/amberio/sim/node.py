@@ -330,6 +330,7 @@ class SimNode:
             space_at=self._spaces.__getitem__,
             lock=lambda _: self._lock,
             open_archive=self._open_archive,
+            origin_limits=self._archive_limits,
             open_transport=lambda: self.open_transport(),
             open_log_tier=self.log_tier,
             is_new=is_new,

@@ -190,7 +190,7 @@ class _Request:
         else:
             etag = self._bucket.put_object(self._key, body, label, self._condition)
         if source:
-            return _document(CopyObjectResult=xml(ETag=f'"{etag}"'))
+            return _document(**{"CopyPartResult" if upload else "CopyObjectResult": xml(ETag=f'"{etag}"')})
         return _response(200, {"etag": f'"{etag}"'}, b"")
 
     def _delete(self, target: tuple[str, str]) -> str:

@@ -87,7 +87,7 @@ def settings_of(
         native=NativeSettings(anonymous=True),
         cache=CacheSettings(archive.evict_above_bytes or CacheSettings().size_bytes),
         archive=_archive_settings(archive),
-        init_scan=ScanSettings(archive.holds > 0, IMPORT_PAGE),
+        init_scan=ScanSettings(archive.holds > 0 and not archive.is_attached, IMPORT_PAGE),
         recovery=RecoverySettings(enabled=False),
         advanced=advanced,
     )

@@ -1,0 +1,38 @@
+"""The scenarios that have an exclusive origin also pass when the origin is attached to their bucket."""
+
+import asyncio
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tracegen.core.run_paths import RunPaths
+from tracegen.runner.checking import verify
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.scenario import AmberioScenario
+from tracegen.systems.amberio.targets.case import Case
+
+IN_GATE: Final = ("import-beside-writes",)
+
+
+def attached(scenario: AmberioScenario) -> AmberioScenario:
+    """Return the scenario with the origin as its bucket's own. Such an origin has only one mode."""
+    archive = scenario.archive
+    mode = archive.rules[0].mode if archive.mode == "none" else archive.mode
+    return replace(scenario, archive=replace(archive, scope="bucket", mode=mode, rules=()))
+
+
+@pytest.mark.parametrize(
+    "scenario",
+    [
+        pytest.param(attached(each), id=each.name, marks=pytest.mark.gate if each.name in IN_GATE else pytest.mark.deep)
+        for each in map(scenarios.load, sorted(scenarios.scenario_files()))
+        if each.archive.kind == "s3"
+    ],
+)
+def test_a_scenario_passes_on_an_attached_origin(scenario: AmberioScenario, tmp_path: Path) -> None:
+    result = run_case(Case(scenario.seed, scenario=scenario), tmp_path, keep=True)
+    assert result.found == ()
+    assert asyncio.run(verify(RunPaths(Path(result.kept)))).status == "accepted"
