@@ -73,10 +73,6 @@ ARCHIVED_SHA256: Final = STATE_START + "archived-sha256"
 FOREIGN: Final = STATE_START + "foreign"
 """The attribute of an import that someone else wrote while its origin was exclusive. Only the register says that it may
 be replaced, so that is not evicted."""
-COPIED_FROM: Final = STATE_START + "copied-from"
-"""The attribute of a copy with the generation and the path of its source, so that their origin can copy it."""
-REPLACED: Final = STATE_START + "replaced"
-"""The attribute of a pending copy with what undoing it brings back (impl/protocol/change.py)."""
 ORIGINAL_MS: Final = STATE_START + "original-ms"
 """The attribute of a replica with the time at which its source was written; `updated_at_ms` is that of its arrival."""
 PART_SIZES: Final = "part-sizes"
@@ -164,7 +160,6 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     `version` is the version that it made, removed or amended, and `marker` is whether that is a delete marker.
     `content_type_crc32` covers the content type of a put; it is 0 for other operations.
     `at_ms` is the time of the write, or that of the previous one if its clock was ahead: it never decreases.
-    `staged` is as in `Stored`.
     """
 
     write_id: str
@@ -176,7 +171,6 @@ class Applied(msgspec.Struct, frozen=True, array_like=True, gc=False):
     marker: bool = False
     content_type_crc32: int = 0
     at_ms: int = 0
-    staged: str = ""
 
     @property
     def is_put(self) -> bool:
@@ -378,11 +372,6 @@ class Head(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return self.is_imported and not self.deleted and bool(self.blind_since)
 
     @property
-    def is_pending_copy(self) -> bool:
-        """Is its body only in an upload at the origin, which is not known to be completed? (spec: Staging.tla)"""
-        return self.is_imported and not self.origin_etag and bool(self.recent and self.recent[-1].staged)
-
-    @property
     def last_write_id(self) -> str | None:
         return self.recent[-1].write_id if self.recent else None
 
@@ -428,31 +417,13 @@ def present(head: Head | None) -> Head | None:
     return None if head is None or head.is_vacant else head
 
 
-class Held(msgspec.Struct, frozen=True):
-    """A probe has shown that an origin holds a head. `etag` is the origin's; "" for a deletion.
-
-    It `is_quiescent` if no request for this head or an earlier one can still replace an object there.
-    """
-
-    etag: str
-    is_quiescent: bool
-
-
 class Stored(msgspec.Struct, frozen=True):
-    """A body that is durable, or inline in the head (`body`); `etag` is the default unless the API sets another.
-
-    `staged` is the token in the label of an upload at the origin that has received the body, too; "" for none.
-    With a `pending_generation`, only that upload has it, and its label names this generation (`Head.is_pending_copy`).
-    It `replaces` the head of the generation before, unless the path has neither a register nor an object.
-    """
+    """A body that is durable, or inline in the head (`body`); `etag` is the default unless the API sets another."""
 
     body: bytes | None
     parts: tuple[PartRef, ...]
     size_bytes: int
     etag: str
-    staged: str = ""
-    pending_generation: int = 0
-    replaces: Held | None = None
 
 
 class Quarantine(msgspec.Struct, frozen=True, array_like=True):

@@ -17,7 +17,6 @@ from impl.archive.failures import of_directory
 from impl.archive.interface import (
     ArchiveCondition,
     ArchivedObject,
-    ArchiveEntry,
     ArchivePage,
     ObjectLabel,
     UploadedPart,
@@ -26,7 +25,7 @@ from impl.archive.remote import RemoteArchive
 from impl.archive.retries import ArchiveLimits
 from impl.archive.tree import ArchiveTree, ObjectMetadata, PartFile
 from impl.environment import Clock, Disk, Random, RealDisk
-from impl.errors import ArchiveRefused, ArchiveUnavailable, NotInArchive
+from impl.errors import ArchiveUnavailable, NotInArchive
 
 THREADS: Final = 4
 
@@ -85,13 +84,10 @@ class DirectoryBucket:
     async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
         return await self._run(partial(self._tree.page, prefix, after, limit), prefix)
 
-    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
         upload = self._tree.new_token()
         self._uploads[upload] = (label, {})
         return upload
-
-    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
-        raise ArchiveRefused("a directory cannot copy objects by itself")
 
     async def get_tags(self, key: str) -> str:
         return ""

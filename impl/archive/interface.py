@@ -51,7 +51,7 @@ class ArchiveEntry(msgspec.Struct, frozen=True):
     """An object in a list. `etag` is opaque and without quotes; the same bytes may have the same etag again.
 
     `modified_at_ms` is from the archive's clock; some archives only have whole seconds. `version` may name a
-    native version as the source of a copy.
+    native version.
     """
 
     key: str
@@ -153,22 +153,15 @@ class Archive(Protocol):
         """The size of the parts in which a body of this size is uploaded."""
         ...
 
-    async def create_upload(self, key: str, label: "ObjectLabel", *, is_copy: bool = False) -> str:
+    async def create_upload(self, key: str, label: "ObjectLabel") -> str:
         """Begin a multipart upload and return its id. The caller must complete or abort it.
 
-        Its parts are all copied if `is_copy`, and otherwise all uploaded. Calls raise NotInArchive once it is over.
+        Calls for the upload raise NotInArchive once it is over.
         """
         ...
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes) -> "UploadedPart":
         """Add or replace a part."""
-        ...
-
-    async def copy_part(self, key: str, upload: str, source: ArchiveEntry, number: int, span: range) -> "UploadedPart":
-        """The same with these bytes of another object, which are not transferred.
-
-        Raises ArchiveChanged or NotInArchive if the source has changed, ArchiveRefused if the archive cannot copy.
-        """
         ...
 
     async def complete_upload(
@@ -317,7 +310,7 @@ ALWAYS: Final = ArchiveCondition()
 
 
 class UploadedPart(msgspec.Struct, frozen=True, array_like=True):
-    """An uploaded part. Numbers start at 1; `sha256` is lower-case hex, or "" if the part was copied."""
+    """An uploaded part. Numbers start at 1; `sha256` is lower-case hex."""
 
     number: int
     etag: str
@@ -354,12 +347,8 @@ class ArchiveBucket(Protocol):
         """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
         ...
 
-    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
-        """Start a multipart upload and return its id. The parts of a copy have no digests."""
-        ...
-
-    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
-        """Make a part of these bytes of another object, if that still has its etag."""
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
+        """Start a multipart upload and return its id."""
         ...
 
     async def get_tags(self, key: str) -> str: ...

@@ -7,10 +7,9 @@ is not: nobody should be able to read an object directly in the archive because 
 
 An encrypted object is its ciphertext followed by its envelope, so the archive and the master keys are all that a new
 cluster needs. The envelope of an upload with many parts would not fit into the metadata, which says where it begins.
-If the body was still arriving when it was labelled, a last line after the envelope says that instead.
 
 A recovered site needs every object exactly as it was, and so does one that has evicted its register. So a label also
-has whatever else is missing, or refers to a record (`records.py`) if there is no space, or the body was still arriving.
+has whatever else is missing, or refers to a record (`records.py`) if there is no space.
 """
 
 import binascii
@@ -55,9 +54,6 @@ from impl.protocol.versions import ENTRY, has_history, is_register
 
 ENCRYPTED: Final = "amberio-encrypted"
 """The name of the metadata with the sizes of the plaintext and the ciphertext, and the etag that clients see."""
-_IN_LAST_LINE: Final = "last-line"
-"""Its value if these end the object."""
-_LAST_LINE_BYTES_MAX: Final = 128
 ENVELOPE_BYTES_MAX: Final = 512 * 1024
 _LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<etag>[0-9a-f-]{1,64})")
 
@@ -82,8 +78,7 @@ class Imported(msgspec.Struct, frozen=True):
 def trailer(head: Head) -> bytes:
     """What follows the body in the archive; nothing if it is not encrypted, or has its envelope in a record."""
     envelope = "" if is_register(head) else attribute(head.attributes, ENVELOPE)
-    has_last_line = envelope and head.recent and head.recent[-1].staged
-    return (f"{envelope}\n{_sizes_and_etag(head)}" if has_last_line else envelope).encode()
+    return envelope.encode()
 
 
 def object_bytes(head: Head) -> int:
@@ -93,7 +88,7 @@ def object_bytes(head: Head) -> int:
 
 def is_marked_as(head: Head, about: ArchivedObject) -> bool:
     """Does the object of an encrypted head have the metadata that an import needs to decrypt it?"""
-    return not trailer(head) or about.metadata.get(ENCRYPTED) in (_sizes_and_etag(head), _IN_LAST_LINE)
+    return not trailer(head) or about.metadata.get(ENCRYPTED) == _sizes_and_etag(head)
 
 
 async def imported(archive: Archive, key: str, about: ArchivedObject) -> Imported:
@@ -136,13 +131,10 @@ async def _described(archive: Archive, key: str, about: ArchivedObject) -> Impor
     """One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext."""
     if ENCRYPTED not in about.metadata:
         return Imported(about.etag, about.size_bytes, with_attribute((), ARCHIVED_SHA256, about.sha256 or ""))
-    text = about.metadata[ENCRYPTED]
-    if text == _IN_LAST_LINE and about.size_bytes > _LAST_LINE_BYTES_MAX:
-        text = (await _text_from(archive, key, about, about.size_bytes - _LAST_LINE_BYTES_MAX)).rpartition("\n")[2]
-    label = _LABEL.fullmatch(text)
+    label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
     if label is None or not 0 < about.size_bytes - int(label["stored"]) <= ENVELOPE_BYTES_MAX:
         return Imported(about.etag, about.size_bytes, ((ENVELOPE, ""),))
-    envelope = (await _text_from(archive, key, about, int(label["stored"]))).partition("\n")[0]
+    envelope = await _text_from(archive, key, about, int(label["stored"]))
     attributes = ((ENVELOPE, envelope), (STORED_BYTES, label["stored"]), (ARCHIVED_ETAG, about.etag))
     return Imported(label["etag"], int(label["size"]), attributes)
 
@@ -233,8 +225,6 @@ def needs_record(head: Head, site: str, with_checksum: bool) -> bool:
     """May the label of this head's object refer to a record? That must then be written first."""
     if head.deleted or is_register(head):
         return False
-    if head.recent[-1].staged:
-        return True
     return label(head, site, "0" * SHIP_CHARS_MAX, with_checksum).metadata.get(EXACT) == _IN_RECORD
 
 
@@ -253,23 +243,6 @@ def record_label(head: Head, site: str, ship: str, link: str, *, key: str) -> Ob
 def body_label(head: Head) -> ObjectLabel:
     """The label of its separate body."""
     return ObjectLabel(CONTENT_TYPE, {VERSION: records.name_of(head)})
-
-
-def early_label(
-    content_type: str,
-    attributes: Attributes,
-    generation: int,
-    write: str,
-    site: str,
-    stage: str,
-    *,
-    key: str,
-    is_encrypted: bool,
-) -> ObjectLabel:
-    """The label of a body that is still arriving, and so without its etag, size and checksum."""
-    metadata = {CLUSTER: site, GENERATION: str(generation), SHIP: stage, WRITE: f"{write}-{_ANY_SIZE}"}
-    metadata |= {KEY: _checksum(key), EXACT: _IN_RECORD} | ({ENCRYPTED: _IN_LAST_LINE} if is_encrypted else {})
-    return _label(metadata, content_type, dict(attributes), with_checksum=False)
 
 
 def _label(metadata: dict[str, str], content_type: str, attributes: dict[str, str], with_checksum: bool) -> ObjectLabel:
@@ -356,7 +329,6 @@ def seen(about: ArchivedObject, site: str) -> Seen:
         ship=metadata.get(SHIP, "") if is_ours else "",
         write=write,
         modified_at_ms=about.modified_at_ms,
-        size_bytes=None if ENCRYPTED in metadata else about.size_bytes,
         labelled=int(generation) if is_ours and is_in_place else 0,
         is_inherited=is_in_place and _epoch(metadata[CLUSTER]) < _epoch(site),
         record=record,

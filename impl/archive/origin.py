@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import aclosing, suppress
 from functools import cache
 from typing import Any
-from urllib.parse import parse_qsl, quote, unquote_plus
+from urllib.parse import parse_qsl, unquote_plus
 
 import botocore.session
 from botocore.awsrequest import HeadersDict
@@ -147,10 +147,6 @@ def _service() -> Any:
 
 
 def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
-    if isinstance(source := given.get("CopySource"), dict):
-        given["CopySource"] = quote(f"{source['Bucket']}/{source['Key']}")
-        if "VersionId" in source:
-            given["CopySource"] += f"?versionId={quote(source['VersionId'], safe='')}"
     if model.name == "ListObjectsV2":
         given["EncodingType"] = "url"  # XML cannot represent every key
     encoded = create_serializer("rest-xml", include_validation=False).serialize_to_request(given, model)

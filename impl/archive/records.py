@@ -24,11 +24,9 @@ from impl.errors import ArchiveCorrupted
 from impl.model import (
     ARCHIVED_ETAG,
     ARCHIVED_SHA256,
-    COPIED_FROM,
     FOREIGN,
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
-    REPLACED,
     VERSION_ID_MAX,
     Attributes,
     Head,
@@ -43,7 +41,7 @@ Folder = Literal["versions", "bodies", "displaced", "deleted"]
 DEFAULT_ATTACHMENT: Final = "default"
 LABELS: Final = RESERVED + "labels/"
 RECORD_BYTES_MAX: Final = 4 * 1024 * 1024
-LOCAL: Final = frozenset((ARCHIVED_ETAG, ARCHIVED_SHA256, COPIED_FROM, FOREIGN, REPLACED, versions.ENTRY))
+LOCAL: Final = frozenset((ARCHIVED_ETAG, ARCHIVED_SHA256, FOREIGN, versions.ENTRY))
 """The attributes that mean nothing to another site."""
 _NULL: Final = "-null"
 

@@ -25,7 +25,6 @@ from impl.archive.interface import (
     ArchiveBucket,
     ArchiveCondition,
     ArchivedObject,
-    ArchiveEntry,
     ArchivePage,
     Body,
     Fetched,
@@ -115,19 +114,12 @@ class RemoteArchive:
     def part_bytes(self, size_bytes: int) -> int:
         return max(self._limits.part_bytes, -(-size_bytes // PARTS_MAX))
 
-    async def create_upload(self, key: str, label: ObjectLabel, *, is_copy: bool = False) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
         check_key(key)
-        return await self._requests.ask("create_upload", partial(self._bucket.create_upload, key, label, is_copy))
+        return await self._requests.ask("create_upload", partial(self._bucket.create_upload, key, label))
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes) -> UploadedPart:
         return await self._upload_part(key, upload, number, body, await self._digest(_Reading(key, None, None), body))
-
-    async def copy_part(self, key: str, upload: str, source: ArchiveEntry, number: int, span: range) -> UploadedPart:
-        part = await self._requests.ask("copy_part", partial(self._bucket.copy_part, key, upload, number, source, span))
-        # some stores ignore the condition on the source
-        if (await self.head(source.key, source.version)).etag != source.etag:
-            raise ArchiveChanged(f"{source.key} was replaced while it was copied")
-        return part
 
     async def complete_upload(
         self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition

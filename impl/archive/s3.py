@@ -159,17 +159,10 @@ class S3Operations(ABC):
             raise ArchiveUnavailable("list_objects: an empty page that is not the last; try again")
         return ArchivePage(objects, objects[-1].key)
 
-    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
-        given = {"Key": key, **({} if is_copy else {"ChecksumAlgorithm": "SHA256"}), **_described(label)}
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
+        given = {"Key": key, "ChecksumAlgorithm": "SHA256", **_described(label)}
         response = await self._call_with_tags("create_multipart_upload", given, label.tags)
         return str(response["UploadId"])
-
-    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
-        given = {"Key": key, "UploadId": upload, "PartNumber": number, "CopySourceIfMatch": f'"{source.etag}"'}
-        given["CopySource"] = {"Bucket": self._name, "Key": source.key, **version_field(source.version)}
-        if len(span) < source.size_bytes:  # S3 takes no range of a small object
-            given["CopySourceRange"] = f"bytes={span.start}-{span.stop - 1}"
-        return UploadedPart(number, _etag((await self._call("upload_part_copy", given))["CopyPartResult"]), "")
 
     async def get_tags(self, key: str) -> str:
         tags = (await self._call("get_object_tagging", {"Key": key}))["TagSet"]
@@ -183,8 +176,7 @@ class S3Operations(ABC):
         self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
     ) -> str:
         listed = [
-            {"PartNumber": part.number, "ETag": f'"{part.etag}"'}
-            | ({"ChecksumSHA256": _base64(part.sha256)} if part.sha256 else {})
+            {"PartNumber": part.number, "ETag": f'"{part.etag}"', "ChecksumSHA256": _base64(part.sha256)}
             for part in parts
         ]
         given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}, **_conditions(condition)}

@@ -178,67 +178,8 @@ class ColdTier(Protocol):
     def evict_transitioned(self) -> None: ...
 
 
-class NewObject(msgspec.Struct, frozen=True):
-    """What is known of an object before its body."""
-
-    path: str
-    content_type: str
-    attributes: Attributes = ()
-    is_encrypted: bool = False
-
-
 StoreBody = Callable[[BodySource], Awaitable[Stored]]
 """Reads a body to its end, verifies it, and makes it durable in the cluster."""
-
-
-class Streaming(Protocol):
-    """Sends large bodies, as stored, to a write-through origin while they arrive. It raises no error of the origin."""
-
-    async def put(self, new: NewObject, body: BodySource, store: StoreBody) -> Stored:
-        """Store a whole body, for a write with this content type and these headers, metadata and tags."""
-
-    async def put_part(
-        self, new: NewObject, upload_id: str, number: int, body: BodySource, store: StoreBody
-    ) -> tuple[Stored, Attributes]:
-        """Store a part of a client's upload. The attributes must go into the part's record."""
-
-    async def assemble(self, path: str, upload_id: str, parts: Sequence[tuple[int, Head]], stored: Stored) -> Stored:
-        """`stored`, which the parts with these numbers and records make up, for the write that completes the upload."""
-
-    async def abort(self, path: str, upload_id: str) -> None:
-        """Discard what the origin has of a client's upload."""
-
-
-class SourceRange(msgspec.Struct, frozen=True):
-    """Some bytes of the current version of a path."""
-
-    path: str
-    head: Head
-    span: range
-
-
-class CopiedPart(msgspec.Struct, frozen=True):
-    """A part that an origin has copied; `attributes` must go into its record. If it `needs_body`, store that, too."""
-
-    etag: str
-    attributes: Attributes
-    needs_body: bool
-
-
-class Copying(Protocol):
-    """Has an origin copy unencrypted bodies. After None, the caller must read and store the bytes itself.
-
-    A `Stored` from here has no bytes, and is only for a write without versioning.
-    """
-
-    async def copy(self, new: NewObject, source: SourceRange) -> Stored | None:
-        """Copy a whole body that is not cached. It keeps its etag."""
-
-    async def copy_part(self, new: NewObject, upload_id: str, number: int, source: SourceRange) -> CopiedPart | None:
-        """Copy a part of a client's upload."""
-
-    async def assemble(self, path: str, upload_id: str, parts: Sequence[tuple[int, Head]], etag: str) -> Stored | None:
-        """The body that the parts with these numbers and records make up at the origin."""
 
 
 class ObjectWriter(Protocol):
@@ -339,8 +280,6 @@ class ObjectNode(Node, Protocol):
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing: ...
     async def check_free_space(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
-    async def streaming(self, path: str) -> Streaming | None: ...
-    async def copying(self, path: str) -> Copying | None: ...
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
         """After the record of an upload's part is written: make sure that its bytes were not evicted before."""
 

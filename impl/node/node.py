@@ -3,7 +3,6 @@
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 import msgspec
@@ -39,13 +38,10 @@ from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.node.interface import (
     BodySource,
-    Copying,
     Lag,
     Listing,
     MemberStatus,
-    NewObject,
     ObjectListing,
-    Streaming,
     Written,
 )
 from impl.node.parts.uploads import Uploads, inline, unless_replaced
@@ -160,12 +156,7 @@ class Node:
 
         In write-through mode the origin has it by then, too.
         """
-        if isinstance(body, bytes):
-            stored = inline(body)
-        elif streaming := await self.streaming(path):
-            stored = await streaming.put(NewObject(path, content_type), body, partial(self.store, path))
-        else:
-            stored = await self.store(path, body)
+        stored = inline(body) if isinstance(body, bytes) else await self.store(path, body)
         return await self.write(path, stored, condition=condition, write_id=write_id, content_type=content_type)
 
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
@@ -173,16 +164,6 @@ class Node:
         await self.check_free_space(path)
         slot, group = self._locate(path)
         return await self._uploads.store(body, slot, group, inline_bytes_max, path)
-
-    async def streaming(self, path: str) -> Streaming | None:
-        """What sends bodies to a path's exclusive origin while they arrive; None if it has none."""
-        if self._tiering is None or self.is_logged(path) or not await self._tiering.may_be_elsewhere(path):
-            return None
-        return self._tiering.streams
-
-    async def copying(self, path: str) -> Copying | None:
-        """What has a path's exclusive origin copy bodies; None if it has none."""
-        return self._tiering.copies if self._tiering is not None and await self.streaming(path) else None
 
     def is_logged(self, path: str) -> bool:
         """Does an ordered log decide this path, in place of a register? See logged.py."""
@@ -281,10 +262,6 @@ class Node:
             parts=stored.parts,
             attributes=attributes,
             versioned=versioned,
-            staged=stored.staged,
-            pending_generation=stored.pending_generation,
-            replaces=stored.replaces,
-            is_imported=bool(stored.pending_generation),
         )
         return await self._change(path, await self._bring_back(path, change))
 

@@ -31,10 +31,8 @@ from impl.node.cache.paged import PagedBodies
 from impl.node.cache.refusals import OriginQuarantine
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.staging.copies import Copies
 from impl.node.cache.staging.records import StagingRecords
 from impl.node.cache.staging.stager import Stager
-from impl.node.cache.staging.streams import Streams
 from impl.node.cache.tier import OriginTier, open_tier
 from impl.node.cache.tiering import Tiering
 from impl.node.cache.transfer.transferrer import Transferrer
@@ -329,11 +327,10 @@ def _build_tiering(
     discovery = Discovery(context, resolver.default, reader, requests.coordinator, on_bucket)
     confirmation = Confirmation(context, resolver, shipper)
     importer = Importer(context, resolver, reader, requests.coordinator, requests.uploads)
-    lookup = Lookup(context, resolver, reader, requests.coordinator, shipper.finish_copy, cache.pages, importer)
+    lookup = Lookup(context, resolver, reader, requests.coordinator, cache.pages, importer)
     rows = RowEvictor(context, resolver, confirmation, reader, requests.coordinator)
     limit = CacheLimit(context, resolver, confirmation, rows, requests.lister)
     paged = PagedBodies(context, resolver, fetcher, requests.uploads, cache.pages)
-    streams = Streams(context, resolver, stager, lookup, requests.coordinator)
     return Tiering(
         context,
         resolver,
@@ -346,6 +343,4 @@ def _build_tiering(
         conflicts,
         limit,
         paged,
-        streams,
-        Copies(context, streams, shipper, lookup, requests.uploads),
     )

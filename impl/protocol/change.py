@@ -14,22 +14,19 @@ from impl.model import (
     ARCHIVED_ETAG,
     NULL_VERSION,
     RECENT_WRITES_MAX,
-    REPLACED,
     WHOLE_OBJECT,
     Applied,
     Attributes,
     Head,
-    Held,
     PartRef,
     Pending,
     Version,
     VersionIndex,
     attribute,
     head_of,
-    with_attribute,
 )
 from impl.protocol.events import ConditionKind, Operation, Outcome
-from impl.protocol.lineage import FIRST, admitting, following
+from impl.protocol.lineage import admitting, following
 from impl.protocol.retention import NO_CLEARANCE, NO_LOCK, Clearance, ObjectLock, lock_of, may_relock, may_remove
 from impl.protocol.versions import (
     Load,
@@ -77,8 +74,6 @@ class Change(msgspec.Struct, frozen=True):
     if no client has seen what the origin has. A read that `evicts` leaves an inline body or a deletion to the
     origin, and such a delete the whole object; the caller has checked that for the generation in its condition.
 
-    `staged`, `pending_generation` and `replaces` are as in `Stored`.
-
     The rest is for the index of versions (versions.py). Any change may bring a `load`. A read with `flushed` releases
     these entries, and begins an index if there is none. A change that `is_flush` only repeats in a version's register
     what its head has decided, so no lock applies. `id_base` is added to the generation for ids and stamps.
@@ -106,9 +101,6 @@ class Change(msgspec.Struct, frozen=True):
     origin_etag: str = ""
     is_blind: bool = False
     evicts: bool = False
-    staged: str = ""
-    pending_generation: int = 0
-    replaces: Held | None = None
     load: Load | None = None
     flushed: tuple[Pending, ...] | None = None
     is_flush: bool = False
@@ -118,7 +110,7 @@ class Change(msgspec.Struct, frozen=True):
     @property
     def admits(self) -> str:
         """The etag of the origin's object that it records in the head, or ""."""
-        if self.is_imported and not self.origin_etag and not self.pending_generation:
+        if self.is_imported and not self.origin_etag:
             return attribute(self.attributes, ARCHIVED_ETAG) or self.etag or ""
         return self.origin_etag
 
@@ -164,16 +156,6 @@ class Result(msgspec.Struct, frozen=True):
     applied: Applied | None
     lock: ObjectLock = NO_LOCK
     is_forbidden: bool = False
-
-
-class Replaced(msgspec.Struct, frozen=True):
-    """What a pending copy has replaced: a version without its body, which is the origin's object with `origin_etag`.
-
-    For a deletion, it has neither.
-    """
-
-    version: Version | None
-    origin_etag: str
 
 
 def resolved(change: Change, head: Head | None) -> Change:
@@ -224,8 +206,6 @@ def apply(change: Change, found: Head | None) -> Result:
     head = _with_admitted(change, found, head)
     if change.evicts:
         head = _dropped(head)
-    elif change.pending_generation:
-        head = _pending(change, found, head)
     else:
         head = admitting(following(found, head)) if change.origin_etag else following(found, head)
     assert head.generation == (found.generation if found else 0) + 1, "each change makes the next generation"
@@ -300,81 +280,6 @@ def buries_import(change: Change, found: Head | None) -> bool:
     return change.versioned and found is not None and found.is_only_at_origin and not found.deleted
 
 
-def is_copy_overtaken(change: Change, found: Head | None) -> bool:
-    """Is it a pending copy whose path was written since its upload began? (spec: WriteCopy of Staging.tla)"""
-    if not change.pending_generation:
-        return False
-    is_checked = _is_left_to_origin(found) or bool(change.replaces and found and found.origin == change.origin)
-    return not is_checked or _generation_after(found) != change.pending_generation
-
-
-def awaits_copy(change: Change, found: Head | None) -> bool:
-    """Must a pending copy be finished before this change is decided? Only undoing it need not wait."""
-    return found is not None and found.is_pending_copy and change.write_id != _undo_id(found.recent[-1])
-
-
-def undoing(head: Head, now_ms: int) -> Change:
-    """The change that takes back a pending copy (spec: Undo).
-
-    An object comes back as an import, and a deletion is shipped again. A new path is left to the origin.
-    """
-    same = Condition("generation_is", generation=head.generation)
-    undo = Change("delete", _undo_id(head.recent[-1]), same, updated_at_ms=now_ms)
-    if (replaced := replaced_by(head)) is None:
-        return msgspec.structs.replace(undo, evicts=True)
-    if (version := replaced.version) is None:
-        return msgspec.structs.replace(undo, origin=head.origin)
-    return msgspec.structs.replace(
-        undo,
-        operation="put",
-        etag=version.etag,
-        size_bytes=version.size_bytes,
-        content_type=version.content_type,
-        updated_at_ms=version.updated_at_ms,
-        attributes=with_attribute(version.attributes, ARCHIVED_ETAG, replaced.origin_etag),
-        is_imported=True,
-        origin=head.origin,
-        origin_etag=replaced.origin_etag,
-        is_rewrite=True,
-    )
-
-
-def replaced_by(head: Head) -> Replaced | None:
-    """What this pending copy has replaced; None if its path was new."""
-    encoded = attribute(head.attributes, REPLACED)
-    return msgspec.json.decode(encoded, type=Replaced) if encoded else None
-
-
-def expected_etag(head: Head) -> str:
-    """The `origin_etag` with which to check for a conflict before this pending copy is completed."""
-    replaced = replaced_by(head)
-    return replaced.origin_etag if replaced and replaced.version and replaced.version.is_imported else ""
-
-
-def was_undone(applied: Applied, head: Head) -> bool:
-    """Has this recent write of the head been taken back?"""
-    return recorded(head, _undo_id(applied)) is not None
-
-
-def _undo_id(applied: Applied) -> str:
-    return f"undo {applied.generation} {applied.staged}"
-
-
-def _is_left_to_origin(found: Head | None) -> bool:
-    return found is None or found.is_vacant or found.is_dropped
-
-
-def _pending(change: Change, found: Head | None, head: Head) -> Head:
-    """A pending copy with its lineage, and with what it replaces. It inherits no `origin_etag`: that publishes it."""
-    head = following(found, msgspec.structs.replace(head, origin_etag="", blind_since=0))
-    if found is None or change.replaces is None or _is_left_to_origin(found):
-        return head
-    version = found.current and msgspec.structs.replace(found.current, body=None, parts=())
-    encoded = msgspec.json.encode(Replaced(version, change.replaces.etag)).decode()
-    lineage = FIRST if change.replaces.is_quiescent else head.lineage
-    return msgspec.structs.replace(head, attributes=with_attribute(head.attributes, REPLACED, encoded), lineage=lineage)
-
-
 def inline_part(body: bytes) -> PartRef:
     """The part that an inline body becomes when it is evicted."""
     return PartRef(hashlib.sha256(body).hexdigest(), len(body))
@@ -442,16 +347,13 @@ def _dropped(tombstone: Head) -> Head:
 
 def _admitted(change: Change, found: Head) -> Head:
     if found.is_imported and change.condition.kind == "none":
-        return found  # it is meant for the shipment of an earlier head, and must not publish a pending copy
+        return found  # it is meant for the shipment of an earlier head
     head = _with_admitted(change, found, found)
-    return head if found.is_unread else admitting(head, found.size_bytes if found.is_pending_copy else None)
+    return head if found.is_unread else admitting(head)
 
 
 def _with_admitted(change: Change, found: Head | None, head: Head) -> Head:
-    """The head with what it may replace at the origin. For a pending copy, that is its own object."""
-    if head.is_pending_copy and change.origin_etag:
-        attributes = with_attribute(with_attribute(head.attributes, REPLACED, ""), ARCHIVED_ETAG, change.origin_etag)
-        head = msgspec.structs.replace(head, attributes=attributes)
+    """The head with what it may replace at the origin."""
     is_inherited = found is not None and (head.is_imported or not found.is_unread)
     etag = change.admits or (found.origin_etag if found and is_inherited else "")
     since = _blind_since(change, found, head)
@@ -501,8 +403,6 @@ def _passes(change: Change, lock: ObjectLock) -> bool:
 def _written(change: Change, found: Head | None) -> Head:
     generation = _generation_after(found)
     about = _made(change, generation) if change.makes else _named(found, change.version)
-    # like an amended import, one that an undo brings back may have more than a lookup finds: its register must stay
-    is_put = change.operation == "put" and not (change.is_rewrite and change.is_imported)
     applied = Applied(
         write_id=change.write_id or "",
         generation=generation,
@@ -511,9 +411,8 @@ def _written(change: Change, found: Head | None) -> Head:
         deleted=change.operation in ("delete", "mark"),
         version=change.version if about is None else about.id,
         marker=about is not None and about.marker,
-        content_type_crc32=crc32(change.content_type.encode()) if is_put else 0,
+        content_type_crc32=crc32(change.content_type.encode()) if change.operation == "put" else 0,
         at_ms=max(change.updated_at_ms, found.recent[-1].at_ms if found and found.recent else 0),
-        staged=change.staged,
     )
     recent = (*(found.recent if found else ()), applied)[-RECENT_WRITES_MAX:]
     versions = _versions_after(change, found.versions if found else (), about)

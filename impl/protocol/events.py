@@ -374,14 +374,6 @@ class Probe(Event, frozen=True, tag="Probe", kw_only=True):
     found_etag: str | None
 
 
-class Presume(Event, frozen=True, tag="Presume", kw_only=True):
-    """In place of a probe, a node presumes what the origin holds: nothing, if `found_etag` is null."""
-
-    accepted: Ballot
-    found_generation: Count
-    found_etag: str | None
-
-
 class Admit(Event, frozen=True, tag="Admit", kw_only=True):
     """The origin's object with this etag is about to be recorded in the register, so that shipments may replace it."""
 
@@ -574,7 +566,6 @@ TraceEvent = (
     | Copy
     | Drop
     | Probe
-    | Presume
     | Admit
     | Stage
     | Ship

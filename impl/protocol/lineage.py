@@ -16,7 +16,7 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
-from impl.model import COPIED_FROM, ENVELOPE, RECENT_WRITES_MAX, Applied, Fingerprint, Head, Lineage, attribute
+from impl.model import ENVELOPE, Fingerprint, Head, Lineage, attribute
 
 FORMER_MAX: Final = 64
 """After this many different bodies, any bytes may have been there."""
@@ -58,8 +58,8 @@ def own_operations(head: Head) -> set[str]:
     """The S3 operations that may ship this head."""
     if head.deleted:
         return {DELETE}
-    has_parts = len(head.parts) > 1 or head.stored_bytes > SINGLE_BYTES_MAX or head.recent[-1].staged
-    return {PUT, COMPLETE} if has_parts or attribute(head.attributes, COPIED_FROM) else {PUT}
+    has_parts = len(head.parts) > 1 or head.stored_bytes > SINGLE_BYTES_MAX
+    return {PUT, COMPLETE} if has_parts else {PUT}
 
 
 def following(found: Head | None, head: Head) -> Head:
@@ -85,10 +85,10 @@ def following(found: Head | None, head: Head) -> Head:
     return replace(head, lineage=lineage)
 
 
-def admitting(head: Head, size_bytes: int | None = None) -> Head:
+def admitting(head: Head) -> Head:
     """The head, if its requests may replace the object with its `origin_etag`, which no head has described."""
     lineage, etag = lineage_of(head), head.origin_etag
-    theirs = _by_etag(None if is_md5(etag) else size_bytes, etag)
+    theirs = Fingerprint(None, _BY_MD5, crc32(etag.encode())) if is_md5(etag) else ANY_BYTES
     return replace(head, lineage=replace(lineage, former=_with(lineage.former, theirs)))
 
 
@@ -99,22 +99,6 @@ def may_have_undone(sent: Head, newest: Head) -> bool:
     if newest.deleted or lineage_of(newest).has_returned:
         return True
     return not sent.deleted and _may_equal(_fingerprints(sent, _parts(sent))[0], _fingerprints(newest, _parts(newest)))
-
-
-def may_be_named(head: Head, size_bytes: int, etag: str) -> bool:
-    """Could a request for this head or an earlier one name its bytes in a condition, or these other ones?
-
-    If not, a copy of the latter can replace the head, and be undone, with both bodies only at the origin (spec:
-    IsNamed of Staging.tla). Neither has parts here, so the writes are compared, and not the lineage's fingerprints.
-    """
-    lineage = lineage_of(head)
-    if lineage.earlier and len(head.recent) == RECENT_WRITES_MAX:
-        return True
-    writes = head.recent[:-1] if lineage.earlier else head.recent[-2:-1]
-    named = [_written(each) for each in writes if not each.deleted]
-    named += (each for each in lineage.former if each.size_bytes is None)  # admitted
-    bodies = [_by_etag(size_bytes, etag), *(() if head.deleted else (_written(head.recent[-1]),))]
-    return any(_may_equal(each, [body]) for each in named for body in bodies)
 
 
 def is_md5(etag: str) -> bool:
@@ -148,15 +132,6 @@ def _fingerprints(head: Head, parts: _Parts) -> list[Fingerprint]:
     if head.etag and is_md5(head.etag) and not attribute(head.attributes, ENVELOPE):
         found.append(Fingerprint(head.stored_bytes, _BY_MD5, crc32(head.etag.encode())))
     return found or [Fingerprint(head.stored_bytes)]
-
-
-def _by_etag(size_bytes: int | None, etag: str) -> Fingerprint:
-    return Fingerprint(size_bytes, _BY_MD5, crc32(etag.encode())) if is_md5(etag) else Fingerprint(size_bytes)
-
-
-def _written(write: Applied) -> Fingerprint:
-    """A copy has the etag of its source, which may only look like an MD5."""
-    return _by_etag(write.size_bytes, (write.etag or "") if write.is_put and not write.staged else "")
 
 
 def _may_equal(former: Fingerprint, ours: list[Fingerprint]) -> bool:

@@ -29,7 +29,7 @@ from impl.model import (
 )
 from impl.protocol import events
 from impl.protocol.acceptor import Step
-from impl.protocol.lineage import is_multipart, lineage_of
+from impl.protocol.lineage import lineage_of
 from impl.protocol.versions import has_history
 
 
@@ -40,7 +40,6 @@ class Seen(msgspec.Struct, frozen=True):
     (Ship or Stage) that labelled it, and `write` is `write_of` the write that made it. `labelled` is the generation
     in a label that this cluster made for this very key, even with a register that it has since forgotten.
     It `is_inherited` if a site that this one replaces has shipped it. `record` names the rest of a label, if any.
-    `size_bytes` is None for an encrypted object, which is larger than its plaintext.
 
     The record or ordinary object of a version has the `name` of its body; the former its `link`, and the latter the
     id of its `version` (impl/archive/records.py). `native` is the object's own id at an origin with versioning.
@@ -52,7 +51,6 @@ class Seen(msgspec.Struct, frozen=True):
     ship: str = ""
     write: str = ""
     modified_at_ms: int = 0
-    size_bytes: int | None = 0
     labelled: int = 0
     is_inherited: bool = False
     record: str = ""
@@ -64,8 +62,6 @@ class Seen(msgspec.Struct, frozen=True):
 
 NOTHING: Final = Seen(False)
 
-PRESUMED_BYTES_MAX: Final = 1024 * 1024
-"""The largest body that is sent without a probe."""
 
 WAITED_MS_MAX: Final = 10**9
 """The longest waiting time that a trace states."""
@@ -78,7 +74,7 @@ Way = Literal["put", "delete", "nothing"]
 
 def write_of(applied: Applied) -> str:
     """Tells apart two writes that made the same generation: of two paths, or in two clusters of the same name."""
-    return applied.staged or f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
+    return f"{crc32(f'{applied.write_id} {applied.at_ms}'.encode(errors='replace')):08x}"
 
 
 def as_ours(head: Head, seen: Seen) -> Seen:
@@ -87,18 +83,12 @@ def as_ours(head: Head, seen: Seen) -> Seen:
     A label may be of another cluster of the same name, or be copied with an object. Only chosen heads are shipped, so
     ours name a write that the head remembers, or one that is too old for that.
     """
-    is_recent = any(_has_made(each, seen) for each in head.recent)
+    is_recent = any((each.generation, write_of(each)) == (seen.generation, seen.write) for each in head.recent)
     is_older = len(head.recent) == RECENT_WRITES_MAX and seen.generation < head.recent[0].generation
     began = head.blind_since if head.blind_since <= head.generation else 0  # earlier releases kept a time there
     if seen.generation >= began and (is_recent or (is_older and seen.etag != head.origin_etag)):
         return seen
     return msgspec.structs.replace(seen, generation=0, ship="")
-
-
-def _has_made(each: Applied, seen: Seen) -> bool:
-    """The label of a staged write cannot state the size, by which an edited object is recognised."""
-    is_edited = bool(each.staged) and seen.size_bytes not in (None, each.size_bytes)
-    return (each.generation, write_of(each)) == (seen.generation, seen.write) and not is_edited
 
 
 def is_conflict(head: Head, seen: Seen) -> bool:
@@ -115,26 +105,6 @@ def is_foreign(seen: Seen, exclusive_since_ms: int, began: float = math.inf) -> 
     if seen.is_inherited:
         return False
     return 0 < exclusive_since_ms < seen.modified_at_ms and not 0 < seen.labelled < began
-
-
-def presumed(head: Head, archived: int, has_our_etags: bool) -> Seen | None:
-    """What the origin most likely holds before this head is shipped; None if it must be probed (spec: Presume).
-
-    `archived` is this node's record. `has_our_etags`: the origin gives objects the etags of their heads. A wrong guess
-    costs sending the body twice, so it must be small.
-    """
-    if head.deleted or head.size_bytes > PRESUMED_BYTES_MAX or archived >= head.generation:
-        return None
-    if archived < head.generation - lineage_of(head).earlier:  # a condition must name what the lineage has
-        if is_multipart(head.origin_etag):
-            return None  # only a probe shows the record that may go with it
-        return Seen(True, 0, head.origin_etag) if head.origin_etag else NOTHING
-    shipped = next((each for each in head.recent if each.generation == archived), None)
-    if shipped is not None and shipped.deleted:
-        return NOTHING
-    if shipped is not None and shipped.staged:
-        return None  # only a probe shows the record that goes with its object
-    return Seen(True, archived, shipped.etag) if shipped and shipped.is_put and has_our_etags else None
 
 
 def holds(head: Head, seen: Seen) -> bool:

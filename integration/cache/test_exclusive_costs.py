@@ -64,8 +64,8 @@ def on_disk(nodes: Nodes, name: str) -> int:
 
 
 @pytest.mark.parametrize("mode", ["write_back", "write_through"])
-def test_a_small_write_takes_one_request_and_an_overwrite_two(tmp_path: Path, moto: Moto, mode: str) -> None:
-    """Over objects that were never looked up, each node first presumes wrongly that there is none."""
+def test_a_small_write_takes_a_head_and_a_put(tmp_path: Path, moto: Moto, mode: str) -> None:
+    """An overwrite takes a second HEAD: to finalize it, or after an object of the origin has been admitted."""
 
     def cost(prefix: str, body: bytes, objects: int) -> Counter[str]:
         moto.reset()
@@ -82,9 +82,9 @@ def test_a_small_write_takes_one_request_and_an_overwrite_two(tmp_path: Path, mo
             bucket.origin.put(f"theirs{number}", b"theirs")
         bucket.admin("PUT origin", **bucket.settings(), mode=mode)
         assert not any(client.get("missing") for client in bucket.clients)  # a node that stalls to load botocore probes
-        assert cost("ours", b"new", 9) == {"PUT": 9}
-        assert cost("ours", b"overwritten", 9) == {"HEAD": 9, "PUT": 9}
-        assert cost("theirs", b"overwritten", 18).total() <= 2 * 9 + len(own.names)
+        assert cost("ours", b"new", 9) == {"HEAD": 9, "PUT": 9}
+        assert cost("ours", b"overwritten", 9) == {"HEAD": 18, "PUT": 9}
+        assert cost("theirs", b"overwritten", 18) == {"HEAD": 18, "PUT": 9}
 
 
 @pytest.mark.deep
@@ -233,7 +233,7 @@ def test_the_disk_holds_the_limit_after_several_times_as_much(
             key, body = f"{at % keys:04}", LARGE[at : at + size_bytes]
             written[key] = clients[at % 3].put(key, body), body
         wait_until(fits)
-        assert len(moto.seen) <= 2 * (2 * keys)
+        assert len(moto.seen) <= 3 * (2 * keys)
         for key in list(written)[::10]:
             clients[0].delete_object(Key=key)
             del written[key]
@@ -247,7 +247,7 @@ def test_the_disk_holds_the_limit_after_several_times_as_much(
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("kind", ["plain", "much metadata", "streamed", "uploaded", "copied", *encrypting.ENCRYPTED])
+@pytest.mark.parametrize("kind", ["plain", "much metadata", "large", "uploaded", "copied", *encrypting.ENCRYPTED])
 def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto, kind: str) -> None:
     """Only Last-Modified becomes the origin's. A list looks up no plain object, unless others are encrypted."""
 
@@ -267,7 +267,7 @@ def test_metadata_is_evicted_and_comes_back_the_same(tmp_path: Path, moto: Moto,
         elif kind == "uploaded":
             encrypting.upload(client.s3, {"Bucket": bucket.name, "Key": "0"}, "plain", {1: LARGE[:1000]})
         else:
-            client.put("0", LARGE[: 9 * MIB if kind == "streamed" else 1000], **given)
+            client.put("0", LARGE[: 9 * MIB if kind == "large" else 1000], **given)
         before, numbers = described(), count()
 
         def is_evicted_after_more() -> bool:

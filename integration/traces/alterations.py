@@ -412,7 +412,6 @@ ALTERATIONS: Final[list[Alteration]] = [
         lambda site: site.fields["found_generation"] == 0
     ),
     Alteration("Probe", "found_generation", "none", lambda site: 0, rule="causes"),
-    *carried("Presume", "accepted"),
     *(
         each.where(lambda site: site.entry.causes[0].kind == "Probe")
         for each in carried("Ship", "generation", "deleted", "found_present", "found_generation")

@@ -28,9 +28,7 @@ ACCEPTOR: Final = frozenset(("Restart", "Promise", "Claim", "Accept", "Adopt", "
 RECORD: Final = frozenset(("Restart", "Confirm", "Finalize", "Invalidate", "Evict"))  # they include what is archived
 HARMLESS_WITHOUT: Final = frozenset(("Refuse", "Acknowledge", "Read", "Evict", "Respond"))  # nothing follows from them
 # a request may be answered twice, and a floor reported twice
-HARMLESS_TWICE: Final = frozenset(
-    ("Refuse", "Report", "Probe", "Presume", "Admit", "Stage", "Evict", "Respond", "Floor")
-)
+HARMLESS_TWICE: Final = frozenset(("Refuse", "Report", "Probe", "Admit", "Stage", "Evict", "Respond", "Floor"))
 ANY: Final = "any"  # the replay or a rule, whichever comes first
 ELSEWHERE: Final = " elsewhere"
 

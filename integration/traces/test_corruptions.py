@@ -49,9 +49,9 @@ pytestmark = pytest.mark.deep
 
 CORRUPTIONS_MIN = 200
 # a lost disk concerns all paths of a run, and these corruptions one path each: see test_lost_traces.py
-# what is admitted, staged or presumed is contradicted only by a later Ship: see tiering_forgeries.py
+# what is admitted or staged is contradicted only by a later Ship: see tiering_forgeries.py
 # a restart without a disk states nothing about the register
-FORGED_ELSEWHERE = OF_A_LOST_DISK | OF_LEASES | {"Admit", "Stage", "Presume", "RestartWithoutDisk"}
+FORGED_ELSEWHERE = OF_A_LOST_DISK | OF_LEASES | {"Admit", "Stage", "RestartWithoutDisk"}
 OF_ONE_PATH = {kind: about for kind, about in MANIFEST.kinds.items() if kind not in FORGED_ELSEWHERE}
 ALL_CARRIED = {"Shipped", "Respond"}  # their causes determine all their fields; test_handwritten.py alters the rest
 

@@ -81,18 +81,6 @@ def a_request_over_what_another_writer_put_there(trace: TraceBuilder) -> None:
     trace.request("n1", trace.write(A), FOREIGN)
 
 
-@_against("Presume", "~head.deleted")
-def a_deletion_without_a_probe(trace: TraceBuilder) -> None:
-    trace.archive(trace.write(A))
-    trace.presume("n1", trace.write(None), 1, A)
-
-
-@_against("Presume", "found.generation \\in sent \\cup {0}")
-def a_presumed_object_that_nobody_sent(trace: TraceBuilder) -> None:
-    trace.write(A)
-    trace.presume("n1", trace.write(B), 1, A)
-
-
 @_against("Ship", "inTime")
 def a_request_for_what_was_read_too_long_ago(trace: TraceBuilder) -> None:
     trace.ship("n1", trace.probe("n1", trace.write(A)), waited_ms=LIFETIME_MS // 2 + 1)

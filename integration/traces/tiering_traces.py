@@ -227,12 +227,6 @@ class TraceBuilder:
         self.nodes[node].head = {**fields, "etag": self._head["etag"]}
         return self.add(node, "Probe", *causes, **fields)
 
-    def presume(self, node: str, head: TraceEntry, generation: int = 0, etag: str | None = None) -> TraceEntry:
-        """Presume that the archive holds this generation under this etag; by default, nothing."""
-        fields = {"accepted": self._chosen, "found_generation": generation, "found_etag": etag}
-        self.nodes[node].head = {**self._head, **fields, "found_present": etag is not None}
-        return self.add(node, "Presume", head, **fields)
-
     def admit(self, etag: str) -> TraceEntry:
         return self.add("n1", "Admit", etag=etag)
 
@@ -433,22 +427,14 @@ def another_writer_replaces_what_is_deleted(trace: TraceBuilder) -> TraceBuilder
     return trace
 
 
-def shipped_without_a_probe(trace: TraceBuilder) -> TraceBuilder:
-    for found, etag in (((0, None), A), ((1, A), B), ((2, B), A)):
-        ship = trace.ship("n1", trace.presume("n1", trace.write(etag), *found))
-        trace.confirm("n1", trace.shipped(ship))
-    return trace
-
-
-def staged_before_it_is_written(trace: TraceBuilder) -> TraceBuilder:
-    stage = trace.add("n1", "Stage", generation=1)
-    trace.confirm("n1", trace.shipped(trace.ship("n1", trace.probe("n1", trace.write(A)), stage)))
+def shipped_as_an_upload(trace: TraceBuilder) -> TraceBuilder:
+    head, stage = trace.write(A), trace.add("n1", "Stage", generation=1)
+    trace.confirm("n1", trace.shipped(trace.ship("n1", trace.probe("n1", head), stage)))
     return trace
 
 
 _VALID: Final = (
-    staged_before_it_is_written,
-    shipped_without_a_probe,
+    shipped_as_an_upload,
     written_confirmed_and_evicted,
     deleted_in_the_end,
     deleted_and_forgotten,

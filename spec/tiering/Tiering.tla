@@ -108,17 +108,8 @@ Probe(n, head, found) ==
     /\ knows' = [knows EXCEPT ![n] = Shows([head |-> head, found |-> found])]
     /\ UNCHANGED <<archived, finalized, sent, recorded, admitted>>
 
-(* Save the probe: presume what the origin holds, and leave it to the request's condition   *)
-(* to check that.  The node learns nothing by presuming, so nothing can be recorded.  Never *)
-(* for a deletion, as some stores ignore its condition.                                     *)
-Presume(n, head, found) ==
-    /\ ~head.deleted
-    /\ found.generation \in sent \cup {0}
-    /\ probed' = [probed EXCEPT ![n] = [head |-> head, found |-> found, record |-> 0]]
-    /\ UNCHANGED <<shipping, knows, archived, finalized, sent, recorded, admitted>>
-
-(* Begin a multipart upload, perhaps before its head is chosen.  Its label names a generation, *)
-(* but it is no object until a Ship of that head completes it (Staging).                       *)
+(* Begin the multipart upload of a large body.  Its label names the head's generation, *)
+(* but it is no object until a Ship of that head completes it.                         *)
 Stage(generation) ==
     /\ sent' = sent \cup {generation}
     /\ UNCHANGED <<probed, shipping, knows, archived, finalized, recorded, admitted>>
@@ -254,7 +245,7 @@ ForgetAll(n) ==
 TieringNext ==
     \E n \in DOMAIN archived :
         \/ \E read \in HeadRead, found \in ObjectFound :
-               Probe(n, read, found) \/ Presume(n, read, found) \/ Admit(found.etag)
+               Probe(n, read, found) \/ Admit(found.etag)
         \/ \E read \in HeadRead : Stage(read.generation)
         \/ Ship(n, Unchanged(probed[n].found), TRUE)
         \/ Shipped(n, shipping[n]) \/ GiveUp(n)

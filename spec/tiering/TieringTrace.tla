@@ -27,12 +27,6 @@ ReplayProbe(e) ==
               generation |-> Probe_found_generation(e),
               etag       |-> Probe_found_etag(e)])
 
-ReplayPresume(e) ==
-    /\ Presume(Presume_node(e), HeadProbed(Presume_accepted(e)),
-               [present    |-> Presume_found_etag(e) # 0,
-                generation |-> Presume_found_generation(e),
-                etag       |-> Presume_found_etag(e)])
-
 (* It precedes the proposal that has the etag, and so every read of a head with it. *)
 ReplayAdmit(e) ==
     /\ Admit(Admit_etag(e))
@@ -95,7 +89,6 @@ ReplayRespond(e) ==
 
 TieringStep(e) ==
     \/ Kind(e) = K_Probe /\ ReplayProbe(e)
-    \/ Kind(e) = K_Presume /\ ReplayPresume(e)
     \/ Kind(e) = K_Admit /\ ReplayAdmit(e)
     \/ Kind(e) = K_Stage /\ ReplayStage(e)
     \/ Kind(e) = K_Ship /\ ReplayShip(e)

@@ -32,7 +32,7 @@ UNREACHABLE: Final[dict[Branch, str]] = {
 """Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""
 
 OF_THE_ARCHIVE: Final = frozenset(
-    ("Probe", "Presume", "Admit", "Stage", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond")
+    ("Probe", "Admit", "Stage", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond")
 )
 """The actions of Tiering.tla, which only runs with an archive have."""
 

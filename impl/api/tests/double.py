@@ -172,12 +172,6 @@ class NodeDouble:
     async def check_free_space(self, path: str) -> None:
         pass
 
-    async def streaming(self, path: str) -> None:
-        return None
-
-    async def copying(self, path: str) -> None:
-        return None
-
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored:
         whole = b"".join([piece async for piece in _pieces(body)])
         digest = hashlib.sha256(whole).hexdigest()

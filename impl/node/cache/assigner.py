@@ -18,7 +18,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
-from impl.protocol.change import Change, Condition, Result, undoing
+from impl.protocol.change import Change, Condition, Result
 
 ATTEMPTS_MAX: Final = 10
 
@@ -88,15 +88,6 @@ class Assigner:
     async def admit(self, path: str, etag: str) -> None:
         """Let shipments of a path replace the origin's object with this etag. Raises what a write does."""
         await self._coordinator.run(path, Change("read", origin_etag=etag))
-
-    async def publish_copy(self, path: str, head: Head, etag: str) -> None:
-        """Record that a pending copy has become the origin's object with this etag. Raises what a write does."""
-        same = Condition("generation_is", generation=head.generation)
-        await self._coordinator.run(path, Change("read", condition=same, origin_etag=etag))
-
-    async def undo_copy(self, path: str, head: Head) -> None:
-        """Take back a pending copy whose upload will never be completed. Raises what a write does."""
-        await self._coordinator.run(path, undoing(head, self._context.clock.now_ms()))
 
     async def _wanted(self, path: str, head: Head, on_demand: bool) -> str:
         """A deletion stays with the origin that has the object: at another, the key may be somebody else's."""

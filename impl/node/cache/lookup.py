@@ -11,7 +11,6 @@ by a client's read, or by a change that refers to it. Any other lookup, as for a
 import asyncio
 import math
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
@@ -72,12 +71,9 @@ class Lookup:
         resolver: Resolver,
         reader: Reader,
         coordinator: Coordinator,
-        finish_copy: Callable[[str], Awaitable[Head | None]],
         pages: Pages,
         importer: Importer,
     ) -> None:
-        """`finish_copy` is that of the shipper."""
-        self._finish_copy = finish_copy
         self.importer = importer
         self._pages = pages
         self._resolver = resolver
@@ -102,7 +98,7 @@ class Lookup:
         """The head of a path. For a GET, a small body comes with it. Raises NoQuorum, ArchiveError."""
         if is_version(path):
             return await self.importer.register(path)
-        head = None if self._resolver.is_in_memory(path) else await self._read(path)
+        head = None if self._resolver.is_in_memory(path) else await self._reader.head(path)
         if head and head.version_ids and not head.is_unread:
             return head  # it does not depend on the slot of its bucket
         read, body_bytes = current_read(), 0
@@ -144,7 +140,7 @@ class Lookup:
 
     async def _overwrite(self, route: Route, tier: OriginTier, path: str, change: Change) -> Chosen:
         """It needs a lookup only if it is not shipped to this origin, as over the tombstone of a former one."""
-        head, is_for_tier = await self._read(path), change.origin == tier.id
+        head, is_for_tier = await self._reader.head(path), change.origin == tier.id
         if not is_for_tier or (head and head.origin and not decides(route, head)):
             await self.try_to_find(tier, path)
         return await self._coordinator.run(path, replace(change, is_blind=is_for_tier and not change.is_imported))
@@ -175,11 +171,6 @@ class Lookup:
                 return await self._find(path, is_optional=True)
         return None
 
-    async def _read(self, path: str) -> Head | None:
-        """The register's head, but never a pending copy."""
-        head = await self._reader.head(path)
-        return await self._finish_copy(path) if head is not None and head.is_pending_copy else head
-
     async def _find(
         self,
         path: str,
@@ -194,7 +185,7 @@ class Lookup:
         for attempt in range(ATTEMPTS_MAX):
             route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
             concurrent = self._asking.get(path)  # its import may come too late for the read, and yet end before it
-            head = await self._read(path)
+            head = await self._reader.head(path)
             if (tier := route.lookup) is None or not self.may_have(tier, path):
                 return head, math.inf
             if admits and head is not None and head.is_unread:

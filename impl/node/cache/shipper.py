@@ -1,4 +1,4 @@
-"""Ships the head of one path to the origin, and records what the origin holds. Spec: Probe, Presume, Ship, Confirm.
+"""Ships the head of one path to the origin, and records what the origin holds. Spec: Probe, Ship, Confirm.
 
 Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the origin,
 so one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
@@ -18,7 +18,6 @@ import msgspec
 
 from impl.archive import labels, records
 from impl.archive.interface import ArchiveCondition
-from impl.archive.requests import InDoubt
 from impl.config.tiers import DEFAULT_START
 from impl.errors import (
     AmberioError,
@@ -43,12 +42,10 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.protocol import events
-from impl.protocol.change import expected_etag
-from impl.protocol.lineage import PUT, is_first, may_have_undone
+from impl.protocol.lineage import is_first, may_have_undone
 from impl.protocol.messages import Archived
 from impl.protocol.tiering import (
     NOTHING,
-    PRESUMED_BYTES_MAX,
     Seen,
     as_ours,
     holds,
@@ -58,7 +55,6 @@ from impl.protocol.tiering import (
     on_confirm,
     on_finalize,
     on_invalidate,
-    presumed,
     way_of,
 )
 from impl.protocol.versions import ENTRY, has_history
@@ -66,8 +62,8 @@ from impl.storage.steps import Committed
 
 PROBES_MAX: Final = 8
 """How often one shipment probes the origin, if others write there at the same time."""
-PRESUME_WITHIN_S: Final = 1.0
-"""A head that was read longer ago is read again, or else probed: a newer one may have overtaken it."""
+HEAD_AGE_S_MAX: Final = 1.0
+"""A head that was read longer ago is read again: a newer one may have overtaken it."""
 
 
 class ShipResult(msgspec.Struct, frozen=True):
@@ -127,10 +123,6 @@ class Shipper:
         self._tracer = context.tracer
         self._clock = context.clock
         self._queues = AttemptQueues(context.settings.advanced)
-        self._has_our_etags: dict[str, bool] = {}
-        """By origin, whether the last small object got the etag of its head."""
-        self._had_key: dict[str, bool] = {}
-        """By origin, whether the last blind write found an object. The next one then probes first."""
         self.staging: set[str] = set()
         """The paths whose parts are being sent."""
         self.before_removal: Callable[[str, Head], Awaitable[None]] | None = None
@@ -182,7 +174,7 @@ class Shipper:
             finally:
                 self._awaited_by_clients.remove(path)
             assert shipped is not None  # it may send
-            if shipped.is_imported:  # as a copy that has replaced the head (spec: WriteCopy of Staging.tla)
+            if shipped.is_imported:  # the head has been replaced by the origin's own object
                 return
             self._tracer.emit(
                 events.Respond(
@@ -191,17 +183,6 @@ class Shipper:
                     generation=known.head.generation if known.head else 0,
                 )
             )
-
-    async def finish_copy(self, path: str) -> Head | None:
-        """Complete or undo the path's pending copy, if it has one; returns the head then. Raises what `ship` does."""
-        async with self._turn(path):
-            for _ in range(PROBES_MAX):
-                known = await self._reader.known(path)
-                if known.head is None or not known.head.is_pending_copy:
-                    return known.head
-                with contextlib.suppress(ArchiveChanged, InDoubt):
-                    await self._advance_copy(path, known, known.head)
-        raise ArchiveUnavailable(f"the origin neither completes nor aborts the copy to {path!r}; try again")
 
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
         """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Finalize, Invalidate).
@@ -270,7 +251,7 @@ class Shipper:
     async def _ship_once(
         self, path: str, known: ChosenHead | None, may_send: bool, may_delete: bool
     ) -> ShipResult | None:
-        is_in_doubt, may_presume, prepared, link = False, True, 0, ""
+        is_in_doubt, prepared, link = False, 0, ""
         upload: StagedUpload | None = None
         for _ in range(PROBES_MAX):
             if known is None or self._is_stale(known) or self._left_s(known.began_s) <= 0:  # as after a slow lookup
@@ -290,9 +271,8 @@ class Shipper:
                     continue  # with a head that is read again
             if not await self._note_deletion(path, known.head, may_send and may_delete):
                 return None
-            probed = await self._presume(path, known, known.head) if may_send and may_presume else None
-            probed = probed or await self._probe(path, known, known.head)
-            read, known, may_presume = known, None, False
+            probed = await self._probe(path, known, known.head)
+            read, known = known, None
             if probed is None:
                 continue
             if probed.is_held:
@@ -301,11 +281,8 @@ class Shipper:
             if is_conflict(probed.head, probed.seen):
                 if await self._may_admit(tier, path, probed.head, probed.seen):
                     await self._assigner.admit(path, probed.seen.etag or "")
-                    self._had_key[tier.id] = may_presume = True
                     continue
                 raise OriginConflict(f"someone else has written the origin's object, whose ETag is {probed.seen.etag}")
-            if probed.head.blind_since and not probed.seen.is_present:
-                self._had_key[tier.id] = False
             if not may_send or (probed.head.deleted and not may_delete):
                 return None
             if not tier.can_hold(path):
@@ -371,26 +348,6 @@ class Shipper:
             return True
         return tier.is_folder(path, seen.etag)
 
-    async def _advance_copy(self, path: str, known: ChosenHead, head: Head) -> None:
-        """Take one step (spec: Complete, Publish and Undo of Staging.tla)."""
-        if (tier := await self._resolver.find(path, head)) is None:
-            await self._assigner.undo_copy(path, head)
-            return
-        # before the probe: a record outlasts its upload, so without one, no object can appear afterwards
-        upload = await self.stager.records.find(path, head.recent[-1].staged)
-        if (probed := await self._probe(path, known, head)) is None:
-            return
-        target = (await self._resolver.route(path)).target  # a transfer to elsewhere may have passed this path
-        is_theirs = is_conflict(msgspec.structs.replace(head, origin_etag=expected_etag(head)), probed.seen)
-        if probed.is_held:
-            await self._assigner.publish_copy(path, head, probed.seen.etag or "")
-        elif upload is None:
-            await self._assigner.undo_copy(path, head)
-        elif upload.is_of(head) and upload.is_whole and not is_theirs and target and target.id == tier.id:
-            await self._send(tier, path, probed, upload)
-        else:
-            await self.stager.abort(upload)
-
     async def _upload_of(
         self, tier: OriginTier, path: str, head: Head, own: StagedUpload | None
     ) -> StagedUpload | None:
@@ -431,40 +388,11 @@ class Shipper:
         return (await self._registers.read_or_bypass(path)).archived >= head.generation
 
     def _is_stale(self, known: ChosenHead) -> bool:
-        return self._clock.monotonic_s() - known.began_s > PRESUME_WITHIN_S
+        return self._clock.monotonic_s() - known.began_s > HEAD_AGE_S_MAX
 
     def _left_s(self, began_s: float) -> float:
         """How long a head read at `began_s` may still be sent. Half a request lifetime later, no request is left."""
         return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
-
-    async def _presume(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
-        """What the origin presumably holds, if the head can be sent without a probe."""
-        register = await self._registers.read_or_bypass(path)
-        has_record = self._is_replica(self._locate(path)[0]) or is_first(head)
-        seen = presumed(head, register.archived, self._has_our_etags.get(head.origin, True) and not is_version(path))
-        if seen is None or self._is_stale(known) or not has_record or register.quarantined is not None:
-            return None
-        if head.blind_since > register.archived:
-            tier = await self._resolver.holding(path, head)
-            if self._had_key.get(tier.id) or not tier.checks_conditions({PUT}):
-                return None
-        age_s = abs(self._clock.now_ms() - head.recent[-1].at_ms) / 1000
-        if seen.is_present and age_s > self._settings.lookup_lifetime_s:
-            return None  # another node may have shipped it, and the request must not outlive the register
-        if seen.is_present and labels.needs_record(head, self._site, with_checksum=True):
-            return None  # the object probably has a record, too, which only a probe shows
-        if seen.is_present and has_history(head) and await self.order.is_object_first(path, head):
-            return None  # the same for a native version that is a duplicate
-        event = self._tracer.emit(
-            events.Presume(
-                path=path,
-                cause=(known.event,) if known.event else (),
-                accepted=known.accepted,
-                found_generation=seen.generation,
-                found_etag=seen.etag,
-            )
-        )
-        return ProbeResult(head, seen, event, known.began_s)
 
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the origin holds for this head; None if there is a newer head, which must be read first."""
@@ -555,7 +483,7 @@ class Shipper:
 
     async def _put(self, tier: OriginTier, path: str, head: Head, condition: ArchiveCondition, ship: str) -> None:
         label = labels.label(head, self._site, ship, with_checksum=bool(tier.bucket), key=tier.key_of(path))
-        etag = await tier.archive.put(
+        await tier.archive.put(
             tier.key_of(path),
             await self.stager.read(path, head, range(labels.object_bytes(head))),
             content_type=label.content_type,
@@ -566,13 +494,9 @@ class Shipper:
             if_match=condition.if_match,
             if_absent=condition.if_absent,
         )
-        if head.size_bytes <= PRESUMED_BYTES_MAX:
-            self._has_our_etags[head.origin] = etag == head.etag
 
     async def _confirm(self, path: str, head: Head, by: Literal["ship", "probe"], event: str) -> ShipResult:
         """Record, here and on the other replicas, that the origin holds a head."""
-        if head.is_imported and is_first(head):  # a copy needs a record only to be finalized
-            return ShipResult(head.generation, event)
         slot, _ = self._locate(path)
         if self._is_replica(slot):
             decide = partial(

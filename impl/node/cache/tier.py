@@ -88,14 +88,14 @@ class OriginTier:
         """When a write to this path is shipped."""
         return self.settings.mode_of(path)
 
-    def checks_conditions(self, operations: set[str], header: str = "") -> bool:
-        """Does it check all conditions of these S3 operations, or one `header`?
+    def checks_conditions(self, operations: set[str]) -> bool:
+        """Does it check all conditions of these S3 operations?
 
         The default origin is tested only with PutObject.
         """
         if self.origin is None:
             return self.settings.kind != "s3" or operations <= ({PUT} if self.monitor.checks_puts else set())
-        return operations.isdisjoint(name.split()[0] for name in self.origin.ignored_conditions if header in name)
+        return operations.isdisjoint(name.split()[0] for name in self.origin.ignored_conditions)
 
     def key_of(self, path: str) -> str:
         """The key of a path at the origin; for a version's register, that of its record."""

@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final
 
 from msgspec.structs import replace
@@ -57,9 +56,7 @@ from impl.node.cache.overlay import Overlay
 from impl.node.cache.paged import PagedBodies, Pieces
 from impl.node.cache.resolver import Resolver, Route
 from impl.node.cache.shipper import Shipper
-from impl.node.cache.staging.copies import Copies
 from impl.node.cache.staging.stager import HEARTBEAT_S
-from impl.node.cache.staging.streams import Streams
 from impl.node.cache.tier import PROBE_EVERY_S, OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
@@ -67,7 +64,7 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import Lag, OriginRecord
 from impl.node.parts.uploads import Source
-from impl.protocol.change import Change, was_undone
+from impl.protocol.change import Change
 from impl.protocol.versions import has_history, is_flushed, position_in, position_of
 from impl.storage.cache_file import Usage
 
@@ -93,8 +90,6 @@ class Tiering(Job):
         conflicts: Conflicts,
         limit: CacheLimit,
         paged: PagedBodies,
-        streams: Streams,
-        copies: Copies,
     ) -> None:
         settings, clock = context.settings.archive, context.clock
         self._settings = settings
@@ -111,15 +106,13 @@ class Tiering(Job):
         self._lanes = Lanes(context, resolver, shipper, refusals)
         self.limit = limit
         self._paged = paged
-        self.streams = streams
-        self.copies = copies
         self._backlog = context.store.registers.backlog
         self._registers = context.store.registers
         self._queries = context.store.queries
         self._parts = context.parts
         self._locate = context.topology.locate
         self._waiting: set[asyncio.Task[object]] = set()
-        sweep = partial(shipper.stager.abort_abandoned, shipper.finish_copy)
+        sweep = shipper.stager.abort_abandoned
         self.tasks = (
             BackgroundTask("reaching the origin", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
             BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
@@ -228,10 +221,6 @@ class Tiering(Job):
         writer's; the write is chosen, and quarantined.
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the origin
-        if change.staged and change.staged != (chosen.result.applied and chosen.result.applied.staged):
-            await self.streams.discard(path, change.staged)
-        if head is not None and chosen.result.applied is not None and chosen.result.applied.staged:
-            await self._await_copy(path, head, chosen.result.applied)
         # a change of an imported object's tags stays here, as its body is only in the origin
         if head is None or head.is_imported:
             return
@@ -255,8 +244,6 @@ class Tiering(Job):
 
     async def through_again(self, path: str, head: Head, applied: Applied) -> None:
         """Like `through`, for a retry that is answered from a head that was read."""
-        if applied.staged:
-            await self._await_copy(path, head, applied)
         tier = (await self.resolver.route(path)).target
         if tier is not None and tier.mode_of(path) == "write_through":
             again = self._with_version(path, head, applied.version, self._shipper.ship(path))
@@ -282,16 +269,6 @@ class Tiering(Job):
     async def replace_body(self, path: str, head: Head) -> None:
         """Send the body in a version's register again, as the origin's is damaged. Raises what a shipment does."""
         await self._shipper.records.send_body(await self.resolver.holding(path, head), path, head)
-
-    async def _await_copy(self, path: str, head: Head, applied: Applied) -> None:
-        """In any mode, a pending copy is acknowledged only once it is an object. Raises OutcomeUnknown."""
-        try:
-            now = await self._shipper.finish_copy(path) if head.is_pending_copy else head
-            await self._hold_fence(path)
-        except AmberioError as error:
-            raise OutcomeUnknown(f"the origin has not yet completed the copy to {path!r}: {error}") from error
-        if now is None or applied not in now.recent or was_undone(applied, now):
-            raise OutcomeUnknown(f"the origin may have lost the copy to {path!r}; begin a new copy")
 
     async def _await_shipment(self, path: str, head: Head, shipment: Coroutine[None, None, object]) -> None:
         shipping = asyncio.get_running_loop().create_task(shipment)

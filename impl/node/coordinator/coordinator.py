@@ -39,10 +39,8 @@ from impl.protocol.change import (
     Change,
     Result,
     apply,
-    awaits_copy,
     buries_import,
     described,
-    is_copy_overtaken,
     lacks_version,
 )
 from impl.protocol.events import Outcome
@@ -372,10 +370,6 @@ class Coordinator:
             raise VersionNotLoaded(f"the versions of {operation.path!r} are changing too often; slow down")
         if outcome == "applied" and buries_import(operation.change, proposal.found):
             raise Overloaded(f"{operation.path!r} was evicted while a new version was written; try again")
-        if outcome in ("applied", "refused") and awaits_copy(operation.change, proposal.found):
-            raise LookupExpired(f"a copy to {operation.path!r} must first be completed at its origin; try again")
-        if outcome == "applied" and is_copy_overtaken(operation.change, proposal.found):
-            raise Overloaded(f"{operation.path!r} was written while its origin made a copy; try again")
         # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
         is_absent = proposal.found is None or proposal.found.is_vacant or proposal.found.is_dropped
         if is_absent and self._clock.monotonic_s() >= operation.absent_until_s:

@@ -63,8 +63,6 @@ def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
         Mock(),
         AsyncMock(tasks=()),
         Mock(),
-        Mock(),
-        Mock(),
     )
     built._lanes = write_back
     return built

@@ -133,7 +133,7 @@ class Lifecycle(Job):
         async for path, _, step in self.overdue_uploads(bucket, self.now_ms):
             if self.schedule(await self._buckets.require(bucket.name)) != self.schedule(bucket):
                 return
-            await UploadRegisters(self._node).abort(path)
+            await UploadRegisters(self._node).end(path)
             self.taken[step.action,] += 1
 
     async def _pass_over_objects(self, bucket: Bucket) -> None:

@@ -24,7 +24,7 @@ from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
 from impl.node.interface import ObjectNode
 from impl.protocol.change import NO_CONDITION
 from impl.services.registers import is_ours, walk
-from impl.services.rules.bucket import Bucket, creation_id_of, object_path, path_of
+from impl.services.rules.bucket import Bucket, creation_id_of, path_of
 
 _ID_START_CHARACTERS: Final = 16
 _ABOVE: Final = "\U0010ffff"
@@ -84,14 +84,6 @@ class UploadRegisters:
         await self._delete(path)
         with suppress(AmberioError):
             await self._delete_parts(path.rpartition("/")[2])
-
-    async def abort(self, path: str) -> None:
-        """As `end`, for an upload that makes no object: the bucket's origin drops its parts, too."""
-        bucket, _, key, upload_id = path.removeprefix(UPLOADS_START).split("/")
-        target = object_path(bucket, bytes.fromhex(key).decode())
-        if streaming := await self._node.streaming(target):
-            await streaming.abort(target, upload_id)
-        await self.end(path)
 
     async def end_all(self, bucket: Bucket) -> None:
         """End the uploads of a bucket that was deleted; those that cannot be ended now are left to `end_leftovers`."""

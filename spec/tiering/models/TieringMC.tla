@@ -331,24 +331,6 @@ MCNext ==
 
 MCSpec == MCInit /\ [][MCNext]_allVars
 
-(* A node presumes that the origin is empty, or holds any object that it may replace.  *)
-(* The latter only for a recent head, and of the objects that this head knows of.      *)
-MCPresume(n) ==
-    /\ round[n] # NoRound
-    /\ probed[n] = NoProbe
-    /\ \E found \in {NoObject} \cup { Object(0, etag) : etag \in admitted }
-                               \cup { Object(generation, Heads[generation]) : generation \in sent } :
-           /\ found.present => /\ round[n].generation > Highest(Forgotten \cup {0})
-                               /\ found.generation >= Began(round[n].generation)
-           /\ Presume(n, HeadOf(round[n].generation), found)
-    /\ calm' = [calm EXCEPT ![n] = Waits(n) /\ ~AliveBefore(n)]
-    /\ UNCHANGED <<newest, has, evicted, copied, forgot, ended, archive, requests,
-                   round, reached, undone, early>>
-
-PresumingNext == MCNext \/ \E n \in Node : MCPresume(n)
-
-PresumingSpec == MCInit /\ [][PresumingNext]_allVars
-
 (* The register of a clean object is evicted from all replicas.  Its requests for an absent *)
 (* object may live on, and undo a later deletion until that is finalized.                   *)
 Drop(n) ==
@@ -361,7 +343,7 @@ Drop(n) ==
     /\ NoteRecord(n, FALSE)
     /\ UNCHANGED <<newest, copied, ended, archive, reached, undone, early>>
 
-DroppingSpec == MCInit /\ [][PresumingNext \/ \E n \in Node : Drop(n)]_allVars
+DroppingSpec == MCInit /\ [][MCNext \/ \E n \in Node : Drop(n)]_allVars
 
 (* Another writer puts an object there, at any time.  No head has its bytes.  It may destroy  *)
 (* the only copy of a body, so of the promises below, only ForeignIsKept holds in spite of it. *)
@@ -372,7 +354,7 @@ ForeignWrite ==
     /\ UNCHANGED <<tieringVars, newest, has, evicted, copied, forgot, ended, requests,
                    round, calm, reached, undone, early>>
 
-ForeignSpec == MCInit /\ [][PresumingNext \/ ForeignWrite]_allVars
+ForeignSpec == MCInit /\ [][MCNext \/ ForeignWrite]_allVars
 
 -----------------------------------------------------------------------------
 (* The newest body is on a disk, or in the origin.  *)
@@ -435,11 +417,6 @@ THEOREM WhatIsFinalizedInTheArchiveStaysThere ==
 THEOREM PartsOfAnUploadAreKeptUntilItEnds == MCSpec => []CopiedIsKept
 
 THEOREM WhatOthersWroteIsNeverSilentlyDestroyed == ForeignSpec => []ForeignIsKept
-
-THEOREM NoPromiseNeedsAProbeBeforeAPut ==
-    PresumingSpec => [](/\ NothingLost /\ NothingUndone /\ AcknowledgedIsArchived
-                        /\ FinalizedStays /\ EvictedStays /\ ForgottenIsFinal
-                        /\ CopiedIsKept /\ ConvergesWhenQuiet)
 
 THEOREM EvictingARegisterLosesNothing ==
     DroppingSpec => [](NothingLost /\ EvictedStays /\ ConvergesWhenQuiet)

@@ -15,7 +15,7 @@ from impl.api.http import conditions
 from impl.api.http.exchange import Response
 from impl.api.s3 import listing, policy_parameters, versions
 from impl.api.s3.call import S3Call, number_argument, once_written, owner_of, write_id_of, xml_response
-from impl.api.s3.object import copied_parts, object_keys, objects, state_headers
+from impl.api.s3.object import object_keys, objects, state_headers
 from impl.api.s3.object.object_keys import encryption_headers, headers_of_envelope
 from impl.api.s3.object.objects import PUT_BYTES_MAX, refuse, write_condition
 from impl.api.s3.wire import checksums, lock_headers, metadata, upload_checksums
@@ -31,7 +31,7 @@ from impl.api.s3.wire.responses import (
 )
 from impl.config.tiers import UPLOAD_ID_END
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, Stored, attribute, part_sizes
-from impl.node.interface import BodySource, NewObject, SourceRange, WriteResult
+from impl.node.interface import WriteResult
 from impl.node.versions.reading import version_of
 from impl.protocol.change import NO_CONDITION, Condition
 from impl.s3_errors import (
@@ -116,7 +116,7 @@ async def upload_part(call: S3Call) -> Response:
     body = call.body(also=kind.algorithm)
     upload_checksums.check_declared(kind, body.declared)
     body.check_size(PUT_BYTES_MAX)
-    stored, _ = await _store(call, upload, number, body)
+    stored, _ = await _store(call, number, body)
     headers = metadata.of_checksum(body.checksum)[:1] + encryption_headers(call, call.data_key)
     return Response(200, (("ETag", f'"{stored.etag}"'), *headers))
 
@@ -126,39 +126,21 @@ async def copy_part(call: S3Call) -> Response:
     number = _part_number(call)
     upload = await _upload(call)
     kind, call = upload_checksums.kind_of(upload), await object_keys.for_part(call, upload)
-    named, source = await objects.source_of(call)
-    span, there = copied_span(call, source.head), None
-    if named.version_id is None:
-        there = await copied_parts.at_origin(call, upload, number, SourceRange(source.path, source.head, range(*span)))
-    if there is None or there.needs_body:
-        body = objects.reading(source, span, kind.algorithm)
-        stored, modified_ms = await _store(call, upload, number, body, there.attributes if there else ())
-        copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
-    else:
-        stored = Stored(None, (), span[1] - span[0], there.etag)
-        copied = CopyPartResult(await _record(call, number, stored, there.attributes), stored.etag, None)
+    _, source = await objects.source_of(call)
+    body = objects.reading(source, copied_span(call, source.head), kind.algorithm)
+    stored, modified_ms = await _store(call, number, body)
+    copied = CopyPartResult(modified_ms, stored.etag, body.checksum)
     return xml_response(copied, encryption_headers(call, call.data_key) + versions.headers_of_source(source.head))
 
 
-async def _store(
-    call: S3Call, upload: Head, number: int, body: CheckedBody, staged: Attributes = ()
-) -> tuple[Stored, int]:
-    """Returns the part, and its time as ListParts shows it. `staged` is given if the origin has it already."""
+async def _store(call: S3Call, number: int, body: CheckedBody) -> tuple[Stored, int]:
+    """Store a part. Returns its body, and its time as ListParts shows it."""
     path = part_path(call.arguments["uploadId"], number)
     await call.buckets.quotas.reserve(call.found, path, body.size_bytes or 0)
     store_here = partial(call.node.store, call.path, inline_bytes_max=0)
-
-    async def store_and_stream(source: BodySource) -> Stored:
-        nonlocal staged
-        if staged or (streaming := await call.node.streaming(call.path)) is None:
-            return await store_here(source)
-        new = NewObject(call.path, upload.content_type, upload.attributes, call.data_key is not None)
-        stored, staged = await streaming.put_part(new, call.arguments["uploadId"], number, source, store_here)
-        return stored
-
-    stored = await call.buckets.encryption.store(store_and_stream, body, call.data_key, number)
+    stored = await call.buckets.encryption.store(store_here, body, call.data_key, number)
     stored = msgspec.structs.replace(stored, etag=object_keys.etag_of(call, body.md5))
-    return stored, await _record(call, number, stored, (*upload_checksums.of_part(body.checksums), *staged))
+    return stored, await _record(call, number, stored, upload_checksums.of_part(body.checksums))
 
 
 async def _record(call: S3Call, number: int, stored: Stored, attributes: Attributes) -> int:
@@ -230,7 +212,7 @@ async def complete(call: S3Call) -> Response:
     write_id = _with_checksum(write_id, checksum)
     # its parts count already
     await call.buckets.quotas.reserve(call.found, call.path, 0, lambda earlier: earlier.write_id == write_id)
-    stored = await copied_parts.assembled(call, [(part.number, found[part.number]) for part in listed], etag, write_id)
+    stored = Stored(None, tuple(ref for part in parts for ref in part.parts), sum(sizes), etag)
     kept = upload_checksums.without_kind(tuple(pair for pair in upload.attributes if pair[0] not in _UPLOAD_ONLY))
     kept += upload_checksums.of_parts(upload_checksums.kind_of(upload), parts)
     kept = await object_keys.completed(call, kept, zip((part.number for part in listed), sizes, strict=True))
@@ -265,7 +247,7 @@ async def _end_outdated(call: S3Call, stamp: Stamp) -> dict[str, Stamp]:
         async for path, upload in call.buckets.uploads.of_key(call.found, call.key):
             its = Stamp.of(attribute(upload.attributes, _STAMP))
             if its and its.source == stamp.source and its.position <= latest.position:
-                await call.buckets.uploads.abort(path)
+                await call.buckets.uploads.end(path)
     return replicas
 
 
@@ -317,7 +299,7 @@ async def abort(call: S3Call) -> Response:
         return Response(204)
     if begun is not None and conditions.http_date_s(begun) != upload.updated_at_ms // 1000:
         raise PreconditionFailed(Condition=_BEGUN)
-    await call.buckets.uploads.abort(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
+    await call.buckets.uploads.end(upload_path(call.bucket, call.key, call.arguments["uploadId"]))
     return Response(204)
 
 

@@ -1,5 +1,6 @@
 """Operations that write, read or copy one object."""
 
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -15,12 +16,12 @@ from impl.api.s3.object import object_keys, state_headers
 from impl.api.s3.object.object_keys import covering_encryption, encryption_headers, revealed
 from impl.api.s3.wire import lock_headers, metadata, sse, upload_checksums
 from impl.api.s3.wire.bodies import CheckedBody
-from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, Declared, algorithm_named
+from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
-from impl.model import COPIED_FROM, INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
-from impl.node.interface import BodySource, NewObject, SourceRange, Written
+from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
+from impl.node.interface import Written
 from impl.protocol.change import Condition
 from impl.s3_errors import (
     InvalidArgument,
@@ -62,8 +63,7 @@ async def put(call: S3Call) -> Response:
     attributes = metadata.of_request(call.headers, call.acl)
     condition = write_condition(call)
     call = await object_keys.for_write(call)
-    new = NewObject(call.path, metadata.content_type(call.headers), attributes, call.data_key is not None)
-    stored = await store(call, body, new)
+    stored = await store(call, body)
     checksum = metadata.of_checksum(body.checksum)
     attributes += checksum
     written = await write(call, stored, metadata.content_type(call.headers), attributes, condition)
@@ -74,11 +74,10 @@ async def put(call: S3Call) -> Response:
     return Response(200, (("ETag", f'"{written.etag}"'), *about, *checksum))
 
 
-async def store(call: S3Call, body: CheckedBody, new: NewObject | None = None) -> Stored:
+async def store(call: S3Call, body: CheckedBody) -> Stored:
     """Store a body, as parts or inline in the head to come, with its MD5 as etag.
 
-    With versioning, bodies are never inline: each write would send those of all versions in the head. With `new`,
-    the body may stream to the bucket's origin meanwhile.
+    With versioning, bodies are never inline: each write would send those of all versions in the head.
     """
     inline_bytes_max = 0 if call.found.is_versioned else INLINE_BODY_BYTES_MAX
     if body.announced_bytes <= inline_bytes_max and call.data_key is None:
@@ -86,17 +85,8 @@ async def store(call: S3Call, body: CheckedBody, new: NewObject | None = None) -
         if len(whole) == body.announced_bytes:
             return Stored(whole, (), len(whole), body.md5)
     admitted = await call.buckets.quotas.admit(call.found, call.path, body, call.may_repeat)
-
-    async def store_here(source: BodySource) -> Stored:
-        stored = await call.node.store(call.path, source, inline_bytes_max)
-        return msgspec.structs.replace(stored, etag=object_keys.etag_of(call, body.md5))  # as the head will have it
-
-    async def store_and_stream(source: BodySource) -> Stored:
-        if new is not None and (streaming := await call.node.streaming(call.path)):
-            return await streaming.put(new, source, store_here)
-        return await store_here(source)
-
-    stored = await call.buckets.encryption.store(store_and_stream, admitted, call.data_key)
+    store_here = partial(call.node.store, call.path, inline_bytes_max=inline_bytes_max)
+    stored = await call.buckets.encryption.store(store_here, admitted, call.data_key)
     return msgspec.structs.replace(stored, etag=body.md5)
 
 
@@ -276,13 +266,8 @@ async def copy(call: S3Call) -> Response:
             f"The specified copy source is larger than the maximum allowable size for a copy source: {PUT_BYTES_MAX}"
         )
     content_type, attributes = metadata_of_copy(call, source, head)
-    is_at_origin = is_plain and head.origin and source.version_id is None and head.size_bytes > INLINE_BODY_BYTES_MAX
-    new = NewObject(call.path, content_type, attributes)
-    pending = await _pending_copy(call, content, new) if is_at_origin else None
-    stored, checksum = pending or await _stored_copy(call, content)
+    stored, checksum = await _stored_copy(call, content)
     attributes = (*attributes, *metadata.of_checksum(checksum))
-    if is_at_origin and not pending:
-        attributes = (*attributes, (COPIED_FROM, f"{head.generation} {content.path}"))
     # recognise a retry by the request, not by its result: the source may have changed between two attempts
     requested = metadata.of_request(call.headers, call.acl), metadata.content_type(call.headers), directive
     write_id = call.write_id(source, *requested, metadata.takes_tags(call.headers), condition)
@@ -325,20 +310,6 @@ def _directive(call: S3Call) -> str:
     if directive not in ("COPY", "REPLACE"):
         raise InvalidArgument("Unknown metadata directive.", ArgumentName="x-amz-metadata-directive")
     return directive
-
-
-async def _pending_copy(call: S3Call, source: Content, new: NewObject) -> tuple[Stored, Checksum | None] | None:
-    """A copy that only the origin makes. Without the bytes, it can have no etag or checksum but the source's."""
-    checksum = metadata.checksum_in(source.head.attributes)
-    checksum = checksum if checksum and checksum.type is ChecksumType.FULL_OBJECT else None
-    named = call.headers.get("x-amz-checksum-algorithm")
-    needs_bytes = named is not None and (checksum is None or named.upper() != checksum.algorithm)
-    if needs_bytes or call.found.is_versioned or (copying := await call.node.copying(call.path)) is None:
-        return None
-    await call.buckets.quotas.reserve(call.found, call.path, source.head.size_bytes, call.may_repeat)
-    await call.node.check_free_space(call.path)
-    stored = await copying.copy(new, SourceRange(source.path, source.head, range(source.head.size_bytes)))
-    return None if stored is None else (stored, checksum)
 
 
 async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum | None]:

@@ -188,7 +188,7 @@ class RowEvictor:
         if head.deleted or head.version_ids != (NULL_VERSION,):
             return not head.version_ids
         if head.is_imported:  # later changes of it are not shipped
-            return head.recent[-1].is_put and not head.is_pending_copy
+            return head.recent[-1].is_put
         return not labels.has_state(head.attributes)
 
     async def _evict_body(self, path: str, head: Head) -> None:

@@ -21,7 +21,6 @@ from impl.protocol.change import Change, Condition
 
 PART_BYTES_MIN: Final = 5 * 1024 * 1024
 """S3's limit for all parts but the last."""
-_PART_NUMBER_MAX: Final = 10_000
 _ATTRIBUTE: Final = "staged-upload"
 
 
@@ -44,12 +43,8 @@ class StagedUpload(msgspec.Struct, frozen=True, kw_only=True):
     body_key: str = ""
     """The key of the separate body, if `path` is a version's register."""
     event: str = ""
-    is_copy: bool = False
-    """The origin copies its parts from other objects; it takes none that are sent."""
-    is_early: bool = False
-    """It began before its head was chosen, and so `generation` is a prediction."""
     etag: str | None = None
-    """The cluster's etag of the body that `parts` make up; None while that is still arriving."""
+    """The cluster's etag of the body that `parts` make up."""
     parts: tuple[Part, ...] = ()
     sender: str = ""
     """The node that is sending the missing parts. It saves the record at every heartbeat."""
@@ -58,7 +53,7 @@ class StagedUpload(msgspec.Struct, frozen=True, kw_only=True):
     saved_at_ms: int = 0
 
     def is_of(self, head: Head) -> bool:
-        """Would completing it make the object of this head, which `write` has made? (spec: Fits)"""
+        """Would completing it make the object of this head, which `write` has made?"""
         return (self.origin, self.generation, self.etag) == (head.origin, head.generation, head.etag)
 
     @property
@@ -71,16 +66,6 @@ class StagedUpload(msgspec.Struct, frozen=True, kw_only=True):
         for part, end in zip(self.parts, accumulate(part.size_bytes for part in self.parts), strict=True):
             if part.sent is None:
                 yield part.number, range(end - part.size_bytes, end)
-
-    def extended_to(self, size_bytes: int) -> "StagedUpload":
-        """The same with what is missing from this size: an encrypted body's envelope is known only at its end."""
-        more_bytes = size_bytes - sum(part.size_bytes for part in self.parts)
-        if more_bytes <= 0 or not self.parts:
-            return self
-        *others, last = self.parts
-        if last.size_bytes >= PART_BYTES_MIN and last.number < _PART_NUMBER_MAX:
-            return replace(self, parts=(*self.parts, Part(last.number + 1, more_bytes)))
-        return replace(self, parts=(*others, Part(last.number, last.size_bytes + more_bytes)))
 
     def with_sent(self, sent: Iterable[UploadedPart]) -> "StagedUpload":
         """The same after the origin has taken these parts, too."""

@@ -1,11 +1,11 @@
-"""Stages the body of a chosen head as a multipart upload at its origin. Spec: Staging.tla.
+"""Stages the body of a chosen head as a multipart upload at its origin. Spec: Stage of Tiering.tla.
 
 An upload is no object, so its parts may take any time, and come from any node. Only its completion is a shipment
 (`shipper.py`). The body is also on the disks: an upload that is lost, or does not fit its head, is made again.
 """
 
 import asyncio
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncGenerator, Callable, Coroutine
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
@@ -13,19 +13,17 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.archive import labels
-from impl.archive.interface import ArchiveCondition, ArchiveEntry, ObjectLabel, UploadedPart
-from impl.archive.records import name_of
+from impl.archive.interface import ArchiveCondition, ObjectLabel, UploadedPart
 from impl.budget import Budget
 from impl.errors import (
     AmberioError,
     ArchiveChanged,
     ArchiveRefused,
     ArchiveUnavailable,
-    NoQuorum,
     NotInArchive,
     ReplacedMeanwhile,
 )
-from impl.model import COPIED_FROM, Head, attribute, is_version, object_of, part_sizes, version_path
+from impl.model import Head, is_version, object_of, part_sizes, version_path
 from impl.node.cache.fetcher import Fetcher, body_of
 from impl.node.cache.resolver import Resolver
 from impl.node.cache.staging.records import PART_BYTES_MIN, Part, StagedUpload, StagingRecords, equal_parts
@@ -35,15 +33,11 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
 from impl.protocol import events
-from impl.protocol.tiering import as_ours, write_of
-from impl.protocol.versions import has_history, position_in, position_of
+from impl.protocol.tiering import write_of
+from impl.protocol.versions import position_in, position_of
 
 MEMORY_BYTES: Final = 128 * 1024 * 1024
 """For the parts that a node is sending. Beyond that, each shipment still sends one at a time."""
-COPY_PART_BYTES: Final = 512 * 1024 * 1024
-"""Little enough for an origin to copy within one attempt."""
-SENT_TWICE_BYTES_MAX: Final = 1024 * 1024
-"""Up to this size, one more PUT costs less than the five requests of a copy."""
 HEARTBEAT_S: Final = 1.0
 HEARTBEATS_MISSED_MAX: Final = 4
 """Then another node takes over. If it is wrong to, parts are only sent twice."""
@@ -76,7 +70,7 @@ class Stager:
         self._reader = reader
         self._uploads = uploads
         self._fetcher = fetcher
-        self.memory = Budget(MEMORY_BYTES, "bytes for parts on their way to origins")
+        self._memory = Budget(MEMORY_BYTES, "bytes for parts on their way to origins")
 
     async def find(self, tier: OriginTier, path: str, head: Head) -> StagedUpload | None:
         """The upload that has some or all of a head's body. One of its write that is of no use is aborted."""
@@ -86,13 +80,7 @@ class Stager:
             return None
         if upload is None:
             return None
-        upload = upload.extended_to(labels.object_bytes(head))
-        may_send_rest = all(len(span) <= _part_bytes_max(tier, head) for _, span in upload.missing())
-        if (
-            upload.is_of(head)
-            and upload.failures < FAILURES_MAX
-            and (may_send_rest or (upload.is_copy and not upload.is_early))
-        ):
+        if upload.is_of(head) and upload.failures < FAILURES_MAX:
             return upload
         await self.abort(upload)
         return None
@@ -106,10 +94,8 @@ class Stager:
             upload = await self._after_other_sender(begun)
             if upload is None or upload.is_whole:
                 return upload
-            if not upload.is_copy:  # a slow link may be why it was interrupted, so begin with one part
-                return await self._fill(upload, partial(self._send_part, tier, upload, head), width=1)
-            await self.abort(upload)
-        label = partial(self._label, tier, path, head)
+            # a slow link may be why it was interrupted, so begin with one part
+            return await self._fill(upload, partial(self._send_part, tier, upload, head), width=1)
         plan = StagedUpload(
             path=path,
             origin=tier.id,
@@ -118,51 +104,22 @@ class Stager:
             etag=head.etag,
             body_key=tier.body_key(path, head) if is_version(path) else "",
             sender=self._node_id,
+            parts=_parts_of(tier, head),
         )
-        with suppress(ArchiveChanged, ArchiveRefused, NotInArchive, NoQuorum):
-            if source := await self._source_of_version(tier, path, head) or await self._source_of_copy(tier, head):
-                upload = await self.begin(tier, replace(plan, is_copy=True, parts=(Part(1, source.size_bytes),)), label)
-                return upload and await self.copy(tier, upload, source)
-        upload = await self.begin(tier, replace(plan, parts=_parts_of(tier, head)), label)
+        upload = await self._begin(tier, plan, head)
         return upload and await self._fill(upload, partial(self._send_part, tier, upload, head))
 
-    async def begin(
-        self, tier: OriginTier, plan: StagedUpload, label: Callable[[str], ObjectLabel]
-    ) -> StagedUpload | None:
-        """Create and record an upload; None if its write has one already. `label` takes the id of the trace event.
-
-        Raises what Archive does.
-        """
+    async def _begin(self, tier: OriginTier, plan: StagedUpload, head: Head) -> StagedUpload | None:
+        """Create and record an upload. Returns None if its write has one already."""
         event = self._context.tracer.emit(events.Stage(path=plan.path, generation=plan.generation))
         self._context.tracer.flush()
-        created = await tier.archive.create_upload(_key_of(tier, plan), label(event), is_copy=plan.is_copy)
+        created = await tier.archive.create_upload(_key_of(tier, plan), self._label(tier, plan.path, head, event))
         upload = replace(plan, id=created, event=event)
         with suppress(AmberioError):  # shipping must go on without records: it is what frees a full disk
             if not await self.records.create(upload):
                 await self.abort(upload)
                 return None
         return upload
-
-    async def copy(self, tier: OriginTier, upload: StagedUpload, source: ArchiveEntry) -> StagedUpload | None:
-        """As `stage`, with the bytes of another object at the origin. Raises ArchiveChanged if that has changed.
-
-        It is an upload, too, as many stores ignore a condition on the target of CopyObject.
-        """
-        upload = replace(upload, parts=equal_parts(source.size_bytes, COPY_PART_BYTES))
-        return await self._fill(upload, partial(tier.archive.copy_part, _key_of(tier, upload), upload.id, source))
-
-    async def object_of(self, tier: OriginTier, path: str, head: Head) -> ArchiveEntry | None:
-        """The object at this origin that has exactly the bytes of a head, if any. Raises what Archive does."""
-        if head.origin != tier.id or head.deleted or labels.trailer(head) or not tier.can_hold(path):
-            return None
-        if head.is_imported:
-            return ArchiveEntry(tier.key_of(path), head.size_bytes, head.origin_etag, 0) if head.origin_etag else None
-        try:
-            about = await tier.archive.head(tier.key_of(path))
-        except NotInArchive:
-            return None
-        is_held = as_ours(head, labels.seen(about, self._site)).generation == head.generation
-        return ArchiveEntry(about.key, about.size_bytes, about.etag, 0) if is_held else None
 
     async def complete(self, tier: OriginTier, upload: StagedUpload, condition: ArchiveCondition) -> str:
         """Make the object, and return its etag. Raises as `Archive.put`, and UploadLost."""
@@ -176,7 +133,7 @@ class Stager:
             raise
         except (NotInArchive, ArchiveRefused) as error:
             await self.abort(upload)
-            if isinstance(error, ArchiveRefused) and not upload.is_early:  # else it may dislike the client's parts
+            if isinstance(error, ArchiveRefused):
                 raise
             raise UploadLost(f"the upload of {upload.path!r} cannot be completed: {error}") from error
 
@@ -194,11 +151,8 @@ class Stager:
                     await tier.archive.abort_upload(_key_of(tier, upload), upload.id)
             await self.records.delete(upload)
 
-    async def abort_abandoned(self, finish_copy: Callable[[str], Awaitable[object]]) -> None:
-        """Abort the uploads that nothing will complete, of the paths that this node ships. Raises NoQuorum.
-
-        A pending copy is in no queue, so `finish_copy` gets its path.
-        """
+    async def abort_abandoned(self) -> None:
+        """Abort the uploads that nothing will complete, of the paths that this node ships. Raises NoQuorum."""
         context = self._context
         if not self._resolver.tiers():
             return
@@ -209,15 +163,11 @@ class Stager:
                 continue
             with suppress(AmberioError):  # a failure of one path must not block the others
                 head = await self._reader.head(upload.path)
-                if head is not None and head.is_pending_copy:
-                    await finish_copy(upload.path)
-                elif idle_ms > IDLE_MS_MAX or await self._is_outdated(upload, head):
+                if idle_ms > IDLE_MS_MAX or await self._is_outdated(upload, head):
                     await self.abort(upload)
 
     async def _is_outdated(self, upload: StagedUpload, head: Head | None) -> bool:
-        if head is None or head.generation < upload.generation:
-            return upload.etag is not None  # its write has failed; otherwise its client may still be sending
-        if head.is_imported or not upload.is_of(head) or upload.write != write_of(head.recent[-1]):
+        if head is None or head.is_imported or not upload.is_of(head) or upload.write != write_of(head.recent[-1]):
             return True
         return (await self._context.store.registers.read_or_bypass(upload.path)).archived >= head.generation
 
@@ -252,16 +202,16 @@ class Stager:
             window.cancel()
         if window.failure is None:
             return progress
-        if not is_saved or upload.is_copy or isinstance(window.failure, ArchiveRefused | NotInArchive):
+        if not is_saved or isinstance(window.failure, ArchiveRefused | NotInArchive):
             await self.abort(upload)
-        if isinstance(window.failure, NotInArchive) and not upload.is_copy:
+        if isinstance(window.failure, NotInArchive):
             return None
         raise window.failure
 
     async def _send_missing(self, upload: StagedUpload, send: SendPart, window: PartWindow) -> None:
-        loan = self.memory.loan(lambda: False)
+        loan = self._memory.loan(lambda: False)
         for number, span in upload.missing():
-            await window.reserve(loan, 0 if upload.is_copy else len(span))
+            await window.reserve(loan, len(span))
             if window.failure is not None:
                 loan.give_back()
                 break
@@ -309,20 +259,6 @@ class Stager:
             return labels.body_label(head)
         return labels.label(head, self._site, event, with_checksum=bool(tier.bucket), key=tier.key_of(path))
 
-    async def _source_of_version(self, tier: OriginTier, path: str, head: Head) -> ArchiveEntry | None:
-        """A current version is at the origin twice. Whichever comes second is a copy of the first."""
-        if not is_version(path):
-            return await tier.separate_body(path, head) if _is_copied_from_version(tier, head) else None
-        current = await self._reader.head(object_of(path))
-        if current is None or name_of(current) != name_of(head):
-            return None
-        return await self.object_of(tier, object_of(path), current)
-
-    async def _source_of_copy(self, tier: OriginTier, head: Head) -> ArchiveEntry | None:
-        generation, _, path = attribute(head.attributes, COPIED_FROM).partition(" ")
-        source = await self._reader.head(path) if path and not labels.trailer(head) else None
-        return await self.object_of(tier, path, source) if source and source.generation == int(generation) else None
-
 
 class UploadLost(ArchiveChanged):
     """The origin will not complete an upload. The shipment must probe again, and stage another."""
@@ -330,17 +266,7 @@ class UploadLost(ArchiveChanged):
 
 def needs_staging(tier: OriginTier, head: Head) -> bool:
     """Is this head shipped by completing an upload, and not by one PUT or DELETE?"""
-    if not labels.object_bytes(head):
-        return False
-    if _is_copied_from_version(tier, head):
-        return True
-    is_large = labels.object_bytes(head) > tier.archive.part_bytes(0)
-    return is_large or bool(head.recent[-1].staged or attribute(head.attributes, COPIED_FROM))
-
-
-def _is_copied_from_version(tier: OriginTier, head: Head) -> bool:
-    is_worth_it = head.stored_bytes > SENT_TWICE_BYTES_MAX and tier.settings.kind == "s3"
-    return is_worth_it and has_history(head) and not labels.trailer(head)
+    return labels.object_bytes(head) > tier.archive.part_bytes(0)
 
 
 def _key_of(tier: OriginTier, upload: StagedUpload) -> str:

@@ -55,10 +55,10 @@ class ShipmentOrder:
             await self._ship(path, head, head.version)
 
     async def is_object_first(self, path: str, head: Head) -> bool:
-        """Does the record of a current version get its body from the ordinary object, by a copy or a link?"""
+        """Does the record of a current version link to the ordinary object for its body?"""
         if head.deleted or (tier := await self._resolver.find(path, head)) is None:
             return False
-        return bool(head.recent[-1].staged) or await tier.links(head)
+        return await tier.links(head)
 
     async def before_record(self, name: str) -> bool:
         """Prepare the shipment of a version's register. Returns whether that may be a deletion."""

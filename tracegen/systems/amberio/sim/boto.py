@@ -135,10 +135,6 @@ def _response(fake_bucket: FakeBucket, operation: str, given: Fields) -> Fields:
             response = {"UploadId": fake_bucket.create_upload(key, _label(given))}
         case "upload_part":
             response = _etag(fake_bucket.upload_part(upload, given["PartNumber"], _body(given)))
-        case "upload_part_copy":
-            if_match, span = given["CopySourceIfMatch"].strip('"'), given.get("CopySourceRange", "")
-            body = fake_bucket.copied(given["CopySource"]["Key"], if_match, span)
-            response = {"CopyPartResult": _etag(fake_bucket.upload_part(upload, given["PartNumber"], body))}
         case "complete_upload":
             parts = [(part["PartNumber"], part["ETag"].strip('"')) for part in given["MultipartUpload"]["Parts"]]
             response = _etag(fake_bucket.complete_upload(upload, parts, condition))

@@ -99,7 +99,6 @@ _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
         _boolean(event.found_present),
         _compared(event.found_generation, event.generation),
     ),
-    "Presume": lambda event: (_boolean(event.found_etag is not None), _age(event.found_generation)),
     "Stage": lambda event: (),
     "Admit": lambda event: (),
     "RestartWithoutDisk": lambda event: (),

@@ -52,7 +52,6 @@ class Tiering:
             "RestartWithoutDisk": self.forget,
             "Collect": self.collect,
             "Probe": self.probe,
-            "Presume": self.presume,
             "Admit": self.admit,
             "Stage": self.stage,
             "Ship": self.ship,
@@ -122,18 +121,6 @@ class Tiering:
         self.probed[event.node] = probed
         self.shipping[event.node] = 0
         self.knows[event.node] = probed.shows
-        return ""
-
-    def presume(self, event: Record) -> str:
-        if event.accepted not in self._register.proposed:
-            return "Presume_accepted(e) \\in DOMAIN proposed"
-        generation, deleted, etag = self._register.proposed[event.accepted][0][:3]
-        if deleted:
-            return "~head.deleted"
-        if event.found_generation and event.found_generation not in self.sent:
-            return "found.generation \\in sent \\cup {0}"
-        found = event.found_etag is not None, event.found_generation, event.found_etag
-        self.probed[event.node] = Probed(generation, deleted, etag, *found, 0)
         return ""
 
     def admit(self, event: Record) -> str:

@@ -90,32 +90,6 @@ async def deletion_is_late(site: IncidentSite) -> None:
     await _detach(site)
 
 
-async def replaced_object_is_dirty(site: IncidentSite) -> None:
-    """A copy that the origin loses does not take with it an object that was not yet shipped."""
-    origin, source = site.cluster.origin, f"{BUCKET}/a"
-
-    def labels() -> set[str]:
-        return {key for key in origin.objects() if "/labels/" in key}
-
-    async def lost_copy(path: str) -> Response:
-        """The record of a copy's label is written just before its upload is completed."""
-        before, copying = labels(), asyncio.ensure_future(_copy(site, source, path))
-        await until("the copy is pending or over", lambda: labels() - before or copying.done(), FAST_POLL_S)
-        origin.fake_bucket.uploads.clear()
-        return await copying
-
-    await _attach(site, {"a": LARGE, "x": 1, "y": 2, "z": 3}, "write_back")
-    for path in (f"{BUCKET}/{name}" for name in "xyz"):
-        await site.read(path)
-        _delay_writes(site, 1)
-        await site.put(path, size_bytes=9)
-        await until("its shipment is late", lambda: origin.late, FAST_POLL_S)
-        _delay_writes(site, 0)
-        await _note_copy(site, source, path, await lost_copy(path))
-        await site.read(path)
-    await _detach(site)
-
-
 async def _note_copy(site: IncidentSite, source: str, target: str, response: Response) -> None:
     """If its outcome is unknown, a read shows it."""
     expect(f"whether {response.status} is the status of a copy", response.status in (200, 503), True)
@@ -200,5 +174,4 @@ INCIDENTS: Final = {
     "objects-are-renamed": Incident(objects_are_renamed, FORGETTING, seeds=range(1, 4)),
     "objects-are-replaced": Incident(objects_are_replaced, FORGETTING, seeds=range(1, 4)),
     "deletion-is-late": Incident(deletion_is_late, FORGETTING),
-    "replaced-object-is-dirty": Incident(replaced_object_is_dirty, FORGETTING),
 }
