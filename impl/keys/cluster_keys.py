@@ -15,8 +15,8 @@ from impl.config.storage import DEFAULT_KEY
 from impl.errors import KeyUnavailable, Overloaded
 from impl.keys.master import SEALED, MasterKey, MasterKeys
 from impl.model import CONTROL_START, Attributes, Head, Stored
-from impl.protocol.change import Condition
 from impl.protocol.events import Outcome
+from impl.protocol.operations import Condition
 
 CANARY: Final = CONTROL_START + "canary"
 TRIES_MAX: Final = 8

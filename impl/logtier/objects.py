@@ -41,7 +41,8 @@ from impl.model import (
     version_path,
     versions_prefix,
 )
-from impl.protocol.change import NO_CONDITION, Change, Result, apply, lacks_version
+from impl.protocol.change import Result, apply, lacks_version
+from impl.protocol.operations import NO_CONDITION, Change, Write
 from impl.protocol.versions import is_in_register, version_in
 from impl.protocol.write_ids import check_attempt
 from impl.storage.log.engine import LogRow
@@ -90,6 +91,8 @@ class LogObjects:
 
         def decide(row: LogRow | None) -> tuple[bytes | None, Result]:
             result = apply(change, found := heads.head_in(row))
+            if not isinstance(change, Write):
+                return heads.encode(result.head) if result.head and result.head != found else None, result
             if lacks_version(change, found):
                 raise VersionNotLoaded(f"the versions of {path!r} are changing too often; slow down")
             if found is None and confirmed_at is not None and confirmed_at < self.tier.cold.manifest.floor:
@@ -98,8 +101,7 @@ class LogObjects:
             check_attempt(change.attempt, self._raised(found), now_ms, self.tier.settings.retention_s)
             if result.outcome == "applied" and (raised := self._raised(found)) is not found:
                 result = apply(replace(change, condition=NO_CONDITION), raised)
-            is_new = result.outcome == "applied" or (change.flushed is not None and result.head != found)
-            return heads.encode(result.head) if result.head and is_new else None, result
+            return heads.encode(result.head) if result.head and result.outcome == "applied" else None, result
 
         return await self.tier.update(path, decide)
 

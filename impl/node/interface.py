@@ -19,9 +19,9 @@ from impl.model import (
     ReplicaSet,
     Stored,
 )
-from impl.protocol.change import Condition
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
+from impl.protocol.operations import Condition
 from impl.protocol.retention import QuorumTime
 from impl.protocol.upgrade import Feature
 from impl.summary import Summary

@@ -18,7 +18,8 @@ from impl.node.coordinator.lister import PAGE_BYTES_MAX, listed_bytes, summarise
 from impl.node.interface import BodySource, Listing, ObjectListing, Written
 from impl.node.node import LIST_LIMIT_MAX, Node, RequestHandlers
 from impl.node.versions.flusher import Confirm
-from impl.protocol.change import Change, Condition, Result, resolved
+from impl.protocol.change import Result, resolved
+from impl.protocol.operations import Change, Condition, Write
 
 if TYPE_CHECKING:
     from impl.logtier.service import LogService
@@ -145,10 +146,10 @@ class LoggedNode(Node):
         view.seen = seq
         return seq
 
-    async def _bring_back(self, path: str, change: Change) -> Change:
+    async def _bring_back(self, path: str, change: Write) -> Write:
         return change if self.is_logged(path) else await super()._bring_back(path, change)
 
-    async def _apply(self, path: str, change: Change) -> Written:
+    async def _apply(self, path: str, change: Write) -> Written:
         if not self.is_logged(path):
             return await super()._apply(path, change)
         if self._tiering is not None and self._tiering.resolver.default is not None:

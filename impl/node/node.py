@@ -48,10 +48,12 @@ from impl.node.parts.uploads import Uploads, inline, unless_replaced
 from impl.node.versions.flusher import Confirm, Flusher
 from impl.node.versions.reading import READS_MAX, indexed_body, load_for
 from impl.protocol import events
-from impl.protocol.change import Change, Condition, Result, holds, is_attempt_of, resolved
+from impl.protocol.change import Result, adds_version, holds, is_attempt_of, is_overwrite, resolved
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.messages import LEASED
+from impl.protocol.operations import Amend, Change, Condition, Delete, Mark, Put, Rewrite, Write
+from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import NO_LOCK, Clearance, QuorumTime
 from impl.protocol.upgrade import Feature
 from impl.protocol.write_ids import Attempt
@@ -249,8 +251,7 @@ class Node:
         """Write an object whose body is already durable in the path's slot; as a new version if `versioned`."""
         # not after `_bring_back`, whose own write may fill the backlog at every attempt
         await self.check_free_space(path)
-        change = Change(
-            operation="put",
+        change = Put(
             write_id=write_id or self._random.token(),
             attempt=_attempt(write_id, stored.etag),
             condition=condition,
@@ -285,8 +286,7 @@ class Node:
 
         Like every change, it raises Locked if a lock forbids it. `bypass` overrides a retention in governance mode.
         """
-        change = Change(
-            operation="delete",
+        change = Delete(
             write_id=write_id or self._random.token(),
             attempt=_attempt(write_id),
             condition=condition,
@@ -300,8 +300,7 @@ class Node:
         self, path: str, *, condition: Condition, write_id: str | None, versioned: bool, attributes: Attributes = ()
     ) -> Written:
         """Write a delete marker: the path is deleted, but older versions are kept."""
-        change = Change(
-            operation="mark",
+        change = Mark(
             attributes=attributes,
             write_id=write_id or self._random.token(),
             attempt=_attempt(write_id),
@@ -324,8 +323,7 @@ class Node:
         """Replace the attributes of a version; `unchanged` if it does not exist."""
         if self._tiering is not None and not self.is_logged(path):
             await self._tiering.check_backlog(path)  # not the key's length: the object may be older than the origin
-        change = Change(
-            operation="amend",
+        change = Amend(
             write_id=write_id or self._random.token(),
             attempt=_attempt(write_id),
             condition=condition,
@@ -367,7 +365,7 @@ class Node:
         if self.before_response is not None:
             await self.before_response(path, head)
 
-    async def _bring_back(self, path: str, change: Change) -> Change:
+    async def _bring_back(self, path: str, change: Write) -> Write:
         """Before a new version is written, bring back the current body if only the origin may hold it.
 
         The origin keeps one version for each key, so the next shipment replaces this one. The current version is
@@ -375,7 +373,7 @@ class Node:
 
         Returns the change to make: if it expects the generation that was found, it now expects the next one.
         """
-        if not change.versioned or self._tiering is None or not await self._tiering.may_be_elsewhere(path):
+        if not adds_version(change) or self._tiering is None or not await self._tiering.may_be_elsewhere(path):
             return change
         for _ in range(BRING_BACK_ATTEMPTS):
             head = await self.head(path)
@@ -385,7 +383,7 @@ class Node:
                 return change
             if not holds(change, head):  # or the next generation might be the one that it expects
                 return change
-            generation = await self._write_again(path, head, is_blind=change.is_overwrite and head.is_unread)
+            generation = await self._write_again(path, head, is_blind=is_overwrite(change) and head.is_unread)
             if generation is None:
                 continue
             if change.condition.kind != "generation_is":
@@ -404,8 +402,7 @@ class Node:
             body = StreamedBody(self.body(path, head, 0, head.stored_bytes), head.stored_bytes)
         # whatever waits for the origin: a delete may need it
         stored = await self._uploads.store(body, slot, group, path=path)
-        change = Change(
-            operation="put",
+        change = Rewrite(
             write_id=self._random.token(),
             condition=Condition("generation_is", generation=head.generation),
             etag=head.etag,
@@ -415,8 +412,7 @@ class Node:
             body=stored.body,
             parts=stored.parts,
             attributes=head.attributes,
-            is_rewrite=True,
-            is_blind=is_blind,
+            terms=OriginTerms(is_blind=is_blind),
         )
         assert self._tiering is not None, "the body was at an origin"
         chosen = await self._tiering.run(path, change)
@@ -522,7 +518,7 @@ class Node:
                 events.List(cause=page.scans, prefix=prefix, after=after, next_after=page.next_after, items=listed)
             )
 
-    async def _change(self, path: str, change: Change) -> Written:
+    async def _change(self, path: str, change: Write) -> Written:
         """Make a change, with the versions that it turns out to need."""
         try:
             return await self._apply(path, change)
@@ -538,13 +534,13 @@ class Node:
         raise Overloaded(f"the versions of {path!r} are changing too often; slow down")
 
     async def _propose_flush(self, path: str, change: Change, confirm: Confirm | None) -> Result:
-        if self._tiering is None or not is_version(path):
+        if self._tiering is None or not is_version(path) or not isinstance(change, Write):
             return (await self._coordinator.run(path, change, confirm=confirm)).result
         if change.operation == "amend" and (register := await self._reader.head(path)) and register.is_imported:
             await self.restore(path)  # an import is never shipped; the flush then finds a new generation
         return await self._tiering.assigner.flush(path, change, confirm)
 
-    async def _apply(self, path: str, change: Change) -> Written:
+    async def _apply(self, path: str, change: Write) -> Written:
         began_s = self._clock.monotonic_s()
         with self.load:
             chosen = await (self._tiering or self._coordinator).run(path, change)
@@ -561,7 +557,7 @@ class Node:
             await self.before_response(path, left)
         return self._written(path, change, chosen.result, chosen.outcome, chosen.committed_replicas)
 
-    def _written(self, path: str, change: Change, result: Result, outcome: Outcome, committed_replicas: int) -> Written:
+    def _written(self, path: str, change: Write, result: Result, outcome: Outcome, committed_replicas: int) -> Written:
         applied, head = result.applied, present(result.head)
         reported = applied or head
         return Written(
@@ -579,7 +575,7 @@ class Node:
             applied_at_ms=applied.at_ms if applied else 0,
         )
 
-    def _is_id_taken(self, change: Change, result: Result) -> bool:
+    def _is_id_taken(self, change: Write, result: Result) -> bool:
         """Was nothing done because an earlier, different write used the same write id?"""
         applied = result.applied
         # not `Chosen.outcome`, which is "applied" if an earlier proposal of this very call may have made the change

@@ -12,7 +12,7 @@ from impl.errors import AmberioError, ArchiveThrottled, Fenced, NotReady
 from impl.model import CONTROL_START
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 
 SITE_PATH: Final = CONTROL_START + "site"
 

@@ -11,8 +11,9 @@ import msgspec
 
 from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, vacant
 from impl.protocol import events
-from impl.protocol.change import Change, Result, described
+from impl.protocol.change import Result, described
 from impl.protocol.messages import Accept, Prepare, Read, State
+from impl.protocol.operations import Change
 
 
 class Step(msgspec.Struct, frozen=True):

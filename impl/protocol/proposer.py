@@ -12,8 +12,9 @@ import msgspec
 from impl.errors import AmberioError
 from impl.model import NO_BALLOT, RECENT_WRITES_MAX, Ballot, Head, QuorumSize, Register, ReplicaSet
 from impl.protocol.acceptor import is_unpromised
-from impl.protocol.change import Change, Result, apply
+from impl.protocol.change import Result, apply
 from impl.protocol.messages import Failure, Refusal, Reply, State
+from impl.protocol.operations import Change
 
 Verdict = Literal["quorum", "impossible"]
 

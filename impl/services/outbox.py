@@ -16,7 +16,8 @@ from msgspec.structs import replace
 from impl.errors import Overloaded
 from impl.model import INLINE_BODY_BYTES_MAX, NULL_VERSION, RECENT_WRITES_MAX, SYSTEM_START, Applied, Head, Stored
 from impl.node.interface import ObjectNode
-from impl.protocol.change import Condition, recorded
+from impl.protocol.change import recorded
+from impl.protocol.operations import Condition
 from impl.services.registers import walk
 from impl.services.rules.notification import EventName
 from impl.services.rules.replication import Destination, Stamp

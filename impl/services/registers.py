@@ -9,7 +9,7 @@ from impl.errors import Overloaded
 from impl.model import Attributes, Head
 from impl.node.interface import Node, ObjectNode
 from impl.node.versions.reading import version_of
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.services.rules.bucket import Bucket
 
 AMEND_ATTEMPTS_MAX: Final = 16

@@ -23,7 +23,8 @@ from impl.node.cache.resolver import Resolver
 from impl.node.cache.tier import OriginTier
 from impl.node.interface import Listing
 from impl.node.tests.rig import SETTINGS, context_of
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Change
 from impl.services.rules.bucket import Tag
 from integration.archive.archives import PART_BYTES, Opened, bucket_of, in_own_server, opened
 from integration.support import presets

@@ -9,7 +9,7 @@ from impl.access.credentials import Identity
 from impl.api.http.exchange import Request
 from impl.api.iam.tests.rig import OWNER, Iam
 from impl.api.iceberg.api import IcebergApi
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.request_scope import DocumentBudget
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket

@@ -21,7 +21,7 @@ from impl.environment import Random
 from impl.errors import InternalError
 from impl.keys import cluster_keys
 from impl.model import CONTROL_START, Head, Stored, WholeBody
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 
 START: Final = CONTROL_START + "iam/"
 JOURNAL_BYTES_MAX: Final = 16 * 1024

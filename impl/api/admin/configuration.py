@@ -24,7 +24,7 @@ from impl.keys.master import key_ids_in
 from impl.model import BUCKETS_START, Attributes, Head, WholeBody
 from impl.node.interface import ObjectNode
 from impl.origin.definition import KEYS_START, Origin
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.s3_errors import AccessDenied
 from impl.services.buckets.origins import Attachments, require_unused
 from impl.services.buckets.service import write_bucket

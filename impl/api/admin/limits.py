@@ -24,7 +24,7 @@ from impl.environment import Clock
 from impl.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLarge
 from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.interface import ObjectNode
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.s3_errors import InvalidAccessKeyId
 from impl.services.admin.rate_limits import RateLimit, RateLimiter
 

@@ -11,7 +11,7 @@ from impl.logtier.interface import DrillReport, LogStatus, Rehydrated, Restored
 from impl.model import LOGS_START
 from impl.node.interface import ObjectNode
 from impl.node.versions.flusher import Flusher
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.catalog.entries import dotted
 from impl.services.catalog.files import SCHEME
 from impl.services.catalog.warehouse import Catalog

@@ -11,7 +11,7 @@ from typing import Final, Literal
 from impl.api.http.arguments import is_number
 from impl.errors import InvalidArgument
 from impl.model import Head
-from impl.protocol.change import NO_CONDITION, Condition
+from impl.protocol.operations import NO_CONDITION, Condition
 
 ETAG: Final = re.compile(r'(W/)?"([\x21\x23-\x7e\x80-\xff]*)"')
 BARE_ETAG: Final = re.compile(r"[A-Za-z0-9._:+/=-]+")

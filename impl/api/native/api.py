@@ -38,7 +38,7 @@ from impl.errors import (
 from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head, WholeBody
 from impl.node.interface import BodySource, Written
 from impl.node.versions.reading import version_of
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import envelope_of

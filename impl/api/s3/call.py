@@ -31,7 +31,7 @@ from impl.errors import AmberioError, OutcomeUnknown
 from impl.model import Applied, Head
 from impl.node.cache.clean import Cache
 from impl.node.interface import ObjectNode, ObjectWriter
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.protocol.write_ids import DERIVED_START
 from impl.request_scope import parsed
 from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody

@@ -25,8 +25,9 @@ from impl.model import (
 )
 from impl.node.coordinator import locks
 from impl.node.interface import BodySource, Listing, MemberStatus, ObjectListing, Written
-from impl.protocol.change import Change, Condition, apply, is_attempt_of
+from impl.protocol.change import apply, is_attempt_of
 from impl.protocol.membership import Membership, founded
+from impl.protocol.operations import Amend, Condition, Delete, Mark, Put, Write
 from impl.protocol.placement import Site
 from impl.protocol.retention import Clearance, QuorumTime
 from impl.protocol.upgrade import Feature
@@ -135,16 +136,15 @@ class NodeDouble:
             digest.update(body)
             size_bytes = len(body)
         parts = () if inline is not None else (PartRef(digest.hexdigest(), size_bytes),)
-        change = Change(
-            "put",
+        change = Put(
             write_id or self._token(),
             condition,
-            digest.hexdigest(),
-            size_bytes,
-            content_type,
-            self.now_ms,
-            inline,
-            parts,
+            etag=digest.hexdigest(),
+            size_bytes=size_bytes,
+            content_type=content_type,
+            updated_at_ms=self.now_ms,
+            body=inline,
+            parts=parts,
         )
         return self._change(path, change)
 
@@ -159,8 +159,7 @@ class NodeDouble:
     ) -> Written:
         self.calls.append(f"delete {path}")
         await self._pass()
-        change = Change(
-            "delete",
+        change = Delete(
             write_id or self._token(),
             condition,
             updated_at_ms=self.now_ms,
@@ -194,18 +193,17 @@ class NodeDouble:
         await self._pass()
         return self._change(
             path,
-            Change(
-                "put",
+            Put(
                 write_id or self._token(),
                 condition,
-                stored.etag,
-                stored.size_bytes,
-                content_type,
-                self.now_ms,
-                stored.body,
-                stored.parts,
-                attributes,
-                versioned,
+                etag=stored.etag,
+                size_bytes=stored.size_bytes,
+                content_type=content_type,
+                updated_at_ms=self.now_ms,
+                body=stored.body,
+                parts=stored.parts,
+                attributes=attributes,
+                versioned=versioned,
             ),
         )
 
@@ -217,7 +215,7 @@ class NodeDouble:
         write_id = write_id or self._token()
         return self._change(
             path,
-            Change("mark", write_id, condition, updated_at_ms=self.now_ms, versioned=versioned, attributes=attributes),
+            Mark(write_id, condition, updated_at_ms=self.now_ms, versioned=versioned, attributes=attributes),
         )
 
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:
@@ -238,8 +236,7 @@ class NodeDouble:
     ) -> Written:
         self.calls.append(f"amend {path}")
         await self._pass()
-        change = Change(
-            "amend",
+        change = Amend(
             write_id or self._token(),
             condition,
             attributes=attributes,
@@ -299,7 +296,7 @@ class NodeDouble:
         if self.failure is not None:
             raise self.failure
 
-    def _change(self, path: str, change: Change) -> Written:
+    def _change(self, path: str, change: Write) -> Written:
         slot = self.locate(path)[0]
         result = apply(change, self.heads.get(path))
         if result.is_forbidden:

@@ -7,8 +7,6 @@ archived, and which a replica accepts only with the whole body on its disk (impl
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from msgspec.structs import replace
-
 from impl.config.tiers import DEFAULT_START
 from impl.errors import Overloaded
 from impl.model import NULL_VERSION, Head, version_id_of
@@ -18,7 +16,9 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
-from impl.protocol.change import Change, Condition, Result
+from impl.protocol.change import Result
+from impl.protocol.operations import Admit, Amend, Assign, Condition, Put, Write, with_terms
+from impl.protocol.origin_fields import OriginTerms
 
 ATTEMPTS_MAX: Final = 10
 
@@ -59,23 +59,25 @@ class Assigner:
             if head.origin and not head.deleted:
                 await self._move(path, head, origin)
             else:
-                await self._coordinator.run(path, Change("read", origin=origin, reassigns=head.generation))
+                await self._coordinator.run(path, Assign(origin, head.generation))
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
-    async def flush(self, path: str, change: Change, confirm: Callable[[], Awaitable[None]] | None) -> Result:
-        """Make a change of a version's register, and queue it. `change.origin` is that of its object's head.
+    async def flush(self, path: str, change: Write, confirm: Callable[[], Awaitable[None]] | None) -> Result:
+        """Make a change of a version's register, and queue it. `change.terms.origin` is that of its object's head.
 
         Raises what `assign` does.
         """
-        may_be_evicted = change.origin and change.parts and version_id_of(path) == NULL_VERSION
+        may_be_evicted = (
+            change.terms.origin and isinstance(change, Put) and change.parts and version_id_of(path) == NULL_VERSION
+        )
         if not may_be_evicted:  # or else only that origin may have the body
-            change = replace(change, origin=(await self._resolver.route(path)).origin_for(path, change.origin))
+            change = with_terms(change, origin=(await self._resolver.route(path)).origin_for(path, change.terms.origin))
         result = (await self._coordinator.run(path, change, confirm=confirm)).result
         if (head := result.head) and not head.deleted and head.origin != await self._wanted(path, head, False):
             await self.assign(path)  # a transfer may have passed this path
         return result
 
-    async def detached(self, path: str, change: Change) -> Change:
+    async def detached(self, path: str, change: Write) -> Write:
         """The change, so that it is not shipped to an origin that is being detached. Raises NoQuorum.
 
         An amended head may still need the body there, and the successor of an imported one inherits no origin.
@@ -83,11 +85,11 @@ class Assigner:
         head = await self._reader.head(path)
         if head is None or head.is_imported or change.operation == "amend":
             return change
-        return replace(change, reassigns=head.generation)
+        return with_terms(change, reassigns=head.generation)
 
     async def admit(self, path: str, etag: str) -> None:
         """Let shipments of a path replace the origin's object with this etag. Raises what a write does."""
-        await self._coordinator.run(path, Change("read", origin_etag=etag))
+        await self._coordinator.run(path, Admit(etag))
 
     async def _wanted(self, path: str, head: Head, on_demand: bool) -> str:
         """A deletion stays with the origin that has the object: at another, the key may be somebody else's."""
@@ -102,14 +104,12 @@ class Assigner:
         context, source = self._context, self._fetcher.source(path, head)
         for ref in head.parts:
             await self._uploads.spread_again(*context.topology.locate(path), ref, source)
-        change = Change(
-            operation="amend",
+        change = Amend(
             write_id=context.random.token(),
             condition=Condition("generation_is", generation=head.generation),
             updated_at_ms=context.clock.now_ms(),
             version=head.version,
             attributes=head.attributes,
-            origin=origin,
-            reassigns=head.generation,
+            terms=OriginTerms(origin=origin, reassigns=head.generation),
         )
         await self._coordinator.run(path, change)

@@ -178,7 +178,7 @@ class PutPages(_Call, frozen=True):
     content: bytes
 
 
-class Import(_Call, frozen=True):
+class LookUpPath(_Call, frozen=True, tag="Import"):
     """To the node that keeps the first block of an exclusive path: see `Lookup.with_first_pages`."""
 
     path: str
@@ -213,7 +213,7 @@ class ListBacklog(_Call, frozen=True):
 
 
 CacheCall = (
-    Lookup | TakeNote | Publish | Invalidate | ReadPages | PutPages | Import | Drop | Report | Barrier | ListBacklog
+    Lookup | TakeNote | Publish | Invalidate | ReadPages | PutPages | LookUpPath | Drop | Report | Barrier | ListBacklog
 )
 _decode_call: Final = msgspec.msgpack.Decoder(CacheCall).decode
 
@@ -249,7 +249,7 @@ class CacheCalls:
         """Raises PeerError if the node does not answer; otherwise what the call raises there."""
         if node == self.node_id:
             return cast(T, await self._respond(call))
-        timeout_s = LONG_S if isinstance(call, Lookup | Import | ReadPages | Drop | Report | Barrier) else BRIEF_S
+        timeout_s = LONG_S if isinstance(call, Lookup | LookUpPath | ReadPages | Drop | Report | Barrier) else BRIEF_S
         is_brief = not isinstance(call, ReadPages | PutPages)
         payload, pages = await self._peers.call_cache(node, wire.encode(call), timeout_s, is_brief=is_brief)
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])

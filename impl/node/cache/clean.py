@@ -120,7 +120,7 @@ class Cache(Job):
                 return await self._blocks.read(call)
             case calls.TakeNote():
                 return self._entries.note(call)
-            case calls.Import():
+            case calls.LookUpPath():
                 return await self.exclusive.look_up(call.path) if self.exclusive else 0.0
             case calls.Drop():
                 return await self._drop(call)

@@ -42,8 +42,9 @@ from impl.node.coordinator import locks
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
-from impl.protocol.change import Change, Condition
 from impl.protocol.messages import Read, State
+from impl.protocol.operations import Admit, Amend, Condition, Delete, Import, Mark, Put, Write
+from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import Clearance
 from impl.protocol.tiering import Seen, is_conflict
 from impl.protocol.versions import has_history
@@ -109,9 +110,11 @@ class Conflicts:
                 await self._uploads.spread_again(*self._locate(path), ref, None)
         except ChecksumMismatch:
             raise gone from None
-        # a new generation, as this one may be recorded as shipped
-        change = Change("read") if head.deleted else Change("amend", version=head.version, attributes=head.attributes)
-        await self._run(path, head, replace(change, origin_etag=seen.etag or ""))
+        if head.deleted:
+            await self._coordinator.run(path, Admit(seen.etag or "", head.generation))
+        else:  # a new generation, as this one may be recorded as shipped
+            terms = OriginTerms(origin_etag=seen.etag or "")
+            await self._run(path, head, Amend(version=head.version, attributes=head.attributes, terms=terms))
         return (await self.quarantine.retry(path)).generation
 
     async def take_theirs(self, path: str) -> int:
@@ -122,21 +125,19 @@ class Conflicts:
         head, seen = await self._in_conflict(path)
         is_versioned = head.version != NULL_VERSION
         if not seen.is_present:
-            deletion = Change("mark", versioned=True) if is_versioned else Change("delete", version=WHOLE_OBJECT)
+            deletion = Mark(versioned=True) if is_versioned else Delete(version=WHOLE_OBJECT)
             return await self._run(path, head, deletion)
         tier = await self._resolver.holding(path, head)
         about = await tier.archive.head(tier.key_of(path))
         theirs = await labels.imported(tier.archive, about.key, about)
-        change = Change(
-            operation="put",
+        change = (Put if has_history(head) else Import)(
             etag=theirs.etag,
             size_bytes=theirs.size_bytes,
             content_type=about.content_type,
             updated_at_ms=about.modified_at_ms,
             attributes=with_attribute(theirs.attributes, FOREIGN, "true"),
-            is_imported=not has_history(head),
             versioned=is_versioned,
-            origin_etag=about.etag,
+            terms=OriginTerms(origin_etag=about.etag),
         )
         if has_history(head):  # the version needs a record of its own
             size_bytes = theirs.stored_bytes
@@ -190,7 +191,7 @@ class Conflicts:
                     return True
         return False
 
-    async def _run(self, path: str, head: Head, change: Change) -> int:
+    async def _run(self, path: str, head: Head, change: Write) -> int:
         """Apply a change to this very head; returns the new generation."""
         context = self._context
         change = replace(
@@ -199,7 +200,7 @@ class Conflicts:
             condition=Condition("generation_is", generation=head.generation),
             updated_at_ms=change.updated_at_ms or context.clock.now_ms(),
             clearance=Clearance(context.liveness.clocks.quorum_time().earliest_ms, False),
-            origin=head.origin,
+            terms=replace(change.terms, origin=head.origin),
         )
         result = (await self._coordinator.run(path, change)).result
         if result.is_forbidden:

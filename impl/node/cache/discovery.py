@@ -15,7 +15,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.interface import DiscoveryState
-from impl.protocol.change import Change, Condition
+from impl.protocol.operations import Condition, Put
 
 AGAIN_S: Final = 2.0
 AFTER_SLASH: Final = chr(ord("/") + 1)
@@ -88,8 +88,7 @@ class Discovery(Job):
             token = start + name + AFTER_SLASH if slash else page.next_token
 
     async def _record(self, path: str, not_before_ms: int = 0) -> None:
-        change = Change(
-            operation="put",
+        change = Put(
             write_id=self._context.random.token(),
             condition=Condition("absent"),
             etag="discovered",

@@ -20,7 +20,7 @@ from impl.node.cache.resolver import Resolver
 from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
-from impl.protocol.change import Change, Condition
+from impl.protocol.operations import Condition, Put
 
 EVERY_S: Final = 1.0
 RETRY_S: Final = 60.0
@@ -92,8 +92,7 @@ class ImportPass(Job):
 
     async def _save(self, tier: OriginTier, progress: ImportProgress) -> None:
         context, body = self._context, msgspec.json.encode(progress)
-        change = Change(
-            operation="put",
+        change = Put(
             write_id=context.random.token(),
             condition=Condition("etag_is_not", "done"),
             etag="done" if progress.is_done else "running",

@@ -39,7 +39,8 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
 from impl.protocol import versions
-from impl.protocol.change import Change, Condition
+from impl.protocol.operations import Condition, Import, Mark, Put, Restored, Write, with_terms
+from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import NO_LOCK, lock_of
 
 IMPORTED_START: Final = SYSTEM_START + "imported/"
@@ -151,14 +152,14 @@ class Importer:
                 return ""
         change = _import_of(record, body if (with_body and body) or not record.digests else None)
         try:
-            await self._coordinator.run(name, replace(change, origin=tier.id, origin_etag=about.etag), until_s)
+            await self._coordinator.run(name, with_terms(change, origin=tier.id, origin_etag=about.etag), until_s)
         except LookupExpired:
             raise ArchiveUnavailable(f"reading {key} at the origin takes too long; try again") from None
         return record.path
 
     async def head_from_records(
         self, tier: OriginTier, path: str, about: ArchivedObject | None, plain: labels.Imported | None, is_foreign: bool
-    ) -> Change | None:
+    ) -> Write | None:
         """The write that makes the head of a path which has versions at the origin; None if it has none.
 
         `about` and `plain` describe its ordinary object. If that is behind the records, the head is shipped over it.
@@ -175,15 +176,14 @@ class Importer:
         current = versions.version_in(register, version_id)
         is_held = plain and (plain.name == records.name_of(register) if plain.name else plain.etag == current.etag)
         return replace(
-            _making(current),
-            restores=replace(index, boundary=versions.position_in(register)),
-            is_imported=bool(is_held) and not current.marker,
-            origin_etag=about.etag if about and (is_held or not is_foreign) else "",
+            _making(current, Import if is_held else Put),
+            restores=Restored(version_id, replace(index, boundary=versions.position_in(register))),
+            terms=OriginTerms(origin_etag=about.etag if about and (is_held or not is_foreign) else ""),
         )
 
     async def _adopting(
         self, tier: OriginTier, path: str, about: ArchivedObject, plain: labels.Imported, index: VersionIndex
-    ) -> Change:
+    ) -> Write:
         """The ordinary object becomes the current version. It has no record yet, so its body must be on the disks."""
         fetched = await tier.archive.get(about.key, 0, plain.stored_bytes or None, if_match=about.etag)
         body = StreamedBody(fetched.chunks, plain.stored_bytes)
@@ -191,9 +191,9 @@ class Importer:
         index = replace(index, boundary=plain.version or index.stamp, pending=(Pending(plain.version, index.stamp),))
         described = plain.etag, plain.size_bytes, plain.content_type, plain.updated_at_ms
         return replace(
-            _making(Version(plain.version, False, *described, stored.body, stored.parts, plain.attributes)),
-            restores=index if plain.version else replace(index, null_position=index.stamp),
-            origin_etag=about.etag,
+            _making(Version(plain.version, False, *described, stored.body, stored.parts, plain.attributes), Put),
+            restores=Restored(plain.version, index if plain.version else replace(index, null_position=index.stamp)),
+            terms=OriginTerms(origin_etag=about.etag),
         )
 
     async def _newest(self, tier: OriginTier, path: str) -> dict[int, Head]:
@@ -245,9 +245,11 @@ def _is_ahead(plain: labels.Imported, registers: dict[int, Head]) -> bool:
     return all(each.updated_at_ms < plain.updated_at_ms and each.etag != plain.etag for each in registers.values())
 
 
-def _making(version: Version) -> Change:
-    return Change(
-        operation="mark" if version.marker else "put",
+def _making(version: Version, kind: type[Put]) -> Put | Mark:
+    is_versioned = version.id != NULL_VERSION
+    if version.marker:
+        return Mark(updated_at_ms=version.updated_at_ms, attributes=version.attributes, versioned=is_versioned)
+    return kind(
         etag=version.etag,
         size_bytes=version.size_bytes,
         content_type=version.content_type,
@@ -255,24 +257,21 @@ def _making(version: Version) -> Change:
         body=version.body,
         parts=version.parts,
         attributes=version.attributes,
-        versioned=version.id != NULL_VERSION,
-        version=version.id,
+        versioned=is_versioned,
     )
 
 
-def _import_of(record: Record, body: bytes | None) -> Change:
+def _import_of(record: Record, body: bytes | None) -> Write:
     """The write that gives a record its register."""
     digest = record.digests[0][1] if len(record.digests) == 1 else ""
     about = record.etag, record.size_bytes, record.content_type, record.updated_at_ms
     attributes = with_attribute(record.attributes, ARCHIVED_SHA256, digest)
     version = Version(NULL_VERSION, record.marker, *about, body, (), attributes)
     return replace(
-        _making(version),
-        operation="put",
+        _making(replace(version, marker=False), Import),
         write_id=f"import-{record.stamp}",
         condition=Condition("generation_is", generation=0),
         attributes=versions.attributes_of(version, record.position, record.stamp),
-        is_imported=True,
     )
 
 

@@ -29,7 +29,7 @@ from impl.model import (
     present,
     with_attribute,
 )
-from impl.node.cache.calls import Import
+from impl.node.cache.calls import LookUpPath
 from impl.node.cache.fetcher import body_at
 from impl.node.cache.importer import Importer, described
 from impl.node.cache.pages import Pages
@@ -38,7 +38,8 @@ from impl.node.cache.tier import OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
-from impl.protocol.change import Change, Condition
+from impl.protocol.change import adds_version, is_overwrite
+from impl.protocol.operations import Admit, Condition, Import, Put, Write, with_terms
 from impl.protocol.tiering import is_foreign
 
 ATTEMPTS_MAX: Final = 5
@@ -125,25 +126,25 @@ class Lookup:
         for known in [each for each in self._missing_since_s if each[1].startswith(prefix)]:
             del self._missing_since_s[known]
 
-    async def run(self, path: str, change: Change) -> Chosen:
+    async def run(self, path: str, change: Write) -> Chosen:
         """Make a change that may depend on the origin's object. Raises what `head` and `Coordinator.run` do."""
         route = await self._resolver.route(path)
         if route.lookup is None:
             return await self._coordinator.run(path, change)
         for _ in range(ATTEMPTS_MAX):
             with suppress(LookupExpired):
-                if change.is_overwrite and not change.versioned and not await self.importer.sources_of(path):
+                if is_overwrite(change) and not adds_version(change) and not await self.importer.sources_of(path):
                     return await self._overwrite(route, route.lookup, path, change)
-                _, missing_until_s = await self._find(path, admits=not (change.is_overwrite or change.is_blind))
+                _, missing_until_s = await self._find(path, admits=not (is_overwrite(change) or change.terms.is_blind))
                 return await self._coordinator.run(path, change, absent_until_s=missing_until_s)
         raise self.too_slow(path)
 
-    async def _overwrite(self, route: Route, tier: OriginTier, path: str, change: Change) -> Chosen:
+    async def _overwrite(self, route: Route, tier: OriginTier, path: str, change: Write) -> Chosen:
         """It needs a lookup only if it is not shipped to this origin, as over the tombstone of a former one."""
-        head, is_for_tier = await self._reader.head(path), change.origin == tier.id
+        head, is_for_tier = await self._reader.head(path), change.terms.origin == tier.id
         if not is_for_tier or (head and head.origin and not decides(route, head)):
             await self.try_to_find(tier, path)
-        return await self._coordinator.run(path, replace(change, is_blind=is_for_tier and not change.is_imported))
+        return await self._coordinator.run(path, with_terms(change, is_blind=is_for_tier))
 
     async def may_forget(self, path: str, tombstone: Register) -> bool:
         """Would a lookup find nothing without this tombstone? Raises NoQuorum, ArchiveError.
@@ -222,7 +223,7 @@ class Lookup:
         asked_s = self._clock.monotonic_s()
         with suppress(AmberioError, TimeoutError):  # the next attempt is made here
             async with asyncio.timeout(min(FORWARD_S, self.valid_s)):
-                if (missing_s := await calls.ask(node, Import(path), float)) > 0:
+                if (missing_s := await calls.ask(node, LookUpPath(path), float)) > 0:
                     self._note_missing(tier, path, asked_s + min(missing_s - self.valid_s, 0))
         return True
 
@@ -233,8 +234,7 @@ class Lookup:
             self._missing_since_s.popitem(last=False)
 
     async def _admit(self, path: str, head: Head) -> None:
-        same = Condition("generation_is", generation=head.generation)
-        await self._coordinator.run(path, Change("read", condition=same, origin_etag=head.origin_etag))
+        await self._coordinator.run(path, Admit(head.origin_etag, head.generation))
 
     async def _import(
         self, tier: OriginTier, path: str, found: Head | None, body_bytes: int, admits: bool, is_optional: bool
@@ -256,19 +256,19 @@ class Lookup:
                     body_at(tier, path, about.etag, plain.stored_bytes), 0, body[: plain.stored_bytes]
                 )
                 body = None
-            change = replace(_import_of(plain, body, is_theirs), is_blind=is_theirs and not admits)
+            change = with_terms(_import_of(plain, body, is_theirs), is_blind=is_theirs and not admits)
         if change is None:
             self._note_missing(asked, path, asked_s)
             return
-        if change.parts:  # fetching them may have taken any time
+        if isinstance(change, Put) and change.parts:  # fetching them may have taken any time
             asked_s = self._clock.monotonic_s()
-            if (again := await _ask(tier, path, 0)) is None or again[0].etag != change.origin_etag:
+            if (again := await _ask(tier, path, 0)) is None or again[0].etag != change.terms.origin_etag:
                 return
         change = replace(
             change,
             write_id=f"import-{about.etag if about and found is None else self._random.token()}",
             condition=Condition("generation_is", generation=found.generation if found else 0),
-            origin=tier.id,
+            terms=replace(change.terms, origin=tier.id),
         )
         if await self._is_source(asked, path):
             await self._coordinator.run(path, change, absent_until_s=asked_s + self.valid_s)
@@ -291,16 +291,14 @@ class Lookup:
         return source is not None and source.id == tier.id
 
 
-def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> Change:
-    return Change(
-        operation="put",
+def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> Write:
+    return Import(
         etag=plain.etag,
         size_bytes=plain.size_bytes,
         content_type=plain.content_type,
         updated_at_ms=plain.updated_at_ms,
         body=body,
         attributes=with_attribute(plain.attributes, FOREIGN, "true" if is_theirs else ""),
-        is_imported=True,
     )
 
 

@@ -17,7 +17,7 @@ from impl.node.cache.calls import CacheCall, CacheCalls, Invalidate, Key
 from impl.node.cache.origins import Registers
 from impl.node.cache.trace import ANY_ETAG, CacheTrace
 from impl.protocol.cache import UNASSIGNED, Assignment, partition_of, reassigned
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 
 PATH: Final = CONTROL_START + "cache-owners"
 ATTEMPTS_MAX: Final = 8

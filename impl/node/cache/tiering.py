@@ -64,7 +64,8 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import Lag, OriginRecord
 from impl.node.parts.uploads import Source
-from impl.protocol.change import Change
+from impl.protocol.change import is_overwrite, named_version
+from impl.protocol.operations import Write, with_terms
 from impl.protocol.versions import has_history, is_flushed, position_in, position_of
 from impl.storage.cache_file import Usage
 
@@ -188,7 +189,7 @@ class Tiering(Job):
             self.limit.begin()
         return self.conflicts.watching(path, head, self._paged.read(path, head, start, end))
 
-    async def run(self, path: str, change: Change) -> Chosen:
+    async def run(self, path: str, change: Write) -> Chosen:
         """Make a change, and queue it for the path's origin. Raises what `Lookup.run` does."""
         route = await self._writable(path)
         if route.transfer in ("fetch", "leave"):
@@ -198,22 +199,22 @@ class Tiering(Job):
             head = await self.lookup.head(path)
             if head is None or not head.version_ids:  # an object from before the attachment can still be deleted
                 _require_key(route.target, path)
-        return await self.lookup.run(path, replace(change, origin=origin) if origin else change)
+        return await self.lookup.run(path, with_terms(change, origin=origin) if origin else change)
 
-    async def _inherited_origin(self, route: Route, path: str, change: Change) -> str:
+    async def _inherited_origin(self, route: Route, path: str, change: Write) -> str:
         """In the mode `none`, the origin to which a lost site has shipped a path on demand, or "".
 
         The successor of an import inherits no origin. But without `init_scan`, no import is another writer's.
         """
         if route.lookup is None or route.lookup.bucket or self._has_init_scan:
             return ""
-        if change.is_overwrite:  # it goes on in an outage
+        if is_overwrite(change):  # it goes on in an outage
             head, _ = await self.lookup.try_to_find(route.lookup, path) or (None, 0)
         else:
             head = await self.lookup.head(path)
         return route.origin_for(path, head.origin) if head else ""
 
-    async def through(self, path: str, change: Change, chosen: Chosen, began_s: float) -> None:
+    async def through(self, path: str, change: Write, chosen: Chosen, began_s: float) -> None:
         """If the path's mode is write-through, return once the origin has what was written, or something newer.
 
         `began_s` is when the write began. Raises OutcomeUnknown if the origin takes too long or fails: then the write
@@ -239,7 +240,7 @@ class Tiering(Job):
             return
         known = ChosenHead(head, chosen.ballot, chosen.event, began_s)
         shipment = self._shipper.through(path, known) if head.origin == route.target.id else self._shipper.ship(path)
-        version = chosen.result.applied.version if chosen.result.applied else change.version
+        version = chosen.result.applied.version if chosen.result.applied else named_version(change)
         await self._await_shipment(path, head, self._with_version(path, head, version, shipment))
 
     async def through_again(self, path: str, head: Head, applied: Applied) -> None:

@@ -34,17 +34,10 @@ from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.protocol import events
 from impl.protocol.acceptor import known, on_claim
-from impl.protocol.change import (
-    READ,
-    Change,
-    Result,
-    apply,
-    buries_import,
-    described,
-    lacks_version,
-)
+from impl.protocol.change import Result, admitted_etag, apply, buries_import, described, lacks_version
 from impl.protocol.events import Outcome
 from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, Reply, Request, State
+from impl.protocol.operations import READ, Change, Release, Write
 from impl.protocol.proposer import (
     JointTally,
     Lease,
@@ -170,9 +163,9 @@ class Coordinator:
         reason = self._context.not_ready(slot)
         if reason is not None:
             raise NotReady(reason)
-        if (etag := change.admits) and not change.is_blind:
+        if (etag := admitted_etag(change)) and not (isinstance(change, Write) and change.terms.is_blind):
             self._tracer.emit(events.Admit(path=path, etag=etag))
-        if self._id_base and not path.startswith(SYSTEM_START):
+        if self._id_base and isinstance(change, Write | Release) and not path.startswith(SYSTEM_START):
             change = msgspec.structs.replace(change, id_base=self._id_base)
         operation = _Operation(path, slot, group, change, self._clock.monotonic_s() + self._timing.request_s)
         operation.absent_until_s, operation.confirm = absent_until_s, confirm
@@ -244,7 +237,7 @@ class Coordinator:
             await self._check_unfinished()
         if others:
             states = await self._prepare(operation, ballot, is_lost=True)
-        elif operation.change.operation == "read":
+        elif not isinstance(operation.change, Write):
             raise ChecksumMismatch(f"the only copy of {path!r} is corrupt; write it again, or delete it")
         else:  # there is nobody to ask, and a write need not wait forever
             states = {self._node_id: State(ballot, NO_BALLOT, None)}
@@ -364,17 +357,20 @@ class Coordinator:
         sent_at, outcome = operation.sent_at_generation, proposal.result.outcome
         if sent_at is not None and outcome != "replayed" and window_has_passed(sent_at, proposal.found):
             raise _failed(operation)
-        if lacks_version(operation.change, proposal.found):
+        write = operation.change if isinstance(operation.change, Write) else None
+        if write and lacks_version(write, proposal.found):
             if sent_at is not None:
                 await self._supersede(operation, ballot, states)
             raise VersionNotLoaded(f"the versions of {operation.path!r} are changing too often; slow down")
-        if outcome == "applied" and buries_import(operation.change, proposal.found):
+        if write and outcome == "applied" and buries_import(write, proposal.found):
             raise Overloaded(f"{operation.path!r} was evicted while a new version was written; try again")
         # A claim needs no such check: a replica that has promised nothing shows that nothing was forgotten.
         is_absent = proposal.found is None or proposal.found.is_vacant or proposal.found.is_dropped
         if is_absent and self._clock.monotonic_s() >= operation.absent_until_s:
             raise LookupExpired(f"{operation.path!r} must be looked up at its origin again")
-        check_attempt(operation.change.attempt, proposal.found, self._clock.now_ms(), self._timing.attempt_lifetime_s)
+        check_attempt(
+            write.attempt if write else None, proposal.found, self._clock.now_ms(), self._timing.attempt_lifetime_s
+        )
         event = self._trace_proposal(operation, proposal) if self._tracer.traces(operation.path) else ""
         tally = Tally(operation.group, ballot, operation.group.write_quorum, "accept")
         if operation.group.sides:
@@ -513,7 +509,7 @@ def _preparing(path: str, group: ReplicaSet, ballot: Ballot) -> events.Prepare:
 
 def _failed(operation: _Operation) -> AmberioError:
     path, change = operation.path, operation.change
-    if change.operation != "read" and operation.sent_at_generation is not None:
+    if isinstance(change, Write) and operation.sent_at_generation is not None:
         return OutcomeUnknown(
             f"no write quorum confirmed the {change.operation} of {path!r} in time; it may or may not have happened: "
             "retry with the same x-amberio-write-id to find out"
@@ -522,7 +518,7 @@ def _failed(operation: _Operation) -> AmberioError:
         return DiskFull(f"the disks of {operation.full_disks} replicas of {path!r} are full; nothing was written")
     return NoQuorum(
         f"fewer than {operation.group.write_quorum} of the replicas {', '.join(operation.group.nodes)} of {path!r} "
-        f"could be reached or agreed in time; {'try again' if change.operation == 'read' else 'nothing was written'}"
+        f"could be reached or agreed in time; {'nothing was written' if isinstance(change, Write) else 'try again'}"
     )
 
 

@@ -4,17 +4,18 @@ from datetime import UTC, datetime
 
 from impl.errors import AmberioError, Locked, NoQuorum
 from impl.protocol import events
-from impl.protocol.change import Change, Result
+from impl.protocol.change import Result, named_version
+from impl.protocol.operations import Amend, Delete, Rewrite, Write
 from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
 
 
-def guard_event(path: str, change: Change, result: Result) -> events.Guard:
+def guard_event(path: str, change: Write, result: Result) -> events.Guard:
     """The event of a change that was checked against a lock."""
-    wanted = lock_of(change.attributes) if change.keeps_version else NO_LOCK
+    wanted = lock_of(change.attributes) if isinstance(change, Amend | Rewrite) else NO_LOCK
     return events.Guard(
         path=path,
-        version=change.version,
-        removes=not change.keeps_version,
+        version=named_version(change),
+        removes=not isinstance(change, Amend | Rewrite),
         mode=wanted.mode or "none",
         until_ms=wanted.until_ms,
         quorum_time_ms=change.clearance.time_ms,
@@ -26,12 +27,12 @@ def guard_event(path: str, change: Change, result: Result) -> events.Guard:
     )
 
 
-def refusal(path: str, change: Change, lock: ObjectLock) -> AmberioError:
+def refusal(path: str, change: Write, lock: ObjectLock) -> AmberioError:
     """The error for a change that this lock forbids. It begins with S3's words, which some clients look for."""
     start = f"Access Denied because object protected by object lock: this version of {path!r}"
-    if lock.hold == "ON" and not change.keeps_version:
+    if lock.hold == "ON" and not isinstance(change, Amend | Rewrite):
         return Locked(f"{start} is under a legal hold")
-    if not change.makes and not change.clearance.time_ms:
+    if isinstance(change, Delete | Amend) and not change.clearance.time_ms:
         return NoQuorum(f"too few nodes have reported their time to check the retention of {path!r}; try again")
     until = datetime.fromtimestamp(lock.until_ms // 1000, UTC)
     return Locked(f"{start} is retained in {lock.mode} mode until {until:%Y-%m-%d %H:%M:%S} UTC")

@@ -17,8 +17,8 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.replica.replica import Replica
 from impl.protocol import events
 from impl.protocol.acceptor import known
-from impl.protocol.change import READ
 from impl.protocol.messages import Read, Reply, State
+from impl.protocol.operations import READ
 from impl.protocol.proposer import ReadTally, read_tally
 
 AGAIN_S: Final = (0.005, 0.02)

@@ -23,9 +23,9 @@ from impl.node.interface import HealResult
 from impl.node.replica import records
 from impl.node.replica.part_pinning import PartPinning
 from impl.protocol.acceptor import on_adopt
-from impl.protocol.change import READ
 from impl.protocol.garbage import needs_no_tombstone
 from impl.protocol.messages import Read, State
+from impl.protocol.operations import READ
 
 Outcome = Literal["healed", "forgotten", "failed"]
 log = structlog.get_logger(__name__)

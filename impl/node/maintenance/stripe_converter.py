@@ -20,7 +20,7 @@ from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
 from impl.node.maintenance.stripe_repairer import RepairPacer
 from impl.node.parts.uploads import Uploads
-from impl.protocol.change import Change
+from impl.protocol.operations import Recode
 
 REGISTER_BYTES: Final = 512
 """The cost charged to the rate limit for reading a register."""
@@ -125,6 +125,6 @@ class Converter:
             except ChecksumMismatch as error:
                 log.warning("could not convert a body", path=path, reason=str(error))
         if recoded:
-            await self._coordinator.run(path, Change(operation="read", parts=tuple(recoded)))
+            await self._coordinator.run(path, Recode(tuple(recoded)))
         self._totals.stripes["converted"] += len(recoded)
         return len(recoded) == len(refs)

@@ -11,8 +11,8 @@ from impl.model import SYSTEM_START
 from impl.node.context import NodeContext
 from impl.node.membership.calls import MoveCalls, ReadRows, States
 from impl.node.node import Node
-from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, may_follow_its_end
+from impl.protocol.operations import Condition
 
 PATH: Final = SYSTEM_START + "membership"
 

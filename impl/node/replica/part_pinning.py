@@ -40,8 +40,8 @@ from impl.node.context import NodeContext
 from impl.node.erasure.names import StripePinning
 from impl.node.parts.uploads import Source, Uploads
 from impl.node.replica.grants import Grants
-from impl.protocol.change import inline_part
 from impl.protocol.messages import LEASED
+from impl.protocol.origin_fields import inline_part
 from impl.protocol.striping import stripes_of
 from impl.protocol.tiering import may_evict
 

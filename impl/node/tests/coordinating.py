@@ -17,8 +17,8 @@ from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.node.rounds import Rounds
 from impl.node.tests.rig import context_of, seen_by
-from impl.protocol.change import READ
 from impl.protocol.messages import Failure, Reply, Request, State
+from impl.protocol.operations import READ
 from impl.storage.tests.rig import Remembering, opened
 from impl.tests.waiting import LoopClock, run_in_idle_time, until
 

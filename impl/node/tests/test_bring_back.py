@@ -16,7 +16,8 @@ from impl.node.coordinator.coordinator import Chosen
 from impl.node.interface import BodySource, Written
 from impl.node.node import BRING_BACK_ATTEMPTS, Node, RequestHandlers
 from impl.node.tests.rig import context_of, seen_by
-from impl.protocol.change import Change, Condition, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Change, Condition, Mark, Put
 
 PATH: Final = "bucket/key"
 GROUP: Final = ReplicaSet(("n1",), 1)
@@ -30,7 +31,9 @@ def stored(body: bytes) -> Stored:
 
 def put(body: bytes, condition: Condition, versioned: bool = False) -> Change:
     of_body = stored(body)
-    return Change("put", body.decode(), condition, of_body.etag, len(body), parts=of_body.parts, versioned=versioned)
+    return Put(
+        body.decode(), condition, etag=of_body.etag, size_bytes=len(body), parts=of_body.parts, versioned=versioned
+    )
 
 
 class Register:
@@ -137,7 +140,7 @@ def test_a_condition_means_the_same_whether_or_not_the_body_has_to_come_back(
     register = Register(writes)
     before = register.head_now
     bodies = Bodies(register)
-    expected = apply(Change(operation, "new", condition, versioned=True), before).outcome
+    expected = apply((Put if operation == "put" else Mark)("new", condition, versioned=True), before).outcome
     assert write(node(register, bodies), operation, condition).outcome == expected
     if expected == "applied" and before is not None:
         assert bodies.on_disk == set(before.parts)

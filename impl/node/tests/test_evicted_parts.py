@@ -14,8 +14,9 @@ from impl.node.parts.uploads import Source
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.acceptor import on_accept
-from impl.protocol.change import Change, apply
+from impl.protocol.change import adds_version, apply
 from impl.protocol.messages import Accept
+from impl.protocol.operations import Amend, Delete, Mark, Put, Write
 from impl.protocol.tiering import may_evict, on_confirm
 
 PATH: Final = "bucket/key"
@@ -101,27 +102,27 @@ class World:
     def found(self) -> Head | None:
         return max((replica.register for replica in self.up), key=lambda register: register.accepted).head
 
-    async def write(self, change: Change, evicting: Collection[int]) -> None:
+    async def write(self, change: Write, evicting: Collection[int]) -> None:
         """Write as `Node` does. Before each head is accepted, these replicas evict what they may."""
         found = self.found
-        self._store(change.parts)
-        if change.versioned and found is not None and found.version == NULL_VERSION and found.parts:
+        self._store(change.parts if isinstance(change, Put) else ())
+        if adds_version(change) and found is not None and found.version == NULL_VERSION and found.parts:
             self._store(found.parts)
-            await self._run(Change("put", parts=found.parts), evicting)
+            await self._run(Put(parts=found.parts), evicting)
         await self._run(change, evicting)
 
     def _store(self, body: Sequence[PartRef]) -> None:
         for replica in self.up:
             replica.here |= offsets(body).keys()
 
-    async def _run(self, change: Change, evicting: Collection[int]) -> None:
+    async def _run(self, change: Write, evicting: Collection[int]) -> None:
         for number in evicting:
             self.replicas[number].evict()
         change = msgspec.structs.replace(change, write_id=f"w{self._round}")
         # at the first attempt, a replica may be asked before the only one that can fetch a part
         assert await self._attempt(change) or await self._attempt(change), "refused for parts that can be had"
 
-    async def _attempt(self, change: Change) -> bool:
+    async def _attempt(self, change: Write) -> bool:
         self._round += 1
         head = apply(change, self.found).head
         if head is None:
@@ -156,7 +157,7 @@ class World:
 class Step(NamedTuple):
     """A write that one replica may miss. Unless `learning` is None, the origin then gets it, and these learn of it."""
 
-    change: Change
+    change: Write
     evicting: Collection[int] = ()
     learning: Collection[int] | None = None
     down: int | None = None
@@ -164,19 +165,19 @@ class Step(NamedTuple):
 
 ALL: Final = (0, 1, 2)
 SOME: Final = st.sampled_from([ALL, (), (0, 1), (1, 2), (0, 2)])
-PUTS: Final = st.builds(Change, st.just("put"), parts=st.sampled_from(BODIES), versioned=st.booleans())
-MARKS: Final = st.builds(Change, st.just("mark"), versioned=st.booleans())
-OTHERS: Final = st.builds(Change, st.sampled_from(["amend", "delete"]), version=st.integers(0, 3))
+PUTS: Final = st.builds(Put, parts=st.sampled_from(BODIES), versioned=st.booleans())
+MARKS: Final = st.builds(Mark, versioned=st.booleans())
+OTHERS: Final = st.builds(Amend, version=st.integers(0, 3)) | st.builds(Delete, version=st.integers(0, 3))
 STEPS: Final = st.builds(Step, PUTS | MARKS | OTHERS, SOME, st.none() | SOME, st.none() | st.sampled_from(ALL))
 
-SHORT, LONG, TURNED = (Change("put", parts=body) for body in BODIES)
-SAME_AGAIN: Final = Change("put", parts=SHORT.parts, versioned=True)
+SHORT, LONG, TURNED = (Put(parts=body) for body in BODIES)
+SAME_AGAIN: Final = Put(parts=SHORT.parts, versioned=True)
 
 
 @settings(max_examples=150, deadline=None)
 @given(st.lists(STEPS, min_size=2, max_size=8))
-@example([Step(SHORT, learning=ALL), Step(Change("mark", versioned=True), ALL)])
-@example([Step(SHORT, learning=ALL), Step(SAME_AGAIN, ALL, ALL), Step(Change("mark", versioned=True), ALL, ALL)])
+@example([Step(SHORT, learning=ALL), Step(Mark(versioned=True), ALL)])
+@example([Step(SHORT, learning=ALL), Step(SAME_AGAIN, ALL, ALL), Step(Mark(versioned=True), ALL, ALL)])
 @example([Step(LONG, learning=ALL), Step(TURNED, ALL)])
 @example([Step(TURNED), Step(SHORT, learning=ALL, down=0), Step(TURNED, ALL, down=1)])
 def test_no_version_is_lost_whatever_is_evicted_and_any_client_that_misses_a_write(steps: list[Step]) -> None:

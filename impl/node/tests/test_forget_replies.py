@@ -15,8 +15,8 @@ from impl.node.coordinator.reader import Reader
 from impl.node.replica.replica import Replica
 from impl.node.tests.coordinating import GROUP, Others, Silent, run
 from impl.node.tests.rig import context_of, seen_by
-from impl.protocol.change import READ, Change
 from impl.protocol.messages import Accept, Prepare, State
+from impl.protocol.operations import READ, Change
 from impl.tests.waiting import until
 
 

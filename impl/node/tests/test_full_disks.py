@@ -8,8 +8,8 @@ import pytest
 from impl.errors import DiskFull
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.tests.coordinating import Others, run
-from impl.protocol.change import READ
 from impl.protocol.messages import Failure
+from impl.protocol.operations import READ
 from impl.tests.waiting import until
 
 

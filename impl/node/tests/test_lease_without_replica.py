@@ -11,8 +11,8 @@ import pytest
 from impl.errors import AmberioError, PeerError
 from impl.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.node.tests.coordinating import GROUP, coordinating
-from impl.protocol.change import READ
 from impl.protocol.messages import Accept, Prepare, Read, Reply, State
+from impl.protocol.operations import READ
 from impl.storage.engine import FilesRemoved
 from impl.storage.sqlite.engine import SqliteView
 from impl.tests.waiting import run_in_idle_time, until

@@ -18,8 +18,9 @@ from impl.node.parts.uploads import Source, Uploads
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.node.tests.rig import context_of
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Failure, Reply, State
+from impl.protocol.operations import Amend, Mark
 from impl.protocol.tiering import on_confirm, on_invalidate
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore, sha256
@@ -147,9 +148,9 @@ def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_at
             assert await one.evict(ONE)
             one.others.fetched.clear()
             found = cast(Head, (await one.store.registers.read(PATH)).head)
-            amended = apply(Change("amend", "tags", attributes=(("tag", "new"),)), found).head
+            amended = apply(Amend("tags", attributes=(("tag", "new"),)), found).head
             assert isinstance(await one.accept_head(2, amended), State) and one.others.fetched == []
-            marked = apply(Change("mark", "marker", versioned=True), amended).head
+            marked = apply(Mark("marker", versioned=True), amended).head
             one.others.error = ChecksumMismatch("nobody has it")
             assert isinstance(await one.accept_head(3, marked), Failure)
             one.others.error = None

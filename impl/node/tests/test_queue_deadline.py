@@ -9,7 +9,7 @@ from impl.environment import RealClock
 from impl.errors import NoQuorum
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.tests.coordinating import Others, run
-from impl.protocol.change import READ
+from impl.protocol.operations import READ
 from impl.tests.waiting import until
 
 

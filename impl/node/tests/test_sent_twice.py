@@ -9,8 +9,9 @@ import pytest
 from impl.errors import OutcomeUnknown, PeerError
 from impl.model import RECENT_WRITES_MAX, Ballot, Head, ReplicaSet
 from impl.node.tests.coordinating import coordinating
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State
+from impl.protocol.operations import Put
 from impl.tests.waiting import until
 
 GROUP = ReplicaSet(("n2", "n1", "n3", "n4", "n5"), 3)
@@ -22,7 +23,7 @@ def written(generation: int) -> Head | None:
     """The head after this many writes of other clients."""
     head: Head | None = None
     for number in range(generation):
-        head = apply(Change("put", f"other-{number}"), head).head
+        head = apply(Put(f"other-{number}"), head).head
     return head
 
 
@@ -32,7 +33,7 @@ def test_a_write_that_a_head_may_have_forgotten_is_not_made_again(found: tuple[i
 
     async def scenario() -> None:
         async with coordinating(tmp_path, GROUP) as (coordinator, others):
-            running = asyncio.ensure_future(coordinator.run("p", Change("put", "ours")))
+            running = asyncio.ensure_future(coordinator.run("p", Put("ours")))
 
             async def promise(generation: int) -> None:
                 await until(lambda: others.requests and isinstance(others.requests[-1], Prepare))

@@ -16,7 +16,8 @@ from impl.node.cache.tiering import Tiering
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.tests.rig import SETTINGS
-from impl.protocol.change import Change, Result
+from impl.protocol.change import Result
+from impl.protocol.operations import Put
 from impl.tests.waiting import run_in_idle_time
 
 WAIT_S: Final = 20.0
@@ -84,7 +85,7 @@ def test_what_uses_the_archive_ends_before_it() -> None:
 # -- write-through
 
 HEAD = Head(3, False, "e", 1, "", 0, b"x", (), (), origin="o")
-CHANGE = Change("put", "w")
+CHANGE = Put("w")
 
 
 class Refusing:

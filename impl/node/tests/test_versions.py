@@ -16,7 +16,8 @@ from impl.model import NULL_VERSION, VERSION_ID_MAX, VERSIONS_START, WHOLE_OBJEC
 from impl.node.interface import Listing, Node
 from impl.node.versions.flusher import Confirm, Flusher
 from impl.node.versions.reading import head_with, load_for, register_of, resuming_position, versions_of
-from impl.protocol.change import Change, Result, apply, lacks_version
+from impl.protocol.change import Result, apply, lacks_version
+from impl.protocol.operations import Amend, Change, Delete, Mark, Put, Write
 from impl.protocol.versions import without_body
 
 PATH = "bucket/key"
@@ -60,7 +61,7 @@ class Registers:
             raise OutcomeUnknown("lost")
         return result
 
-    async def change(self, change: Change) -> None:
+    async def change(self, change: Write) -> None:
         expected = change
         while lacks_version(change, self.heads.get(PATH)):
             change = replace(change, load=await load_for(self.node, PATH, change))
@@ -76,15 +77,15 @@ class Registers:
         version = self.rng.choice((*ids[-2:], *ids[:2], NULL_VERSION, self.rng.randrange(len(self.plain) + 2)))
         match self.rng.choice(("put", "put", "put", "mark", "delete", "delete", "whole", "amend", "read", "flush")):
             case "put":
-                await self.change(Change("put", name, etag=name, body=name.encode(), versioned=self.rng.random() < 0.8))
+                await self.change(Put(name, etag=name, body=name.encode(), versioned=self.rng.random() < 0.8))
             case "mark":
-                await self.change(Change("mark", name, versioned=self.rng.random() < 0.8))
+                await self.change(Mark(name, versioned=self.rng.random() < 0.8))
             case "delete":
-                await self.change(Change("delete", name, version=version))
+                await self.change(Delete(name, version=version))
             case "whole":
-                await self.change(Change("delete", name, version=WHOLE_OBJECT))
+                await self.change(Delete(name, version=WHOLE_OBJECT))
             case "amend":
-                await self.change(Change("amend", name, version=version, attributes=(("tag", name),)))
+                await self.change(Amend(name, version=version, attributes=(("tag", name),)))
             case "read" if head := await head_with(self.node, PATH, version):
                 assert _shown(head.at(version)) == _shown(cast(Head, self.plain[head.generation]).at(version))
             case "flush" if head := await self.head(PATH):
@@ -139,7 +140,7 @@ def test_a_client_that_deletes_some_of_what_it_lists_gets_each_id_once(
 
     async def run() -> None:
         for number, is_versioned in enumerate(versioned):
-            await store.change(Change("put", str(number), etag="e", versioned=is_versioned))
+            await store.change(Put(str(number), etag="e", versioned=is_versioned))
         expected, listed = cast(Head, store.plain[-1]).version_ids[::-1], list[int]()
         while head := store.heads[PATH]:
             below = await resuming_position(store.node, PATH, head, listed[-1]) if listed else VERSION_ID_MAX
@@ -147,7 +148,7 @@ def test_a_client_that_deletes_some_of_what_it_lists_gets_each_id_once(
                 break
             listed.append(rest[0])
             if rest[0] in doomed:
-                await store.change(Change("delete", f"delete {rest[0]}", version=rest[0]))
+                await store.change(Delete(f"delete {rest[0]}", version=rest[0]))
         assert tuple(dict.fromkeys(listed)) == expected
         assert list(filter(None, listed)) == list(filter(None, expected))
 
@@ -160,7 +161,7 @@ def test_a_write_costs_no_more_after_many_versions() -> None:
     async def bytes_of(numbers: range) -> int:
         store.written_bytes = 0
         for number in numbers:
-            await store.change(Change("put", f"{number:9}", etag="e" * 32, versioned=True))
+            await store.change(Put(f"{number:9}", etag="e" * 32, versioned=True))
         return store.written_bytes
 
     _, early, _, late = (asyncio.run(bytes_of(range(*span))) for span in ((16,), (16, 48), (48, 1200), (1200, 1232)))
@@ -170,11 +171,11 @@ def test_a_write_costs_no_more_after_many_versions() -> None:
 def test_a_head_that_holds_all_its_versions_is_shortened_by_the_next_write() -> None:
     store = Registers(0, 8)
     for number in range(300):
-        store.plain.append(apply(Change("put", str(number), etag="e", versioned=number != 7), store.plain[-1]).head)
+        store.plain.append(apply(Put(str(number), etag="e", versioned=number != 7), store.plain[-1]).head)
     store.heads[PATH] = store.plain[-1]
 
     async def ids_after_a_write() -> list[int]:
-        await store.change(Change("mark", "last", versioned=True))
+        await store.change(Mark("last", versioned=True))
         return [version.id async for version in versions_of(store.node, PATH, cast(Head, store.heads[PATH]))]
 
     assert asyncio.run(ids_after_a_write()) == [*range(301, 8, -1), NULL_VERSION, *range(7, 0, -1)]

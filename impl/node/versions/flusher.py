@@ -16,7 +16,9 @@ from impl.errors import AmberioError, ChecksumMismatch, Overloaded
 from impl.model import Head, Pending, version_path
 from impl.node.interface import Node
 from impl.protocol import versions
-from impl.protocol.change import Change, Condition, Result
+from impl.protocol.change import Result
+from impl.protocol.operations import Amend, Change, Condition, Delete, Mark, Put, Release, Write
+from impl.protocol.origin_fields import OriginTerms
 
 ROUNDS_MAX: Final = 4
 """How many batches a write flushes before it is answered. A later write or pass does the rest."""
@@ -104,12 +106,10 @@ class Flusher:
             Condition("generation_is", generation=marker.generation),
             versions.removal_id(versions.stamp_in(marker) + 1, marker),
         )
-        await self._propose(
-            name, Change("delete", write_id, unchanged, updated_at_ms=marker.updated_at_ms, is_flush=True), None
-        )
+        await self._propose(name, Delete(write_id, unchanged, updated_at_ms=marker.updated_at_ms, is_flush=True), None)
 
     async def _release(self, path: str, flushed: Sequence[Pending]) -> Head | None:
-        return (await self._propose(path, Change("read", flushed=tuple(flushed)), None)).head
+        return (await self._propose(path, Release(tuple(flushed)), None)).head
 
     async def _flush_entry(self, path: str, head: Head, entry: Pending) -> None:
         name, confirm = version_path(path, entry.id), partial(self._require_pending, path, entry)
@@ -132,30 +132,40 @@ class Flusher:
             raise _NotPending
 
 
-def _next_change(head: Head, entry: Pending, register: Head | None) -> Change | None:
+def _next_change(head: Head, entry: Pending, register: Head | None) -> Write | None:
     """The next step to bring a register up to an entry of the head; None if neither has the version's body."""
+    if (change := _missing_write(head, entry, register)) is None:
+        return None
     generation = 0 if register is None or register.is_vacant else register.generation
-    unchanged, at_ms = Condition("generation_is", generation=generation), head.recent[-1].at_ms
-    change = Change("put", f"flush {entry.stamp} {generation}", unchanged, updated_at_ms=at_ms, is_flush=True)
-    change = replace(change, origin=head.origin)
+    return replace(
+        change,
+        write_id=change.write_id or f"flush {entry.stamp} {generation}",
+        condition=Condition("generation_is", generation=generation),
+        is_flush=True,
+        terms=OriginTerms(head.origin),
+    )
+
+
+def _missing_write(head: Head, entry: Pending, register: Head | None) -> Write | None:
+    at_ms = head.recent[-1].at_ms
     version = next((each for each in head.versions if each.id == entry.id), None)
     if version is None:
         if register is not None and register.version_ids:
-            return replace(change, operation="delete", write_id=versions.removal_id(entry.stamp))
+            return Delete(versions.removal_id(entry.stamp), updated_at_ms=at_ms)
         # only a tombstone stops a late flush, and only a version can be deleted
-        return replace(change, operation="mark", attributes=((versions.ENTRY, f"0 {entry.stamp - 1} marker"),))
+        return Mark(attributes=((versions.ENTRY, f"0 {entry.stamp - 1} marker"),), updated_at_ms=at_ms)
     position = versions.position_of(head, entry.id)
-    change = replace(change, attributes=versions.attributes_of(version, position, entry.stamp))
+    attributes = versions.attributes_of(version, position, entry.stamp)
     if versions.position_in(register) == position:
-        return replace(change, operation="amend")
+        return Amend(attributes=attributes, updated_at_ms=at_ms)
     if version.is_indexed:
         return None
-    return replace(
-        change,
+    return Put(
         etag=version.etag or "marker",
         size_bytes=version.size_bytes,
         content_type=version.content_type,
         updated_at_ms=version.updated_at_ms,
         body=b"" if version.marker else version.body,
         parts=version.parts,
+        attributes=attributes,
     )

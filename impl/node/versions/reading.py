@@ -12,7 +12,8 @@ from msgspec.structs import replace
 from impl.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
 from impl.model import NULL_VERSION, VERSION_ID_MAX, Head, Version, version_id_of, version_path, versions_prefix
 from impl.node.interface import Node, ObjectWriter
-from impl.protocol.change import Change, resolved
+from impl.protocol.change import removes_current, resolved, target_of
+from impl.protocol.operations import Write
 from impl.protocol.versions import (
     Load,
     decided_ids,
@@ -93,14 +94,14 @@ async def versions_of(
         yield known.pop()
 
 
-async def load_for(node: Node, path: str, change: Change) -> Load | None:
+async def load_for(node: Node, path: str, change: Write) -> Load | None:
     """The versions that a change needs, and that the path's head does not have now."""
     if (head := await node.head(path)) is None or head.index is None:
         return None
     change, load = resolved(change, head), Load(head.index.stamp)
-    if change.target is not None and is_in_register(head, change.target):
-        return replace(load, versions=await _read(node, path, head, change.target), wanted=change.target)
-    if not change.removes_current(head) or not lacks_predecessor(head):
+    if (target := target_of(change)) is not None and is_in_register(head, target):
+        return replace(load, versions=await _read(node, path, head, target), wanted=target)
+    if not removes_current(change, head) or not lacks_predecessor(head):
         return None
     async with aclosing(versions_of(node, path, head, head.index.boundary, wanted=1)) as older:
         if (version := await anext(older, None)) is not None:

@@ -9,8 +9,9 @@ from typing import Literal
 import msgspec
 
 from impl.model import NO_BALLOT, NULL_VERSION, RECENT_WRITES_MAX, Applied, Ballot, Head
-from impl.protocol.change import Change, Result
+from impl.protocol.change import Result
 from impl.protocol.events import Outcome
+from impl.protocol.operations import Change, Delete, Mark, Put, Write
 
 
 class Operation(msgspec.Struct, eq=False):
@@ -37,7 +38,7 @@ class Decided:
         self._votes: dict[Ballot, set[str]] = {}
         self._chosen: dict[Ballot, Head | None] = {}
         self._asked_twice: set[str] = set()
-        self._asked: dict[str, Change] = {}
+        self._asked: dict[str, Write] = {}
         self._impossible: set[str] = set()
         self._ruled_out: set[Ballot] = set()
 
@@ -45,7 +46,7 @@ class Decided:
 
     def begin(self, change: Change) -> Operation:
         """A client sends a request."""
-        if change.write_id is not None:
+        if isinstance(change, Write) and change.write_id is not None:
             if change.write_id in self._asked:
                 self._asked_twice.add(change.write_id)
             self._asked[change.write_id] = change
@@ -85,6 +86,9 @@ class Decided:
         generation = head.generation if head else 0
         assert generation >= operation.known_generation, "nobody goes back in time"
         self.known_generation = max(self.known_generation, generation)
+        if not isinstance(change, Write):
+            assert outcome == "unchanged"
+            return
         if outcome in ("applied", "replayed"):
             assert applied is not None and applied.write_id == change.write_id
             assert self.writes[applied.generation] == applied, "a write stays what its client was answered"
@@ -93,20 +97,20 @@ class Decided:
                 assert applied.generation > operation.known_generation or change.write_id in self._asked_twice
                 before = self._past(applied.generation - 1)
                 assert before.satisfies(change), "a write obeys its precondition"
-                assert change.makes or change.version in before.versions, "a delete removes something"
+                assert isinstance(change, Put | Mark) or change.version in before.versions, "a delete removes something"
                 assert applied.deleted == (change.operation in ("mark", "delete"))
-                assert applied.deleted or applied.etag == change.etag
+                assert not isinstance(change, Put) or applied.etag == change.etag
             return
         assert change.write_id not in self._recent(generation), "a repeated write gets its first outcome"
         now = self._past(generation)
         if outcome == "refused":
             assert not now.satisfies(change)
         else:
-            assert change.operation == "read" or (not change.makes and change.version not in now.versions)
+            assert isinstance(change, Delete) and change.version not in now.versions
 
     def fail(self, operation: Operation, outcome: Literal["failed", "unknown"]) -> None:
         """A coordinator gives up; `failed`: it reports that certainly nothing was written."""
-        write_id = operation.change.write_id
+        write_id = operation.change.write_id if isinstance(operation.change, Write) else None
         self.in_doubt += outcome == "unknown"
         if outcome == "failed" and write_id is not None and write_id not in self._asked_twice:
             assert write_id not in {applied.write_id for applied in self.writes.values()}
@@ -175,22 +179,22 @@ class _Past:
         self.generation = 0
         self.versions: dict[int, tuple[bool, str | None]] = {}
 
-    def take(self, change: Change) -> None:
+    def take(self, change: Write) -> None:
         """Apply one more write."""
         self.generation += 1
-        if not change.makes:
+        if not isinstance(change, Put | Mark):
             assert change.version in self.versions, "a delete removes something"
             del self.versions[change.version]
             return
         version_id = self.generation if change.versioned else NULL_VERSION
         self.versions.pop(version_id, None)
-        self.versions[version_id] = (change.operation == "mark", change.etag)
+        self.versions[version_id] = (False, change.etag) if isinstance(change, Put) else (True, None)
 
-    def satisfies(self, change: Change) -> bool:
+    def satisfies(self, change: Write) -> bool:
         """Does the version that the change refers to satisfy its precondition?"""
         nothing = (True, None)
         newest = list(self.versions.values())[-1] if self.versions else nothing
-        is_marker, etag = newest if change.makes else self.versions.get(change.version, nothing)
+        is_marker, etag = newest if isinstance(change, Put | Mark) else self.versions.get(change.version, nothing)
         return {
             "none": True,
             "absent": is_marker,

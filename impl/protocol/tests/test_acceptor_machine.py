@@ -10,8 +10,9 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, initialize, invar
 
 from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.protocol.acceptor import Step, is_unpromised, known, on_accept, on_adopt, on_claim, on_prepare, on_read
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, Read, State
+from impl.protocol.operations import Put
 from impl.protocol.tests.refuting import walk
 
 PATH = "p"
@@ -77,7 +78,7 @@ class AcceptorMachine(RuleBasedStateMachine):
     @precondition(lambda self: self.is_preferred)
     @rule(up=steps_up)
     def claim(self, up: int) -> None:
-        change = Change(operation="put", write_id="w", etag="claimed")
+        change = Put(write_id="w", etag="claimed")
         result = apply(change, None)
         following = self.following(CLAIMED, up)
         step = on_claim(self.register, PATH, CLAIMED, following, change, result, GROUP)

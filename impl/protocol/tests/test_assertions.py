@@ -5,6 +5,7 @@ import pytest
 from impl.model import Ballot, Register
 from impl.protocol import acceptor, change
 from impl.protocol.messages import State
+from impl.protocol.operations import Put
 
 
 def test_a_wrong_guard_does_not_get_a_head_past_a_promise(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -17,4 +18,4 @@ def test_a_wrong_guard_does_not_get_a_head_past_a_promise(monkeypatch: pytest.Mo
 def test_a_wrong_generation_is_never_proposed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(change, "_generation_after", lambda _: 2)
     with pytest.raises(AssertionError, match="next generation"):
-        change.apply(change.Change("put", "write", body=b""), None)
+        change.apply(Put("write", body=b""), None)

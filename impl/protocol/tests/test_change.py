@@ -5,7 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.model import NULL_VERSION, RECENT_WRITES_MAX, Head
-from impl.protocol.change import Change, Condition, apply, holds
+from impl.protocol.change import apply, holds
+from impl.protocol.operations import Amend, Condition, Delete, Mark, Put, Write
 
 etags = st.sampled_from(["a", "b", "c"])
 conditions = st.one_of(
@@ -14,24 +15,18 @@ conditions = st.one_of(
     st.builds(Condition, st.just("generation_is"), st.none(), st.integers(0, 5)),
 )
 puts = st.builds(
-    Change,
-    operation=st.just("put"),
+    Put,
     write_id=st.uuids().map(str),
     condition=conditions,
     etag=etags,
     body=st.just(b""),
     versioned=st.booleans(),
 )
-marks = st.builds(
-    Change, operation=st.just("mark"), write_id=st.uuids().map(str), condition=conditions, versioned=st.booleans()
-)
+marks = st.builds(Mark, write_id=st.uuids().map(str), condition=conditions, versioned=st.booleans())
 version_ids = st.one_of(st.just(NULL_VERSION), st.integers(1, 12))
-deletes = st.builds(
-    Change, operation=st.just("delete"), write_id=st.uuids().map(str), condition=conditions, version=version_ids
-)
+deletes = st.builds(Delete, write_id=st.uuids().map(str), condition=conditions, version=version_ids)
 amends = st.builds(
-    Change,
-    operation=st.just("amend"),
+    Amend,
     write_id=st.uuids().map(str),
     condition=conditions,
     version=version_ids,
@@ -41,7 +36,7 @@ changes = st.one_of(puts, marks, deletes, amends)
 histories = st.lists(changes, max_size=30)
 
 
-def after(changes: list[Change]) -> Head | None:
+def after(changes: list[Write]) -> Head | None:
     head: Head | None = None
     for change in changes:
         head = apply(change, head).head
@@ -49,7 +44,7 @@ def after(changes: list[Change]) -> Head | None:
 
 
 @given(histories, changes)
-def test_a_write_adds_one_generation_or_leaves_the_head_as_it_is(history: list[Change], change: Change) -> None:
+def test_a_write_adds_one_generation_or_leaves_the_head_as_it_is(history: list[Write], change: Write) -> None:
     found = after(history)
     result = apply(change, found)
     if result.outcome == "applied":
@@ -61,7 +56,7 @@ def test_a_write_adds_one_generation_or_leaves_the_head_as_it_is(history: list[C
 
 @given(histories, changes, histories)
 def test_a_retry_returns_the_first_outcome_even_after_later_writes(
-    before: list[Change], change: Change, later: list[Change]
+    before: list[Write], change: Write, later: list[Write]
 ) -> None:
     first = apply(change, after(before))
     head = first.head
@@ -75,42 +70,42 @@ def test_a_retry_returns_the_first_outcome_even_after_later_writes(
 
 @given(histories, conditions, etags)
 def test_a_write_whose_precondition_does_not_hold_changes_nothing(
-    history: list[Change], condition: Condition, etag: str
+    history: list[Write], condition: Condition, etag: str
 ) -> None:
     found = after(history)
-    change = Change(operation="put", write_id="w", condition=condition, etag=etag)
+    change = Put(write_id="w", condition=condition, etag=etag)
     result = apply(change, found)
     assert (result.outcome == "refused") == (not holds(change, found))
     assert result.outcome == "applied" or result.head is found
 
 
 @given(histories)
-def test_a_head_remembers_a_bounded_number_of_writes(history: list[Change]) -> None:
+def test_a_head_remembers_a_bounded_number_of_writes(history: list[Write]) -> None:
     head = after(history)
     assert head is None or len(head.recent) <= RECENT_WRITES_MAX
 
 
 @given(histories)
-def test_a_tombstone_counts_as_absent_and_keeps_its_generation(history: list[Change]) -> None:
+def test_a_tombstone_counts_as_absent_and_keeps_its_generation(history: list[Write]) -> None:
     found = after(history)
     for number, version_id in enumerate(found.version_ids if found else ()):
-        found = apply(Change(operation="delete", write_id=f"d{number}", version=version_id), found).head
-    assert holds(Change(operation="put", condition=Condition("absent")), found)
-    assert found is None or holds(Change("put", condition=Condition("generation_is", None, found.generation)), found)
+        found = apply(Delete(write_id=f"d{number}", version=version_id), found).head
+    assert holds(Put(condition=Condition("absent")), found)
+    assert found is None or holds(Put(condition=Condition("generation_is", None, found.generation)), found)
 
 
 @given(histories)
-def test_a_version_is_there_until_a_delete_names_it_or_another_null_version_replaces_it(history: list[Change]) -> None:
-    made: dict[int, Change] = {}
+def test_a_version_is_there_until_a_delete_names_it_or_another_null_version_replaces_it(history: list[Write]) -> None:
+    made: dict[int, Put | Mark] = {}
     head: Head | None = None
     for change in history:
         result = apply(change, head)
         head = result.head
         if result.outcome != "applied" or head is None:
             continue
-        if change.operation == "delete":
+        if isinstance(change, Delete):
             del made[change.version]
-        elif change.operation != "amend":
+        elif not isinstance(change, Amend):
             version_id = head.generation if change.versioned else NULL_VERSION
             made.pop(version_id, None)
             made[version_id] = change
@@ -118,11 +113,11 @@ def test_a_version_is_there_until_a_delete_names_it_or_another_null_version_repl
     for version_id, change in made.items():
         view = head.at(version_id) if head else None
         assert view is not None
-        assert (view.etag, view.deleted) == (change.etag, change.operation == "mark")
+        assert (view.etag, view.deleted) == ((change.etag, False) if isinstance(change, Put) else (None, True))
 
 
 @given(histories, amends)
-def test_an_amend_changes_the_attributes_of_one_version_and_nothing_else(history: list[Change], change: Change) -> None:
+def test_an_amend_changes_the_attributes_of_one_version_and_nothing_else(history: list[Write], change: Amend) -> None:
     found = after(history)
     result = apply(change, found)
     if result.outcome != "applied" or found is None or result.head is None:
@@ -134,7 +129,7 @@ def test_an_amend_changes_the_attributes_of_one_version_and_nothing_else(history
 
 
 @given(histories, deletes)
-def test_the_condition_of_a_delete_applies_to_the_version_that_it_names(history: list[Change], change: Change) -> None:
+def test_the_condition_of_a_delete_applies_to_the_version_that_it_names(history: list[Write], change: Delete) -> None:
     found = after(history)
     named = found.at(change.version) if found else None
     alone = msgspec.structs.replace(change, version=named.version if named else NULL_VERSION)
@@ -142,5 +137,5 @@ def test_the_condition_of_a_delete_applies_to_the_version_that_it_names(history:
 
 
 def test_deleting_what_was_never_written_leaves_nothing_behind() -> None:
-    result = apply(Change(operation="delete", write_id="d"), None)
+    result = apply(Delete(write_id="d"), None)
     assert (result.outcome, result.head) == ("unchanged", None)

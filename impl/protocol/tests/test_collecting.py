@@ -4,15 +4,17 @@ import pytest
 
 from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, present, vacant
 from impl.protocol.acceptor import is_unpromised, on_accept, on_prepare
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
 from impl.protocol.garbage import is_forgettable, may_collect, may_have_accepted, needs_no_tombstone, on_collect
 from impl.protocol.messages import Accept, Prepare, State
+from impl.protocol.operations import Delete, Put
+from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.proposer import highest_accepted, window_has_passed
 from impl.protocol.tiering import on_confirm
 
 GROUP = ReplicaSet(("n1", "n2", "n3"), 2)
 OLD, TOMB, NEW = Ballot(1, "n1"), Ballot(2, "n2"), Ballot(3, "n3")
-PUT, DELETE = Change(operation="put", write_id="w1", etag="e"), Change(operation="delete", write_id="w2")
+PUT, DELETE = Put(write_id="w1", etag="e"), Delete(write_id="w2")
 OBJECT = apply(PUT, None).head
 TOMBSTONE = apply(DELETE, OBJECT).head
 DELETED = Register(TOMB, TOMB, TOMBSTONE)
@@ -67,7 +69,7 @@ def test_only_what_nothing_is_left_of_is_forgotten() -> None:
 def test_a_deletion_is_forgotten_when_the_archive_has_it_for_good(
     archived: int, is_finalized: bool, is_tiered: bool, may: bool
 ) -> None:
-    tombstone = apply(Change("delete", "w2", origin="o" if is_tiered else ""), OBJECT).head
+    tombstone = apply(Delete("w2", terms=OriginTerms(origin="o" if is_tiered else "")), OBJECT).head
     register = Register(TOMB, TOMB, tombstone, archived, is_finalized)
     assert is_forgettable(register) == may
     step = on_collect(register, "p", "r", TOMB, dict.fromkeys(GROUP.nodes, HAS_IT))

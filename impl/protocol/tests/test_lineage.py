@@ -8,21 +8,23 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from impl.model import Head
-from impl.protocol.change import Change, apply, inline_part
+from impl.protocol.change import apply
 from impl.protocol.lineage import DELETE, FORMER_MAX, earlier_operations, is_first, lineage_of, only_creates
+from impl.protocol.operations import Admit, Amend, Change, Delete, Evict, Forget, Import, Put, with_terms
+from impl.protocol.origin_fields import OriginTerms, inline_part
 
 BODIES = st.sampled_from([b"aaaa", b"bbbb", b"cccc", b"longer"])
 
 
-def put(body: bytes, cut: int = 0) -> Change:
+def put(body: bytes, cut: int = 0) -> Put:
     """With a `cut`, as an upload of two parts."""
-    change = Change("put", etag=hashlib.md5(body).hexdigest(), size_bytes=len(body), body=body, origin="o")
+    change = Put(etag=hashlib.md5(body).hexdigest(), size_bytes=len(body), body=body, terms=OriginTerms(origin="o"))
     parts = inline_part(body[:cut]), inline_part(body[cut:])
     return replace(change, etag=f"{change.etag}{cut}-2", body=None, parts=parts) if cut else change
 
 
 def imported(body: bytes, cut: int = 0) -> Change:
-    return replace(put(body, cut), body=None, parts=(), is_imported=True)
+    return Import(etag=put(body, cut).etag, size_bytes=len(body), terms=OriginTerms("o"))
 
 
 def after(*changes: Change) -> Head:
@@ -42,11 +44,12 @@ def test_bytes_that_return_are_noticed_however_they_are_stored(
     first: bytes, is_imported: bool, between: list[bytes | None], last: bytes, data: st.DataObject
 ) -> None:
     cuts = st.integers(0, 2)
-    changes = [(imported if is_imported else put)(first, data.draw(cuts))]
+    changes: list[Change] = [(imported if is_imported else put)(first, data.draw(cuts))]
     for body in (*between, last):
-        changes.append(put(body, data.draw(cuts)) if body else Change("delete"))
+        changes.append(put(body, data.draw(cuts)) if body else Delete())
         if body:
-            changes += data.draw(st.lists(st.sampled_from([Change("amend"), Change("read", evicts=True)]), max_size=2))
+            for evicts in data.draw(st.lists(st.booleans(), max_size=2)):
+                changes.append(Evict(after(*changes).generation) if evicts else Amend())
     head = after(*changes)
     assert lineage_of(head).has_returned >= has_returned([first, *between, last])
     assert (DELETE in earlier_operations(head)) == (None in between)
@@ -64,17 +67,17 @@ def test_a_lineage_is_bounded_and_forgets_no_body() -> None:
 
 @given(BODIES, st.lists(BODIES, min_size=2, max_size=4))
 def test_an_admitted_object_counts_as_the_first_body(theirs: bytes, ours: list[bytes]) -> None:
-    admit = Change("read", origin_etag=hashlib.md5(theirs).hexdigest())
-    head = after(replace(put(ours[0]), is_blind=True), admit, *map(put, ours[1:]))
+    admit = Admit(hashlib.md5(theirs).hexdigest())
+    head = after(with_terms(put(ours[0]), is_blind=True), admit, *map(put, ours[1:]))
     assert lineage_of(head).has_returned == has_returned([theirs, *ours])
 
 
 def test_an_admitted_object_whose_etag_is_no_md5_may_have_any_bytes() -> None:
-    assert lineage_of(after(put(b"a"), Change("read", origin_etag="theirs"), put(b"b"))).has_returned
+    assert lineage_of(after(put(b"a"), Admit("theirs"), put(b"b"))).has_returned
 
 
 def test_an_evicted_register_begins_again_with_a_put_but_not_with_a_delete() -> None:
-    again = put(b"a"), Change("delete", evicts=True), imported(b"a")
+    again = put(b"a"), Forget(), imported(b"a")
     assert only_creates(after(put(b"a"))) and not only_creates(after(*again, put(b"b")))
     assert is_first(after(*again, put(b"b")))
-    assert not is_first(after(*again, Change("delete"))) and not is_first(after(*again, put(b"b"), put(b"c")))
+    assert not is_first(after(*again, Delete())) and not is_first(after(*again, put(b"b"), put(b"c")))

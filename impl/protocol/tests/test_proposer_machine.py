@@ -19,7 +19,7 @@ from hypothesis.stateful import (
 )
 
 from impl.model import RECENT_WRITES_MAX, ReplicaSet
-from impl.protocol.change import Change, Condition
+from impl.protocol.operations import READ, Change, Condition, Delete, Mark, Put, Write
 from impl.protocol.tests.coordinating import FATES, Cluster, Fate, Message
 from impl.protocol.tests.decided import Decided
 from impl.protocol.tests.refuting import walk
@@ -41,13 +41,13 @@ CONDITIONS = (
     Condition("etag_is_not", "a"),
     *(Condition("generation_is", None, generation) for generation in range(3)),
 )
-CHANGES = (
-    *(Change("put", None, condition, etag) for condition in CONDITIONS for etag in ("a", "b")),
-    *(Change("delete", None, condition) for condition in CONDITIONS),
-    *(Change("put", None, condition, "a", versioned=True) for condition in CONDITIONS),
-    *(Change("mark", None, versioned=versioned) for versioned in (False, True)),
-    *(Change("delete", None, condition, version=version) for condition in CONDITIONS[:3] for version in range(1, 4)),
-    *(Change("read"),) * 4,
+CHANGES: tuple[Change, ...] = (
+    *(Put(None, condition, etag=etag) for condition in CONDITIONS for etag in ("a", "b")),
+    *(Delete(None, condition) for condition in CONDITIONS),
+    *(Put(None, condition, etag="a", versioned=True) for condition in CONDITIONS),
+    *(Mark(None, versioned=versioned) for versioned in (False, True)),
+    *(Delete(None, condition, version=version) for condition in CONDITIONS[:3] for version in range(1, 4)),
+    *(READ,) * 4,
 )
 """What a client may request, each time with a new write id."""
 
@@ -77,7 +77,7 @@ class ProposerMachine(RuleBasedStateMachine):
 
     @rule(target=in_flight, turn=turns, change=st.sampled_from(CHANGES), fates=fates)
     def ask(self, turn: int, change: Change, fates: list[Fate]) -> Sent:
-        if change.operation != "read":
+        if isinstance(change, Write):
             change = msgspec.structs.replace(change, write_id=f"w{len(self.asked)}")
             self.asked.append(change)
         return self.start(turn, change, fates)

@@ -12,18 +12,19 @@ from hypothesis import strategies as st
 
 from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.protocol.acceptor import on_accept, on_claim, on_prepare
-from impl.protocol.change import Change, Condition, apply
+from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State
+from impl.protocol.operations import READ, Condition, Delete, Put
 from impl.protocol.proposer import Lease, Proposal, Tally, lease_after, may_claim, propose
 
 NODES = ("n1", "n2", "n3")
 GROUP = ReplicaSet(NODES, 2)
 CHANGES = (
-    Change(operation="put", write_id="w1", etag="e1"),
-    Change(operation="put", write_id="w2", etag="e2"),
-    Change(operation="put", write_id="a1", etag="e3", condition=Condition("absent")),
-    Change(operation="delete", write_id="d1"),
-    Change(operation="read"),
+    Put(write_id="w1", etag="e1"),
+    Put(write_id="w2", etag="e2"),
+    Put(write_id="a1", etag="e3", condition=Condition("absent")),
+    Delete(write_id="d1"),
+    READ,
 )
 
 

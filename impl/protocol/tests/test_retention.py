@@ -2,38 +2,42 @@
 
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
 from impl.model import Head
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Amend, Delete, Mark, Put, Write
 from impl.protocol.retention import Clearance, ObjectLock, lock_of, quorum_time, with_lock
 
 times = st.integers(1, 4)
 locks = st.builds(
     ObjectLock, st.sampled_from([None, "GOVERNANCE", "COMPLIANCE"]), times, st.sampled_from([None, "ON", "OFF"])
 )
-changes = st.builds(
-    Change,
-    operation=st.sampled_from(["put", "mark", "delete", "amend"]),
-    etag=st.uuids().map(str),
-    attributes=locks.map(lambda lock: with_lock((), lock)),
-    versioned=st.booleans(),
-    version=st.integers(0, 2),
-    clearance=st.builds(Clearance, times, st.booleans()),
+attributes = locks.map(lambda lock: with_lock((), lock))
+clearances = st.builds(Clearance, times, st.booleans())
+changes = st.one_of(
+    st.builds(Put, etag=st.uuids().map(str), attributes=attributes, versioned=st.booleans(), clearance=clearances),
+    st.builds(Mark, attributes=attributes, versioned=st.booleans(), clearance=clearances),
+    st.builds(Delete, version=st.integers(0, 2), clearance=clearances),
+    st.builds(Amend, version=st.integers(0, 2), attributes=attributes, clearance=clearances),
 )
 
 
 @given(st.lists(changes, min_size=8, max_size=12))
-def test_a_version_stays_as_long_as_its_lock_says(sequence: list[Change]) -> None:
+def test_a_version_stays_as_long_as_its_lock_says(sequence: list[Write]) -> None:
     head: Head | None = None
-    for change in sequence:
-        before, head = head, apply(change, head).head
-        left = {version.etag: lock_of(version.attributes) for version in head.versions} if head else {}
+    for number, change in enumerate(sequence):  # its time identifies a version
+        before, head = head, apply(replace(change, updated_at_ms=number), head).head
+        left = {version.updated_at_ms: lock_of(version.attributes) for version in head.versions} if head else {}
         for version in before.versions if before else ():
             lock = lock_of(version.attributes)
-            assert lock.hold != "ON" or version.etag in left
+            assert lock.hold != "ON" or version.updated_at_ms in left
             binding = ["COMPLIANCE"] if change.clearance.bypass else ["COMPLIANCE", "GOVERNANCE"]
             if lock.mode in binding and change.clearance.time_ms < lock.until_ms:
-                assert left[version.etag].mode == lock.mode and left[version.etag].until_ms >= lock.until_ms
+                assert (
+                    left[version.updated_at_ms].mode == lock.mode
+                    and left[version.updated_at_ms].until_ms >= lock.until_ms
+                )
 
 
 @given(st.integers(1, 7), st.data())

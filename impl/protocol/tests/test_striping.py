@@ -7,7 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.model import Code, Head, PartRef
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Put, Recode
 from impl.protocol.placement import Site, homes
 from impl.protocol.striping import Copy, is_decodable, is_durable, plan, sources, survives, tolerance
 
@@ -101,8 +102,8 @@ def test_recoding_changes_the_parts_with_the_same_bytes_in_all_versions_and_noth
     def written(first: PartRef) -> Head | None:
         head = None
         for parts in ((first, other), (other, first)):
-            head = apply(Change("put", str(parts[0] == other), parts=parts, versioned=True), head).head
+            head = apply(Put(str(parts[0] == other), parts=parts, versioned=True), head).head
         return head
 
-    result = apply(Change("read", parts=(coded,)), written(one))
+    result = apply(Recode((coded,)), written(one))
     assert (result.head, result.outcome) == (written(coded), "unchanged")

@@ -5,7 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.model import NO_BALLOT, Ballot, Head, Lineage, Register
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Import, Put
 from impl.protocol.tiering import (
     NOTHING,
     Seen,
@@ -52,9 +53,9 @@ def test_nothing_is_sent_over_what_is_as_new_and_a_delete_only_over_something(he
 
 def written(times: int, by: str = "w") -> list[Head]:
     """The heads of a path that is looked up under the etag `found`, and then written."""
-    made = [apply(Change("put", "lookup", etag="found", is_imported=True), None).head]
+    made = [apply(Import("lookup", etag="found"), None).head]
     for number in range(times):
-        made.append(apply(Change("put", f"{by}{number}", etag="same", body=b""), made[-1]).head)
+        made.append(apply(Put(f"{by}{number}", etag="same", body=b""), made[-1]).head)
     return list(filter(None, made))
 
 

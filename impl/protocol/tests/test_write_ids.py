@@ -6,7 +6,8 @@ import pytest
 
 from impl.errors import OutcomeUnknown
 from impl.model import RECENT_WRITES_MAX, Head, vacant
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Put
 from impl.protocol.write_ids import FINGERPRINT_BYTES, FINGERPRINTS_MIN, Attempt, check_attempt
 
 WRITES = 4 * FINGERPRINTS_MIN
@@ -18,7 +19,7 @@ def heads() -> list[Head | None]:
     """The heads of a path by generation. Write n has the id "n", and happens at millisecond n."""
     made: list[Head | None] = [None]
     for n in range(1, WRITES + 1):
-        made.append(apply(Change("put", str(n), updated_at_ms=n, attempt=Attempt(str(n), n)), made[-1]).head)
+        made.append(apply(Put(str(n), updated_at_ms=n, attempt=Attempt(str(n), n)), made[-1]).head)
     return made
 
 
@@ -27,7 +28,7 @@ def outcome(attempt: Attempt, found: Head | None, now_ms: int) -> str:
         check_attempt(attempt, found, now_ms, TOMBSTONE_LIFETIME_S)
     except OutcomeUnknown:
         return "unknown"
-    return apply(Change("put", attempt.write_id), found).outcome
+    return apply(Put(attempt.write_id), found).outcome
 
 
 @pytest.mark.parametrize("write", [1, FINGERPRINTS_MIN - RECENT_WRITES_MAX, FINGERPRINTS_MIN - 1, FINGERPRINTS_MIN + 1])

@@ -20,7 +20,7 @@ from impl.model import Attributes, Head, Stored
 from impl.node.cache.calls import Found, Wanted
 from impl.origin.client import Traffic
 from impl.origin.definition import Origin
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.server.http_workers.channel import Piece
 from impl.services.admin.audit_log import AuditEvent
 

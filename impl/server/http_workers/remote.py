@@ -17,8 +17,8 @@ from impl.node.cache.calls import Found, Wanted
 from impl.node.interface import ObjectListing, Written
 from impl.origin.client import Traffic
 from impl.origin.definition import Origin
-from impl.protocol.change import Condition
 from impl.protocol.messages import LEASED
+from impl.protocol.operations import Condition
 from impl.server.http_workers import messages
 from impl.server.http_workers.bodies import Bodies
 from impl.server.http_workers.channel import NodeNeeded, Piece

@@ -31,7 +31,7 @@ import msgspec
 from impl.errors import AmberioError, Conflict, OutcomeUnknown
 from impl.model import NULL_VERSION, Head, Stored
 from impl.node.interface import ObjectNode, WriteResult, Written
-from impl.protocol.change import NO_CONDITION, Condition
+from impl.protocol.operations import NO_CONDITION, Condition
 from impl.s3_errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.services.rules.bucket import Bucket, creation_id_of, object_path, of_head, path_of
 

@@ -21,7 +21,7 @@ from impl.node.interface import ObjectNode, Written
 from impl.origin.client import OriginLink
 from impl.origin.definition import SEALED_KEY, AccessKey, Detachment, Location, Origin, StoredKey, origin_of
 from impl.origin.probe import probe, region_of
-from impl.protocol.change import NO_CONDITION, Condition
+from impl.protocol.operations import NO_CONDITION, Condition
 from impl.s3_errors import BucketNotEmpty, OriginRefusal
 from impl.services.buckets.service import Buckets, check_origin, write_bucket
 from impl.services.registers import walk

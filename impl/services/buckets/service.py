@@ -11,7 +11,7 @@ from impl.environment import Clock, Random
 from impl.errors import AttachmentConflict, NeverWritten, Overloaded
 from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
 from impl.node.interface import ObjectNode, Written
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.s3_errors import (
     InvalidBucketName,
     InvalidBucketState,

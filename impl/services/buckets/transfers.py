@@ -23,7 +23,7 @@ from impl.model import BUCKETS_START, SYSTEM_START
 from impl.node.cache.transfer.transferrer import STALE_OBJECTS, STALE_RECORDS, Step, Transferrer
 from impl.node.interface import ObjectNode
 from impl.origin.definition import Origin, origin_of
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.buckets.origins import Attachments
 from impl.services.registers import is_ours, live_head, walk
 

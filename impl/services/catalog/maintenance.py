@@ -12,7 +12,7 @@ from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.client import is_account
 from impl.errors import AmberioError
 from impl.model import Head, attribute
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.request_scope import DocumentBudget, request_scope
 from impl.services.catalog.entries import CatalogEntry, MaintenanceSchedule
 from impl.services.catalog.errors import NoSuchWarehouse

@@ -17,7 +17,7 @@ from impl.environment import Clock, Random
 from impl.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
 from impl.model import SYSTEM_START, Attributes, Head, WholeBody, attribute
 from impl.node.interface import ObjectNode
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.catalog.errors import CatalogError, CommitFailed
 from impl.services.registers import PathQueues, live_head, walk, whole_body

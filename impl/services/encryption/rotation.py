@@ -45,7 +45,7 @@ from impl.model import (
 )
 from impl.node.interface import ObjectNode
 from impl.node.versions.reading import versions_of
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.protocol.versions import has_history
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import key_name

@@ -21,7 +21,7 @@ from impl.errors import AmberioError
 from impl.model import SYSTEM_START, Attributes, Head, Stored, attribute, with_attribute
 from impl.node.interface import Listing, ObjectNode, Written
 from impl.node.versions.reading import version_of, versions_of
-from impl.protocol.change import NO_CONDITION, Condition
+from impl.protocol.operations import NO_CONDITION, Condition
 from impl.protocol.retention import Clearance, lock_of, may_remove
 from impl.protocol.tiering import EVICT_AFTER
 from impl.protocol.versions import has_only_grown

@@ -22,7 +22,7 @@ from typing import Final
 from impl.errors import AmberioError
 from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
 from impl.node.interface import ObjectNode
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.registers import is_ours, walk
 from impl.services.rules.bucket import Bucket, creation_id_of, path_of
 

@@ -32,7 +32,8 @@ from impl.model import (
 )
 from impl.node.interface import ObjectNode, ObjectWriter, Written
 from impl.node.versions.reading import head_with, version_of, versions_of
-from impl.protocol.change import Condition, recorded
+from impl.protocol.change import recorded
+from impl.protocol.operations import Condition
 from impl.services.rules.bucket import Bucket
 
 NULL: Final = "null"

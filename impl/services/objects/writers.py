@@ -25,8 +25,9 @@ from impl.model import (
 )
 from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
 from impl.node.versions.reading import versions_of
-from impl.protocol.change import NO_CONDITION, Change, Condition, recorded, resolved
+from impl.protocol.change import named_version, recorded, resolved
 from impl.protocol.events import Operation
+from impl.protocol.operations import NO_CONDITION, Condition, Delete, Write
 from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.protocol.upgrade import Feature
 from impl.s3_errors import InvalidArgument, NoSuchVersion, PreconditionFailed
@@ -141,10 +142,10 @@ class _Writer:
         self, path: str, *, version: int = NULL_VERSION, bypass: bool = False, **terms: Unpack[_Terms]
     ) -> Written:
         make = partial(self._node.delete, path, version=version, bypass=bypass)
-        change = Change("delete", version=version)
+        change: Write = Delete(version=version)
         if version == WHOLE_OBJECT:  # it may add a delete marker, which is another event
             change = resolved(change, await self._node.head(path))
-        return await self._change(change.operation, path, make, terms, change.version)
+        return await self._change(change.operation, path, make, terms, named_version(change))
 
     def _retained(self, attributes: Attributes) -> Attributes:
         """The attributes with the default retention from now on, unless they have a retention. Raises NoQuorum."""

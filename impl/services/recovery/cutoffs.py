@@ -16,7 +16,7 @@ from impl.node.cache.resolver import CUTOFFS_START, Cutoff, Route, cutoff_in
 from impl.node.cache.tier import OriginTier
 from impl.node.runtime import NodeRuntime
 from impl.origin.definition import SITE_START
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.recovery.publisher import modes_of
 
 CLOCK_KEY: Final = SITE_START + "clock"

@@ -8,7 +8,7 @@ import msgspec
 from impl.errors import Overloaded
 from impl.model import CONTROL_START, SYSTEM_START, Head, WholeBody
 from impl.node.interface import ObjectNode
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.services.recovery.layout import Home
 from impl.services.registers import live_head, whole_body
 

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from impl.model import BUCKETS_START, CONTROL_START, WholeBody, attribute, with_attribute
 from impl.node.interface import ObjectNode
 from impl.origin import definition
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.services.encryption.rotation import IMPORT_RECORDED
 from impl.services.recovery.checkpoint import Checkpoint
 from impl.services.recovery.contents import section_of

@@ -21,7 +21,7 @@ from impl.node.runtime import NodeRuntime
 from impl.node.site import SITE_PATH
 from impl.origin.client import OriginLink
 from impl.origin.definition import Location, Origin
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
 from impl.services.recovery.restore import restore
 from impl.services.recovery.store import SiteStore

@@ -14,7 +14,7 @@ from impl.config.apis import RuleSettings
 from impl.errors import AmberioError, OutcomeUnknown, Overloaded
 from impl.model import Stored
 from impl.node.interface import Written
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.objects.versions import delete_current
 from impl.services.objects.writers import Writers
 from impl.services.outbox import ABANDON_MS, UNCONFIRMED_MAX, Origin

@@ -14,7 +14,7 @@ from impl.environment import Clock, Random
 from impl.errors import AmberioError, DiskFull
 from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody, inline_limit_bytes
 from impl.node.interface import ObjectNode
-from impl.protocol.change import NO_CONDITION, Condition
+from impl.protocol.operations import NO_CONDITION, Condition
 from impl.services.volumes.catalog import VolumeCatalog, VolumeHolder
 from impl.services.volumes.collector import VolumeCollector
 from impl.services.volumes.gateway import MAINTAIN_EVERY_S, Gateway

@@ -17,7 +17,7 @@ from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import CreateBucketConfiguration
 from impl.api.s3.wire.responses import BucketEntry, ListAllMyBucketsResult
 from impl.api.s3.wire.text import xml_text
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.s3_errors import (
     BucketAlreadyExists,
     BucketAlreadyOwnedByYou,

@@ -17,7 +17,7 @@ from impl.api.s3.wire.metadata import OBJECT_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import RestoreRequest, Tagging
 from impl.errors import Overloaded
 from impl.model import Attributes, version_path, with_attribute
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.protocol.tiering import EVICT_AFTER, evict_after_ms
 from impl.s3_errors import InvalidArgument, InvalidObjectState
 from impl.services.objects.versions import as_first_written, id_of

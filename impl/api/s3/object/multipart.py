@@ -33,7 +33,7 @@ from impl.config.tiers import UPLOAD_ID_END
 from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, Stored, attribute, part_sizes
 from impl.node.interface import WriteResult
 from impl.node.versions.reading import version_of
-from impl.protocol.change import NO_CONDITION, Condition
+from impl.protocol.operations import NO_CONDITION, Condition
 from impl.s3_errors import (
     EntityTooLarge,
     EntityTooSmall,

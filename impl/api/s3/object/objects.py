@@ -22,7 +22,7 @@ from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
 from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
 from impl.node.interface import Written
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.s3_errors import (
     InvalidArgument,
     InvalidPartNumber,

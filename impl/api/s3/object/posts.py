@@ -11,7 +11,7 @@ from impl.api.s3.object.object_keys import encryption_headers
 from impl.api.s3.wire import metadata
 from impl.api.s3.wire.checksums import Algorithm, algorithm_named
 from impl.api.s3.wire.responses import PostResponse
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.objects.versions import id_of
 
 _ALGORITHM: Final = "x-amz-checksum-algorithm"

@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 
 from impl.errors import OutcomeUnknown
 from impl.model import Head, Stored
-from impl.protocol.change import NO_CONDITION, Change, Condition, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import NO_CONDITION, Change, Condition, Delete, Put
 from impl.s3_errors import BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.services.buckets.guard import BucketGuard, is_marked
 from impl.services.rules import bucket as registers
@@ -88,12 +89,12 @@ class Registers:
     ) -> _Written:
         await self._turn()
         return self._apply(
-            path, Change("put", None, condition, stored.etag, body=b"", attributes=attributes, versioned=versioned)
+            path, Put(None, condition, etag=stored.etag, body=b"", attributes=attributes, versioned=versioned)
         )
 
     async def delete(self, path: str, *, condition: Condition, write_id: str | None, version: int = 0) -> _Written:
         await self._turn()
-        return self._apply(path, Change("delete", None, condition, version=version))
+        return self._apply(path, Delete(None, condition, version=version))
 
     def _apply(self, path: str, change: Change) -> _Written:
         self._writes += 1

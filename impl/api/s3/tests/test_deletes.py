@@ -11,7 +11,7 @@ from impl.api.s3.tests.rig import BUCKET, Reply, S3Rig, run
 from impl.api.tests.double import NOW_MS, NodeDouble
 from impl.model import NULL_VERSION
 from impl.node.interface import Written
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 
 KEY = f"{BUCKET}/k"
 ETAG = hashlib.md5(b"body").hexdigest()

@@ -12,7 +12,7 @@ from impl.config.apis import S3Settings
 from impl.errors import NoQuorum
 from impl.model import NULL_VERSION, UPLOADS_START, Head
 from impl.node.interface import Written
-from impl.protocol.change import Condition
+from impl.protocol.operations import Condition
 from impl.server.tests.rig import services_over
 
 PATH = "the-bucket/k"

@@ -7,7 +7,8 @@ from hypothesis import strategies as st
 
 from impl.api.s3 import versions
 from impl.model import NULL_VERSION, Head
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Change, Mark, Put
 from impl.s3_errors import InvalidArgument, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.services.objects import versions as shared
 from impl.services.rules.bucket import Bucket
@@ -23,8 +24,8 @@ def written(*changes: Change) -> Head | None:
     return head
 
 
-PUT = Change("put", etag="e", versioned=True)
-MARK = Change("mark", versioned=True)
+PUT = Put(etag="e", versioned=True)
+MARK = Mark(versioned=True)
 
 
 @given(st.just(NULL_VERSION) | st.integers(1, 10**18 - 1), st.sampled_from(["", shared.new_global_id("c", "w")]))
@@ -42,7 +43,7 @@ def test_any_text_is_a_version_id_as_we_write_it_or_is_refused(text: str) -> Non
 
 
 def test_without_versioning_no_response_mentions_versions() -> None:
-    head = written(Change("put", etag="e"))
+    head = written(Put(etag="e"))
     assert head is not None
     assert dict(versions.headers_of_head(UNVERSIONED, head)) == {"x-amberio-generation": "1"}
     assert dict(versions.headers_of_head(BUCKET, head))["x-amz-version-id"] == "null"

@@ -25,8 +25,8 @@ from impl.node.cache.tier import OPAQUE_START, OriginTier
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
-from impl.protocol.change import Change, Condition
 from impl.protocol.lineage import is_multipart, only_creates, own_operations
+from impl.protocol.operations import Condition, Evict, Forget, Put
 from impl.protocol.tiering import eviction_of
 from impl.protocol.versions import has_history
 from impl.storage.footprint import PART_REF_BYTES, inline_bytes, is_clean
@@ -195,8 +195,7 @@ class RowEvictor:
         if head.body is None or has_history(head):
             return
         if head.is_imported or await self._context.store.registers.inspect(path, partial(self._lets_go, path, head)):
-            same = Condition("generation_is", generation=head.generation)
-            await self._coordinator.run(path, Change("read", condition=same, evicts=True))
+            await self._coordinator.run(path, Evict(head.generation))
             self.evicted["bodies"] += 1
             self.evicted_bytes += len(head.body)
 
@@ -212,16 +211,14 @@ class RowEvictor:
         if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):
             same = Condition("generation_is", generation=head.generation)
             write_id = f"evict-{context.random.token()}"
-            change = Change("delete", write_id, same, updated_at_ms=context.clock.now_ms(), evicts=True)
-            if head.deleted:
-                change = Change("read", condition=same, evicts=True)
+            change = Evict(head.generation) if head.deleted else Forget(write_id, same, context.clock.now_ms())
             left = (await self._coordinator.run(path, change)).result.head
             self.evicted["registers"] += left is not None and left.is_dropped
 
     async def _record_opaque_entries(self, tier: OriginTier) -> None:
         if not await tier.has_opaque_entries(self._reader):
             write_id, now_ms = self._context.random.token(), self._context.clock.now_ms()
-            put = Change("put", write_id, Condition("absent"), etag="opaque", updated_at_ms=now_ms, body=b"")
+            put = Put(write_id, Condition("absent"), etag="opaque", updated_at_ms=now_ms, body=b"")
             await self._coordinator.run(OPAQUE_START + tier.id, put)
 
     def _lets_go(self, path: str, head: Head, register: Register) -> bool:

@@ -17,7 +17,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
-from impl.protocol.change import Change, Condition
+from impl.protocol.operations import Condition, Delete, Put, Write
 
 PART_BYTES_MIN: Final = 5 * 1024 * 1024
 """S3's limit for all parts but the last."""
@@ -113,14 +113,14 @@ class StagingRecords:
 
     async def delete(self, upload: StagedUpload) -> None:
         """Delete its record, but not that of a later upload of the same write."""
-        await self._run(upload, Change("delete", condition=Condition("etag_is", _digest(upload.id))))
+        await self._run(upload, Delete(condition=Condition("etag_is", _digest(upload.id))))
 
     async def _put(self, upload: StagedUpload, condition: Condition) -> bool:
         encoded = msgspec.json.encode(replace(upload, saved_at_ms=self._context.clock.now_ms())).decode()
-        put = Change("put", condition=condition, etag=_digest(upload.id), body=b"", attributes=((_ATTRIBUTE, encoded),))
+        put = Put(condition=condition, etag=_digest(upload.id), body=b"", attributes=((_ATTRIBUTE, encoded),))
         return await self._run(upload, put)
 
-    async def _run(self, upload: StagedUpload, change: Change) -> bool:
+    async def _run(self, upload: StagedUpload, change: Write) -> bool:
         change = replace(change, write_id=self._context.random.token(), updated_at_ms=self._context.clock.now_ms())
         return (await self._coordinator.run(_register(upload.path, upload.write), change)).outcome != "refused"
 

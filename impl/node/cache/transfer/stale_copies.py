@@ -22,7 +22,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.interface import ObjectNode
 from impl.node.versions.reading import version_of
 from impl.protocol import versions
-from impl.protocol.change import READ, Change, Condition
+from impl.protocol.operations import READ, Admit, Amend, Condition, Delete, Mark, Write, with_terms
 from impl.protocol.tiering import Seen, as_ours, is_conflict
 
 ATTEMPTS_MAX: Final = 10
@@ -89,7 +89,7 @@ class StaleCopies:
                 return
             if head is not None and head.origin == self._tier.id:
                 if is_conflict(head, as_ours(head, seen)):
-                    await self._run(path, head, Change("read", origin_etag=seen.etag or ""))
+                    await self._coordinator.run(path, Admit(seen.etag or "", head.generation))
                 if head.generation != seen.generation:
                     await self._tiering.refusals.retry(path)
                 return
@@ -101,27 +101,27 @@ class StaleCopies:
             if change is None:
                 return
             if change.operation != "mark":  # a placeholder is not shipped, so after a crash its key is listed again
-                change = replace(change, origin=self._tier.id, origin_etag=seen.etag or "")
-            await self._run(path, head, replace(change, reassigns=head.generation if head else 0))
+                change = with_terms(change, origin=self._tier.id, origin_etag=seen.etag or "")
+            await self._run(path, head, with_terms(change, reassigns=head.generation if head else 0))
         raise Overloaded(f"{path!r} is changing too often; slow down")
 
-    def _for_object(self, head: Head | None) -> Change:
+    def _for_object(self, head: Head | None) -> Write:
         """The next step to a new generation of a deleted head, which no replica has recorded as shipped."""
         token = self._context.random.token()
         if head is None or not head.marker:
-            return Change("mark", _PLACEHOLDER + token, attributes=(_IS_PLACEHOLDER,))
+            return Mark(_PLACEHOLDER + token, attributes=(_IS_PLACEHOLDER,))
         if (head.last_write_id or "").startswith(_PLACEHOLDER) and head.version_ids == (NULL_VERSION,):
-            return Change("delete", token)
-        return Change("amend", token, version=head.version, attributes=head.attributes)
+            return Delete(token)
+        return Amend(token, version=head.version, attributes=head.attributes)
 
-    async def _for_version(self, name: str, register: Head | None) -> Change | None:
+    async def _for_version(self, name: str, register: Head | None) -> Write | None:
         """The same for a version's register, as in a flush; None if the version exists.
 
         The stamp must stop the late flushes of earlier writes, and none of a later one.
         """
         stamp = versions.stamp_in(register)
         if register is not None and register.marker:
-            return Change("delete", versions.removal_id(stamp + 1, register), is_flush=True)
+            return Delete(versions.removal_id(stamp + 1, register), is_flush=True)
         head = (await self._coordinator.run(object_of(name), READ)).result.head  # even a vacant one has a generation
         if head is not None:
             exists = version_id_of(name) in head.version_ids
@@ -129,8 +129,8 @@ class StaleCopies:
                 return None
             stamp = max(stamp, self._context.settings.site.id_base + head.generation - exists)
         entry = versions.ENTRY, f"0 {stamp - 1} marker"
-        return Change("mark", _PLACEHOLDER + self._context.random.token(), attributes=(entry,), is_flush=True)
+        return Mark(_PLACEHOLDER + self._context.random.token(), attributes=(entry,), is_flush=True)
 
-    async def _run(self, path: str, head: Head | None, change: Change) -> None:
+    async def _run(self, path: str, head: Head | None, change: Write) -> None:
         same = Condition("generation_is", generation=head.generation if head else 0)
         await self._coordinator.run(path, replace(change, condition=same, updated_at_ms=self._context.clock.now_ms()))

@@ -37,7 +37,8 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.interface import ObjectNode
 from impl.node.replica.records import OriginRecords
-from impl.protocol.change import NO_CONDITION, Change, Condition
+from impl.protocol.operations import NO_CONDITION, Condition, Delete
+from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import NO_LOCK, Clearance, lock_of
 
 ATTEMPTS_MAX: Final = 10
@@ -216,14 +217,13 @@ class Transferrer:
         if is_version(path):
             await self._node.delete(object_of(path), condition=NO_CONDITION, write_id=None, version=version_id_of(path))
             return
-        change = Change(
-            operation="delete",
+        change = Delete(
             write_id=self._context.random.token(),
             condition=Condition("generation_is", generation=head.generation),
             updated_at_ms=self._context.clock.now_ms(),
             version=WHOLE_OBJECT,
             clearance=Clearance(self._node.quorum_time().earliest_ms),
-            reassigns=head.generation,
+            terms=OriginTerms(reassigns=head.generation),
         )
         if (result := (await self._coordinator.run(path, change)).result).is_forbidden:
             raise locks.refusal(path, change, result.lock)

@@ -14,7 +14,7 @@ from impl.errors import DiskFull, KeyUnavailable, NoQuorum
 from impl.keys.tests.rig import keys_of
 from impl.model import CONTROL_START, RECENT_WRITES_MAX, Stored, WholeBody
 from impl.node.interface import Written
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.encryption import rotation
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.service import WHOLE, Encryption

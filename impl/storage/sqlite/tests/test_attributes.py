@@ -6,7 +6,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.model import Ballot, Register
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import Delete, Put
 from impl.storage.sqlite import database
 from impl.storage.sqlite.rows import PUT, row_of
 from impl.storage.tests.rig import view_of
@@ -17,7 +18,7 @@ PAIRS = st.lists(st.tuples(st.text(max_size=20), st.text(max_size=20)), max_size
 def test_attributes_come_back_with_and_without_an_inline_body(tmp_path: Path) -> None:
     connection = database.open_database(tmp_path / "registers.sqlite")
     for number, body in enumerate((b"hello", None)):
-        change = Change("put", "w", etag="e", body=body, attributes=(("x-amz-meta-a", "é"),))
+        change = Put("w", etag="e", body=body, attributes=(("x-amz-meta-a", "é"),))
         register = Register(Ballot(1, "n1"), Ballot(1, "n1"), apply(change, None).head)
         with connection:
             connection.executemany(PUT, [row_of(f"p{number}", 0, register)])
@@ -27,8 +28,8 @@ def test_attributes_come_back_with_and_without_an_inline_body(tmp_path: Path) ->
 
 @given(PAIRS)
 def test_a_tombstone_and_the_next_write_forget_the_attributes_before(pairs: tuple[tuple[str, str], ...]) -> None:
-    first = apply(Change("put", "w1", etag="e", attributes=pairs), None).head
+    first = apply(Put("w1", etag="e", attributes=pairs), None).head
     assert first is not None and first.attributes == pairs
-    for following in (Change("put", "w2", etag="f"), Change("delete", "w3")):
+    for following in (Put("w2", etag="f"), Delete("w3")):
         head = apply(following, first).head
         assert head is not None and head.attributes == ()

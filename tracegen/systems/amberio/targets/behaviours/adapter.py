@@ -13,7 +13,8 @@ from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import BodySource, Listing, ObjectWriter, Written
 from impl.node.node import Node
 from impl.node.parts.uploads import inline
-from impl.protocol.change import NO_CONDITION, Change, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import NO_CONDITION, Write
 from impl.protocol.retention import QuorumTime
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.environment import EPOCH_MS, SimRandom
@@ -160,7 +161,7 @@ class SteppedNode(Node):
         """A list is no snapshot, so the behaviour decides what it finds; by default, nothing."""
         return await Process.before(f"list {prefix}") or Listing([], None)
 
-    async def _change(self, path: str, change: Change) -> Written:
+    async def _change(self, path: str, change: Write) -> Written:
         await Process.before(f"{change.operation} {path}")
         result = apply(change, self.heads.get(path))
         if result.head is not None:

@@ -3,7 +3,7 @@
 from typing import Final
 
 from impl.node.interface import Listing
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.buckets.guard import BucketGuard, is_marked
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket, of_head, path_of

@@ -11,8 +11,9 @@ from impl.model import Ballot
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import Reader
 from impl.node.limits import Timing
-from impl.protocol.change import Change, apply
+from impl.protocol.change import apply
 from impl.protocol.messages import LEASE_S, Read, State
+from impl.protocol.operations import Put
 from impl.trace import NoTrace
 from tracegen.systems.amberio.sim.simulation import Simulation
 from tracegen.systems.amberio.targets.behaviours.adapter import (
@@ -86,7 +87,7 @@ class LeasesAdapter(Adapter):
 def _respond(read: Process, on_report: OnReport, ballots: Sequence[int], without_grant: str = "") -> None:
     for node, number in zip(REPLICAS.nodes, ballots, strict=False):
         if number != NO_REPORT:
-            ballot, head = Ballot(number, "n1"), apply(Change("put", etag=str(number)), None).head
+            ballot, head = Ballot(number, "n1"), apply(Put(etag=str(number)), None).head
             on_report(node, State(ballot, ballot, head, is_granted=node != without_grant))
     read.wait()
     read.require("done")

@@ -8,7 +8,7 @@ import msgspec
 from impl.config.apis import RuleSettings, TargetSettings
 from impl.model import RECENT_WRITES_MAX
 from impl.node.parts.uploads import inline
-from impl.protocol.change import NO_CONDITION
+from impl.protocol.operations import NO_CONDITION
 from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.objects.writers import Writers
 from impl.services.outbox import START, Entries, Origin, Outboxes

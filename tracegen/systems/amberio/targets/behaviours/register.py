@@ -16,9 +16,9 @@ import msgspec
 
 from impl.model import Ballot, Head, Register
 from impl.protocol.acceptor import Step, on_accept, on_adopt, on_claim, on_prepare
-from impl.protocol.change import Change, Condition, apply
-from impl.protocol.events import Operation
+from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State
+from impl.protocol.operations import READ, Amend, Change, Condition, Delete, Mark, Put
 from impl.protocol.proposer import ReadTally, Tally, may_claim, propose
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.sqlite.engine import Sqlite
@@ -215,13 +215,13 @@ def _number(etag: str | None) -> int:
 def _change(arguments: Sequence[object]) -> Change:
     operation, condition, wanted_etag, wanted_generation, write, etag, versioned, version = arguments
     wanted = f"e{wanted_etag}" if wanted_etag else None
-    return Change(
-        operation=msgspec.convert(operation, Operation),
-        write_id=f"w{write}" if write else None,
-        condition=msgspec.convert({"kind": condition, "etag": wanted, "generation": wanted_generation}, Condition),
-        etag=f"e{etag}" if etag else None,
-        size_bytes=1,
-        body=b"x" if operation == "put" else None,
-        versioned=bool(versioned),
-        version=msgspec.convert(version, int),
-    )
+    write_id = f"w{write}" if write else None
+    holds = msgspec.convert({"kind": condition, "etag": wanted, "generation": wanted_generation}, Condition)
+    changes: dict[object, Change] = {
+        "read": READ,
+        "put": Put(write_id, holds, etag=f"e{etag}", size_bytes=1, body=b"x", versioned=bool(versioned)),
+        "mark": Mark(write_id, holds, versioned=bool(versioned)),
+        "delete": Delete(write_id, holds, version=msgspec.convert(version, int)),
+        "amend": Amend(write_id, holds, version=msgspec.convert(version, int)),
+    }
+    return changes[operation]

@@ -10,8 +10,9 @@ from impl.model import NULL_VERSION, Head, Pending, VersionIndex, attribute, hea
 from impl.node.interface import Listing
 from impl.node.versions.flusher import Confirm, Flusher
 from impl.node.versions.reading import load_for, register_of, version_of, versions_of
-from impl.protocol.change import Change, Result, apply, lacks_version
+from impl.protocol.change import Result, apply, lacks_version
 from impl.protocol.events import Operation
+from impl.protocol.operations import Amend, Change, Delete, Put, Write
 from impl.protocol.versions import Load, stamp_in
 from tracegen.systems.amberio.sim.simulation import Simulation
 from tracegen.systems.amberio.targets.behaviours.adapter import Adapter, SteppedNode, require_equal
@@ -74,7 +75,7 @@ class VersionsAdapter(Adapter):
     async def _propose(self, path: str, change: Change, confirm: Confirm | None) -> Result:
         if (found := self.heads.get(path)) and found.is_vacant and confirm:
             await confirm()
-        if lacks_version(change, found):
+        if isinstance(change, Write) and lacks_version(change, found):
             raise NoQuorum("it stops before its write")
         if (result := apply(change, found)).head:
             self.heads[path] = result.head
@@ -99,9 +100,11 @@ class _ListingNode(SteppedNode):
         return Listing([each for each in rest if not each[1].deleted], None)
 
 
-def _change(operation: Operation, version: int, head: Head) -> Change:
+def _change(operation: Operation, version: int, head: Head) -> Write:
     stamp = str(head.generation + 1)
-    change = Change(operation, stamp, attributes=(("stamp", stamp),))
-    if operation != "put":
-        return replace(change, version=version)
-    return replace(change, etag=stamp, body=stamp.encode(), versioned=version != NULL_VERSION)
+    attributes = (("stamp", stamp),)
+    if operation == "put":
+        return Put(stamp, attributes=attributes, etag=stamp, body=stamp.encode(), versioned=version != NULL_VERSION)
+    if operation == "amend":
+        return Amend(stamp, version=version, attributes=attributes)
+    return Delete(stamp, version=version)

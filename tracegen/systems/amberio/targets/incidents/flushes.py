@@ -11,7 +11,8 @@ from impl.errors import NoQuorum
 from impl.model import VERSIONS_START, Head
 from impl.node.versions.flusher import Confirm, Flusher
 from impl.node.versions.reading import load_for
-from impl.protocol.change import Change, Result
+from impl.protocol.change import Result
+from impl.protocol.operations import Change, Delete
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
@@ -42,7 +43,7 @@ async def flush_stops(site: IncidentSite) -> None:
         raise NoQuorum("the flush stops here")
 
     await _delete(site, *others)
-    last = Change("delete", "last", version=first)
+    last = Delete("last", version=first)
     last = replace(last, load=await site.at("n1", load_for(node, PATH, last)))
     head = (await site.at("n1", node._propose_flush(PATH, last, None))).head
     assert head is not None

@@ -16,7 +16,8 @@ import msgspec
 from impl.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, HistoryExpired, LogGap, OutcomeUnknown
 from impl.logtier.service import LogService
 from impl.model import Head, WholeBody
-from impl.protocol.change import NO_CONDITION, Change, Condition, apply
+from impl.protocol.change import apply
+from impl.protocol.operations import NO_CONDITION, Condition, Delete, Put, Write
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.targets.case import FINDINGS_MAX, Case, RunResult
@@ -165,12 +166,21 @@ class _Run:
         known = model.objects(least_seq).get(path)
         condition = rng.choice((NO_CONDITION, Condition("etag_is", known.etag) if known else Condition("absent")))
         if rng.random() < 0.3:
-            change = Change("delete", write_id, version=rng.choice(known.version_ids) if known else 0)
+            change: Write = Delete(write_id, version=rng.choice(known.version_ids) if known else 0)
         else:
             content = rng.randbytes(rng.choice((20, 20, 900)))
             stored = await service.objects.store(WholeBody(content), 100)
             etag, is_versioned = hashlib.sha256(content).hexdigest()[:16], rng.random() < 0.15
-            change = Change("put", write_id, condition, etag, len(content), "", 0, stored.body, stored.parts)
+            change = Put(
+                write_id,
+                condition,
+                etag=etag,
+                size_bytes=len(content),
+                content_type="",
+                updated_at_ms=0,
+                body=stored.body,
+                parts=stored.parts,
+            )
             change = msgspec.structs.replace(change, versioned=is_versioned)
         try:
             seq, result = await service.objects.change(path, change)

@@ -12,7 +12,7 @@ from impl.errors import Overloaded
 from impl.model import Head
 from impl.node.cache.transfer.stale_copies import StaleCopies
 from impl.node.cache.transfer.transferrer import Transferrer
-from impl.protocol.change import Change
+from impl.protocol.operations import Write
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sequences.actions import origins
@@ -121,9 +121,9 @@ def test_what_is_deleted_during_a_move_stays_deleted(is_versioned: bool) -> None
 @pytest.mark.parametrize("meanwhile", ["nothing", "write", "abandon"])
 @pytest.mark.parametrize("changes", [1, 2, 3])
 def test_a_crash_while_stale_copies_are_deleted_leaves_no_delete_marker(changes: int, meanwhile: str) -> None:
-    run, made = StaleCopies._run, list[Change]()
+    run, made = StaleCopies._run, list[Write]()
 
-    async def run_and_hang(copies: StaleCopies, path: str, head: Head | None, change: Change) -> None:
+    async def run_and_hang(copies: StaleCopies, path: str, head: Head | None, change: Write) -> None:
         await run(copies, path, head, change)
         made.append(change)
         if len(made) >= changes:

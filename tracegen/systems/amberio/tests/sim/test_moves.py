@@ -18,8 +18,8 @@ from impl.node.membership import moves
 from impl.node.membership.changes import MembershipChange, NodeChange, PaceChange
 from impl.node.membership.register import PATH
 from impl.node.runtime import NodeRuntime
-from impl.protocol.change import Condition
 from impl.protocol.membership import Membership, finished
+from impl.protocol.operations import Condition
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scenario import ClusterShape
