@@ -14,10 +14,10 @@ from typing import Final
 
 from ci.bench.load import put_blobs
 from ci.bench.stores import daemons
-from impl.archive.s3 import open_s3
+from impl.base.environment import RealClock, RealRandom
+from impl.base.errors import NotInArchive
 from impl.config.tiers import S3ArchiveSettings
-from impl.environment import RealClock, RealRandom
-from impl.errors import NotInArchive
+from impl.origin.bucket.s3 import open_s3
 from integration.support.cluster import running, wait_until
 from integration.support.tiered import TieredNodes
 from tracegen.backends.spawning import free_ports

@@ -15,9 +15,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
+from impl.base.model import PART_BYTES, Code
 from impl.bodies import codec
 from impl.bodies.backends import BACKENDS
-from impl.model import PART_BYTES, Code
 from integration.support.cluster import Nodes, blob, running, wait_until
 
 MIB, GIB = 1024**2, 1024**3

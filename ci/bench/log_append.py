@@ -11,9 +11,9 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from impl.base.environment import RealClock
 from impl.config.schema import KIB, MIB
 from impl.config.tiers import LogEtcdSettings
-from impl.environment import RealClock
 from impl.logtier.appender import Appender
 from impl.logtier.log.etcd import EtcdLog
 from impl.logtier.log.file import FileLog

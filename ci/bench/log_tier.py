@@ -17,17 +17,17 @@ from contextlib import closing
 from functools import partial
 from pathlib import Path
 
-from impl.archive.directory import open_directory
+from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.model import Ballot, Head, Register
 from impl.cluster.clocks import Clocks
 from impl.config.schema import MIB
 from impl.config.tiers import LogSettings
-from impl.environment import RealClock, RealDisk, RealRandom
 from impl.host.event_loop import YOUNG_OBJECTS_MAX
 from impl.logtier.log.file import SEGMENT_BYTES, FileLog, LogContents
 from impl.logtier.log.interface import BLIND, AppendRequest
 from impl.logtier.service import LogService
 from impl.logtier.tier import LogEnvironment
-from impl.model import Ballot, Head, Register
+from impl.origin.bucket.directory import open_directory
 from impl.storage import engines
 from impl.storage.engine import Batch, Put
 from impl.storage.log.engine import HotEngine, LogRow

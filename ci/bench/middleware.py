@@ -12,7 +12,7 @@ from impl.api.admin.limits import LimitsAdmin
 from impl.api.admin.middleware import Middleware
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
-from impl.environment import RealClock
+from impl.base.environment import RealClock
 
 REQUESTS = 20_000
 ROUNDS = 5

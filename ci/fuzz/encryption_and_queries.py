@@ -7,11 +7,11 @@ from typing import Final
 
 from impl.api.s3.wire import rule_checks, sse, xml
 from impl.api.s3.wire.requests import ServerSideEncryptionConfiguration
+from impl.base.errors import BadSeal, KeyUnavailable
+from impl.base.model import ENVELOPE
+from impl.base.s3_errors import InvalidQuery
 from impl.config.storage import DEFAULT_KEY, EncryptionSettings
-from impl.errors import BadSeal, KeyUnavailable
 from impl.keys.master import configured
-from impl.model import ENVELOPE
-from impl.s3_errors import InvalidQuery
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import Envelope, Method, envelope_of
 from impl.services.encryption.service import key_name

@@ -10,7 +10,7 @@ from impl.api.s3 import policy_parameters
 from impl.api.s3.call import http_time
 from impl.api.s3.wire import lock_headers, rule_checks, xml
 from impl.api.s3.wire.requests import RestoreRequest
-from impl.model import Head
+from impl.base.model import Head
 from impl.protocol.retention import lock_of
 from impl.services.rules.access_logs import BucketLoggingStatus
 from impl.services.rules.lifecycle import LifecycleConfiguration, Place, Schedule

@@ -3,10 +3,10 @@
 from contextlib import suppress
 from typing import Final
 
+from impl.base.errors import ChecksumMismatch, InvalidArgument
+from impl.base.model import Code, PartRef
 from impl.bodies import shard
 from impl.bodies.backends import BACKENDS
-from impl.errors import ChecksumMismatch, InvalidArgument
-from impl.model import Code, PartRef
 from impl.protocol.striping import sources
 from impl.storage.parts import sha256
 

@@ -8,9 +8,9 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from impl.base.errors import Damaged, InvalidArgument
+from impl.base.model import PATH_BYTES_MAX, Ballot, Head, Register
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.errors import Damaged, InvalidArgument
-from impl.model import PATH_BYTES_MAX, Ballot, Head, Register
 from impl.storage.engine import Batch, CorruptRows, DiskScan, Engine, Put
 from impl.storage.engines import EngineOptions, open_engine
 from impl.storage.memory import MemoryDisk, MemoryQuota

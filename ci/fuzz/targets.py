@@ -32,9 +32,9 @@ from impl.api.s3.wire.forms import FormReader, check_policy, read_policy, verify
 from impl.api.s3.wire.names import copy_source, target
 from impl.api.s3.wire.tests.test_chunked import CHAIN, encode
 from impl.api.s3.wire.tests.test_forms_policy import signed
-from impl.environment import RealRandom
-from impl.errors import AmberioError
-from impl.model import Head
+from impl.base.environment import RealRandom
+from impl.base.errors import AmberioError
+from impl.base.model import Head
 
 PIECE_BYTES: Final = 7
 """Bodies arrive in pieces of this size, so that input can end in every state of a parser."""

@@ -21,5 +21,5 @@ def _measure() -> None:
     threading.Thread(target=keep_saving, daemon=True).start()
 
 
-if "impl.workers.child" in sys.orig_argv:
+if "impl.job_processes.child" in sys.orig_argv:
     _measure()

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 from ci.reference.grafana import PER_NODE, Dashboard, Panel, quantile, rate, series, value
-from impl import metrics as m
+from impl.base import metrics as m
 
 _P50, _P99 = partial(quantile, 0.5), partial(quantile, 0.99)
 _S3: Final = 'operation=~"s3_.*"'

@@ -7,11 +7,11 @@ from typing import Final
 
 import checker.cli.main
 import tracegen.cli.main
-from impl import errors, s3_errors
 from impl.access.iam import errors as iam_errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS
+from impl.base import errors, s3_errors
+from impl.base.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.cli.program import EXIT_CODES, NODE_EXIT_CODES, PROGRAM
-from impl.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.services.catalog import errors as iceberg_errors
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)

@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from impl.metrics import Counter, Family, Histogram
+from impl.base.metrics import Counter, Family, Histogram
 
 COLUMNS: Final = 24
 PER_NODE: Final = "instance"

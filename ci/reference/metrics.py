@@ -1,8 +1,8 @@
-"""docs/reference/metrics.md: all metric families, from their rows in `impl/metrics.py`."""
+"""docs/reference/metrics.md: all metric families, from their rows in `impl/base/metrics.py`."""
 
 from typing import Final
 
-from impl import metrics
+from impl.base import metrics
 
 SECTIONS: Final = {
     metrics.HTTP_REQUEST_SECONDS: "Requests of clients",

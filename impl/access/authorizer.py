@@ -34,7 +34,7 @@ from impl.access.policy.conditions import VALUE_CHARS_MAX, PolicyCondition
 from impl.access.policy.statements import SILENT
 from impl.access.policy_conditions import Context, RequestProperties, context, of_tags
 from impl.access.principal import Principal
-from impl.s3_errors import AccessDenied, InvalidRequest
+from impl.base.s3_errors import AccessDenied, InvalidRequest
 
 _NOTHING_KNOWN: Final[Context] = {}
 

@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from impl.access.names import ON_STORED, ON_VERSIONS
-from impl.memoize import memoize
+from impl.base.memoize import memoize
 
 
 class KeyType(Enum):

@@ -24,10 +24,10 @@ import msgspec
 
 from impl.access.names import account_id
 from impl.access.principal import NOBODY, Principal, of_account
+from impl.base.errors import ConfigError
 from impl.config.schema import Match, Section, read
 from impl.config.source import HIDDEN, Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
-from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
 
 KEYS_MAX: Final = 10_000

@@ -12,9 +12,9 @@ import msgspec
 from impl.access.evaluator import Evaluation
 from impl.access.names import account_id
 from impl.access.principal import Principal
+from impl.base.s3_errors import AccessDenied
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.master import MasterKeys
-from impl.s3_errors import AccessDenied
 
 HEADER: Final = "x-amberio-denial"
 DENIAL_BYTES: Final = 280

@@ -7,7 +7,7 @@ a misspelt denial is refused instead of silently having no effect.
 import hashlib
 from typing import Final
 
-from impl.memoize import memoize
+from impl.base.memoize import memoize
 
 S3_ARN: Final = "arn:aws:s3:::"
 _OBJECTIO: Final = "arn:obio:"

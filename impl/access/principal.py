@@ -9,7 +9,7 @@ import msgspec
 from impl.access.names import account_id, canonical_user_id, iam_arn, names_of_account
 from impl.access.policy import Policy
 from impl.access.policy_conditions import Context
-from impl.memoize import memoize
+from impl.base.memoize import memoize
 
 BOUNDARY: Final = "permissions boundary"
 Bindings = tuple[tuple[str, str], ...]

@@ -9,10 +9,10 @@ from collections.abc import Collection, Mapping, Sequence
 from functools import cache
 from itertools import combinations
 
+from impl.base.errors import ConfigError, InternalError
+from impl.base.model import Code
 from impl.bodies.backends import BACKENDS, Bytes, CodingBackend, Copies
 from impl.config.storage import LRC_BACKEND, RS_BACKEND, BodySettings
-from impl.errors import ConfigError, InternalError
-from impl.model import Code
 from impl.protocol.striping import WIDTH_MAX, groups, tolerance
 
 

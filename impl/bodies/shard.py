@@ -12,10 +12,10 @@ import re
 from collections.abc import Collection, Iterable, Sequence
 from typing import Final, NamedTuple
 
+from impl.base.errors import ChecksumMismatch
+from impl.base.model import Code, PartRef
 from impl.bodies import codec
 from impl.bodies.backends import BACKENDS, Bytes
-from impl.errors import ChecksumMismatch
-from impl.model import Code, PartRef
 
 MAGIC: Final = b"amberio-shard/1\n"
 HEADER_BYTES_MAX: Final = 1024

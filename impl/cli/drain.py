@@ -9,6 +9,8 @@ import msgspec
 import typer
 
 from impl.api.internal.membership import DRAIN, DrainRequest, DrainResponse
+from impl.base.environment import RealClock
+from impl.base.errors import ConfigError
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import call_internal_api
 from impl.cli.nodes import Wait
@@ -16,8 +18,6 @@ from impl.cli.program import Config, LocalNode
 from impl.cluster.secret import Secret
 from impl.config.file import load
 from impl.config.tls import peer_context
-from impl.environment import RealClock
-from impl.errors import ConfigError
 from impl.host.progress import progress
 
 POLL_S: Final = 0.2

@@ -11,9 +11,9 @@ import msgspec
 import urllib3
 
 from impl.api.http.exchange import ErrorBody
+from impl.base.errors import AmberioError, ConfigError, PeerError
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
 from impl.config.schema import Address
-from impl.errors import AmberioError, ConfigError, PeerError
 from impl.host.printable import brief
 
 TIMEOUT_S: Final = 5.0

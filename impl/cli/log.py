@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from impl.archive.opening import open_archive
+from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, size, table
@@ -15,11 +15,11 @@ from impl.cli.program import Config
 from impl.cli.session import Session
 from impl.config.file import load
 from impl.config.settings import Settings
-from impl.environment import RealClock, RealDisk, RealRandom
 from impl.host.progress import progress
 from impl.logtier import opening, recovery
 from impl.logtier.cold.reader import ColdTier
-from impl.trace import SharedTrace
+from impl.origin.bucket.opening import open_archive
+from impl.tracing.tracer import SharedTrace
 
 app = group("The log-authoritative tier.")
 

@@ -20,8 +20,8 @@ from impl.cli.output import size, table
 from impl.cli.program import warn
 from impl.cli.session import Session
 from impl.host.progress import progress
-from impl.node.cache.calls import NodeReport
 from impl.origin.definition import Detachment, StoredKey
+from impl.origin.pages.calls import NodeReport
 from impl.services.buckets.transfers import TransferProgress
 
 

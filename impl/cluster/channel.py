@@ -6,13 +6,13 @@ from typing import Any, Final, TypeVar, cast
 
 import structlog
 
+from impl.base.errors import AmberioError, DiskFull, NeverWritten, Overloaded, PeerError
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Dialling, Hello, LinkRefused, Seals
 from impl.cluster.link import Link
 from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, FrameKind, record
-from impl.errors import AmberioError, DiskFull, NeverWritten, Overloaded, PeerError
 from impl.protocol.messages import Failure
 from impl.protocol.upgrade import OLDEST
 

@@ -12,8 +12,8 @@ import structlog
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
-from impl.environment import Clock
+from impl.base import metrics
+from impl.base.environment import Clock
 from impl.protocol.retention import QuorumTime, quorum_time
 
 READING_LIFETIME_S: Final = 10.0

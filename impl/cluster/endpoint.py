@@ -7,7 +7,8 @@ import structlog
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
+from impl.base import metrics
+from impl.base.environment import Clock, Network, Random
 from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.handshake import REASONS, LinkRefused, NodeIdentity, Reason
 from impl.cluster.liveness import Liveness
@@ -15,7 +16,6 @@ from impl.cluster.secret import Secret
 from impl.cluster.version import ClusterVersion, Unrecorded
 from impl.cluster.wire import FrameKind
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.environment import Clock, Network, Random
 from impl.protocol.membership import Membership
 
 

@@ -23,9 +23,9 @@ from typing import Final, Literal, get_args
 
 import msgspec
 
+from impl.base.errors import Unauthorised
 from impl.cluster.secret import Secret
 from impl.cluster.wire import Seal
-from impl.errors import Unauthorised
 from impl.protocol.upgrade import NEWEST, OLDEST, VERSIONS
 
 TARGET: Final = "/internal/v1/rpc"

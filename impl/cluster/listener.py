@@ -11,12 +11,12 @@ from typing import Final, Protocol
 
 import structlog
 
+from impl.base.errors import AmberioError
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import Greeting, LinkRefused, Seals, greet, refusal
 from impl.cluster.link import Link
 from impl.cluster.wire import Frame, FrameKind
-from impl.errors import AmberioError
 from impl.protocol.upgrade import UNDECIDED
 
 CONFIRM_S: Final = 5.0

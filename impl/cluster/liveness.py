@@ -11,10 +11,10 @@ from typing import Literal
 
 import msgspec
 
+from impl.base.environment import Clock
 from impl.cluster import wire
 from impl.cluster.clocks import Clocks
 from impl.cluster.watermarks import Watermarks
-from impl.environment import Clock
 from impl.protocol.liveness import Health, IndirectProbe, LivenessView
 from impl.protocol.upgrade import OLDEST, VERSIONS, Feature
 

@@ -13,14 +13,14 @@ from typing import Final
 import msgspec
 import structlog
 
+from impl.base.errors import AmberioError, PeerError
+from impl.base.model import AcceptedPage, Ballot, Rows
 from impl.cluster import wire
 from impl.cluster.channel import PING_S, Channel
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.link import digest_of_pages
 from impl.cluster.liveness import PeerStatus
 from impl.cluster.wire import Frame, FrameKind
-from impl.errors import AmberioError, PeerError
-from impl.model import AcceptedPage, Ballot, Rows
 from impl.protocol.liveness import VOUCH_S, IndirectProbe
 from impl.protocol.messages import Archived, Refused, Reply, Request
 

@@ -9,7 +9,7 @@ import hmac
 from collections.abc import Mapping
 from typing import Final
 
-from impl.errors import Unauthorised
+from impl.base.errors import Unauthorised
 
 EMPTY_SHA256: Final = hashlib.sha256(b"").hexdigest()
 CHALLENGE: Final = b"x-amberio-challenge"

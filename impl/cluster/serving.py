@@ -8,13 +8,13 @@ from typing import Annotated, Any, NamedTuple, Protocol
 import structlog
 from msgspec import Meta
 
+from impl.base.errors import AmberioError, DigestMismatch, as_ours
+from impl.base.model import AcceptedPage, Ballot, Rows
 from impl.cluster import wire
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.link import Link, digest_of_pages
 from impl.cluster.listener import PeerListener, Upgraded
 from impl.cluster.wire import Frame, FrameKind
-from impl.errors import AmberioError, DigestMismatch, as_ours
-from impl.model import AcceptedPage, Ballot, Rows
 from impl.protocol.messages import Archived, Failure, Refused, Reply, Request
 from impl.protocol.upgrade import NEWEST
 

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Protocol
 
-from impl.errors import NotFinalized
+from impl.base.errors import NotFinalized
 from impl.protocol.upgrade import OLDEST, Feature, first_with
 
 

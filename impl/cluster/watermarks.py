@@ -17,8 +17,8 @@ from contextlib import suppress
 from math import inf
 from typing import Final, Protocol
 
-from impl.environment import Clock
-from impl.errors import DiskFull
+from impl.base.environment import Clock
+from impl.base.errors import DiskFull
 
 RISE_EVERY_S: Final = 0.005
 """The least interval between two rises. Writes within it are covered by the next rise: with a commit, or by `keep`."""

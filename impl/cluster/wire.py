@@ -16,8 +16,8 @@ from typing import Final
 
 import msgspec
 
+from impl.base.model import PART_BYTES, Ballot, Register
 from impl.bodies.shard import HEADER_BYTES_MAX
-from impl.model import PART_BYTES, Ballot, Register
 from impl.protocol.liveness import Rumour
 from impl.protocol.membership import Membership
 from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, State
@@ -98,7 +98,7 @@ class FrameKind(IntEnum):
     KNOWN = 25  # AskKnown -> KnownPage
     WATERMARKS = 27  # those of the sender's disks, by name; sent to the dialler of a link when one has risen
     # the cache
-    CACHE = 26  # see impl/node/cache/calls.py; a response with pages is PART_FOLLOWS
+    CACHE = 26  # see impl/origin/pages/calls.py; a response with pages is PART_FOLLOWS
 
 
 Deletions = list[tuple[str, Ballot]]

@@ -8,9 +8,9 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from impl.base.model import TOTAL_SLOTS
 from impl.config.schema import MIB, Address, Agreed, Derived, Key, Match, Positive, Range, Seconds, Section
 from impl.config.source import Source
-from impl.model import TOTAL_SLOTS
 
 NODES_MAX: Final = 64
 DISKS_MAX: Final = 32

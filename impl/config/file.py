@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 
+from impl.base.errors import ConfigError
 from impl.config.schema import read
 from impl.config.secret_values import VARIABLE, written_secrets
 from impl.config.settings import Settings
 from impl.config.source import HIDDEN, Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
-from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
 
 Tree = Mapping[str, object]

@@ -4,9 +4,9 @@ from typing import Annotated, Final, Self
 
 import msgspec
 
+from impl.base.model import INLINE_BODY_BYTES_MAX, PART_BYTES
 from impl.config.schema import GIB, KIB, MIB, Agreed, Derived, Positive, Range, Seconds, Section
 from impl.config.source import Source
-from impl.model import INLINE_BODY_BYTES_MAX, PART_BYTES
 
 LAME_DUCK_S: Final = 7.0
 """More than HAProxy's three failed checks, 2 s apart, and less than the 10 s after which Docker kills a container."""

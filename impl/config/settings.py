@@ -6,6 +6,7 @@ from typing import Annotated, Self
 import msgspec
 from msgspec.structs import replace
 
+from impl.base.errors import ConfigError
 from impl.config.apis import (
     AccessSettings,
     CatalogSettings,
@@ -39,7 +40,6 @@ from impl.config.source import Source, suggest
 from impl.config.storage import BodySettings, EncryptionSettings, ReedSolomon, StorageSettings
 from impl.config.tiers import ArchiveSettings, CacheSettings, LogSettings, ScanSettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
-from impl.errors import ConfigError
 from impl.protocol.upgrade import NEWEST, OLDEST
 
 

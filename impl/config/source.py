@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from impl.errors import ConfigError
+from impl.base.errors import ConfigError
 
 HIDDEN: Final = "(hidden)"
 """Stands for a secret in an error message."""

@@ -6,9 +6,9 @@ from typing import Annotated, Final, Literal, Self
 
 from msgspec.structs import replace
 
+from impl.base.model import SYSTEM_START, Code, object_of
 from impl.config.schema import GIB, MIB, Agreed, Derived, Key, Match, Positive, Range, Seconds, Section
 from impl.config.source import HIDDEN, Source
-from impl.model import SYSTEM_START, Code, object_of
 from impl.protocol.striping import WIDTH_MAX, tolerance
 
 RS_BACKEND: Final = "isa_l_cauchy"

@@ -8,6 +8,15 @@ from typing import Annotated, Final, Literal, Self
 
 from msgspec.structs import replace
 
+from impl.base.model import (
+    BUCKETS_START,
+    PATH_BYTES_MAX,
+    SYSTEM_START,
+    UPLOAD_PARTS_START,
+    UPLOADS_START,
+    VERSIONS_START,
+    object_of,
+)
 from impl.config.cluster import EtcdSettings
 from impl.config.schema import (
     GIB,
@@ -24,15 +33,6 @@ from impl.config.schema import (
     Section,
 )
 from impl.config.source import Source
-from impl.model import (
-    BUCKETS_START,
-    PATH_BYTES_MAX,
-    SYSTEM_START,
-    UPLOAD_PARTS_START,
-    UPLOADS_START,
-    VERSIONS_START,
-    object_of,
-)
 
 DEFAULT_START: Final = "archive-"
 """The prefix of the ids of default origins: those that the section `archive` defines, or once defined."""

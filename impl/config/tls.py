@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from impl.base.errors import ConfigError
 from impl.config.schema import Section
-from impl.errors import ConfigError
 from impl.host.private_files import exposed_mode
 
 

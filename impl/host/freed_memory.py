@@ -6,8 +6,8 @@ import resource
 from pathlib import Path
 from typing import Final
 
-from impl.background import BackgroundTask, Job
-from impl.environment import Clock
+from impl.base.background import BackgroundTask, Job
+from impl.base.environment import Clock
 
 EVERY_S: Final = 5.0
 EVERY_MOST_S: Final = 60.0

@@ -11,10 +11,10 @@ from typing import Final, Literal, Protocol
 
 import msgspec
 
+from impl.base.errors import KeyUnavailable, Overloaded
+from impl.base.model import CONTROL_START, Attributes, Head, Stored
 from impl.config.storage import DEFAULT_KEY
-from impl.errors import KeyUnavailable, Overloaded
 from impl.keys.master import SEALED, MasterKey, MasterKeys
-from impl.model import CONTROL_START, Attributes, Head, Stored
 from impl.protocol.events import Outcome
 from impl.protocol.operations import Condition
 

@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
+from impl.base.errors import BadSeal, KeyUnavailable
+from impl.base.model import ENVELOPE
 from impl.config.storage import EncryptionSettings, KeySettings
-from impl.errors import BadSeal, KeyUnavailable
-from impl.model import ENVELOPE
 
 SEALED: Final = re.compile(r"amk1\.(?P<key_id>[0-9a-f]{16})\.(?P<ciphertext>[A-Za-z0-9_-]+={0,2})")
 _KEY_BYTES: Final = 64

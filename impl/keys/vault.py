@@ -11,8 +11,8 @@ from typing import Final
 
 import msgspec
 
+from impl.base.errors import KeyUnavailable, NoSuchMasterKey
 from impl.config.storage import VaultSettings
-from impl.errors import KeyUnavailable, NoSuchMasterKey
 
 REQUEST_CONCURRENCY: Final = 16
 RESPONSE_BYTES_MAX: Final = 64 * 1024

@@ -4,7 +4,7 @@ import asyncio
 from collections import deque
 from typing import Final
 
-from impl.errors import AmberioError, LogUnavailable, OutcomeUnknown, Overloaded
+from impl.base.errors import AmberioError, LogUnavailable, OutcomeUnknown, Overloaded
 from impl.logtier.log.interface import AppendRequest, OrderedLog
 
 BATCH_BYTES: Final = 4 * 1024 * 1024

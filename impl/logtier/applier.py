@@ -15,17 +15,17 @@ from typing import Final, TypeVar
 import msgspec
 import structlog
 
-from impl import metrics
-from impl.environment import Clock
-from impl.errors import LogGap, LogUnavailable, NotReady, OutcomeUnknown
+from impl.base import metrics
+from impl.base.environment import Clock
+from impl.base.errors import LogGap, LogUnavailable, NotReady, OutcomeUnknown
+from impl.base.metrics import Distribution
 from impl.logtier.claim import Claim
 from impl.logtier.cold.reader import ColdTier
 from impl.logtier.log.interface import FetchedEntries, LogWatermarks, OrderedLog
-from impl.metrics import Distribution
 from impl.storage.log.engine import HotEngine, HotState, LogRow, erase
 from impl.storage.log.files import Corrupt, LogFiles
 from impl.storage.log.pager import PageLayout
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 
 @dataclass

@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from impl.archive.interface import Archive
-from impl.errors import ArchiveChanged, LogGap, NotInArchive
+from impl.base.errors import ArchiveChanged, LogGap, NotInArchive
+from impl.origin.bucket.interface import Archive
 
 KEY: Final = "first-log"
 

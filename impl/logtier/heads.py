@@ -5,7 +5,7 @@ from typing import Final
 
 import msgspec
 
-from impl.model import BUCKETS_START, SYSTEM_START, Head, PartRef
+from impl.base.model import BUCKETS_START, SYSTEM_START, Head, PartRef
 from impl.storage.log.engine import LogRow
 
 PARTS_START: Final = SYSTEM_START + "x/"

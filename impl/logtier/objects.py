@@ -11,7 +11,7 @@ from typing import Final, Protocol
 
 from msgspec.structs import replace
 
-from impl.errors import (
+from impl.base.errors import (
     BodyCutShort,
     ChecksumMismatch,
     LogUnavailable,
@@ -21,12 +21,7 @@ from impl.errors import (
     TooLarge,
     VersionNotLoaded,
 )
-from impl.logtier import heads
-from impl.logtier.heads import ERA
-from impl.logtier.interface import Rehydrated, Restored
-from impl.logtier.restoring import AllVersions, Batch, Outcome, after_batch, batches, in_head, outcome_of
-from impl.logtier.tier import LogTier
-from impl.model import (
+from impl.base.model import (
     RECENT_WRITES_MAX,
     SYSTEM_START,
     Applied,
@@ -41,6 +36,11 @@ from impl.model import (
     version_path,
     versions_prefix,
 )
+from impl.logtier import heads
+from impl.logtier.heads import ERA
+from impl.logtier.interface import Rehydrated, Restored
+from impl.logtier.restoring import AllVersions, Batch, Outcome, after_batch, batches, in_head, outcome_of
+from impl.logtier.tier import LogTier
 from impl.protocol.change import Result, apply, lacks_version
 from impl.protocol.operations import NO_CONDITION, Change, Write
 from impl.protocol.versions import is_in_register, version_in

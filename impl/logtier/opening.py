@@ -4,17 +4,17 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from impl.archive.opening import open_archive
+from impl.base.environment import Clock, Random, RealDisk
+from impl.base.errors import ConfigError
 from impl.config.settings import Settings
-from impl.environment import Clock, Random, RealDisk
-from impl.errors import ConfigError
 from impl.logtier.claim import Claim
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import OrderedLog
 from impl.logtier.tier import LogEnvironment
+from impl.origin.bucket.opening import open_archive
 from impl.storage.layout import HOT
 from impl.storage.log.files import RealFiles
-from impl.trace import open_shared_trace
+from impl.tracing.tracer import open_shared_trace
 
 if TYPE_CHECKING:
     from impl.logtier.log.etcd import EtcdLog

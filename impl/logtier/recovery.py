@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.errors import ArchiveCorrupted, LogGap, NotInArchive, NotReady
+from impl.base.errors import ArchiveCorrupted, LogGap, NotInArchive, NotReady
 from impl.logtier import heads
 from impl.logtier.cold.manifest import LogManifest, SortedRun, breaks
 from impl.logtier.cold.reader import ATTEMPTS_MAX, ColdTier
@@ -19,7 +19,7 @@ from impl.logtier.interface import DrillReport
 from impl.logtier.log.interface import OrderedLog
 from impl.logtier.tier import LogTier
 from impl.storage.log.engine import LogRow
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 FETCH_BYTES: Final = 4 * 1024 * 1024
 

@@ -9,7 +9,7 @@ from typing import Final, Literal, NamedTuple
 
 from msgspec.structs import replace
 
-from impl.model import NULL_VERSION, Head, Pending, Version, VersionIndex, head_of
+from impl.base.model import NULL_VERSION, Head, Pending, Version, VersionIndex, head_of
 from impl.protocol.retention import NO_CLEARANCE, lock_of, may_remove
 from impl.protocol.versions import position_of, with_index, without_body
 

@@ -7,10 +7,10 @@ from typing import Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import NotReady
 from impl.config.tiers import LogSettings
-from impl.errors import NotReady
 from impl.logtier.interface import LogStatus
 from impl.logtier.objects import LogObjects
 from impl.logtier.recovery import RestoreDrill

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, LogGap, NotInArchive
+from impl.base.errors import AmberioError, LogGap, NotInArchive
 from impl.logtier import heads
 from impl.logtier.cold import compaction
 from impl.logtier.cold.manifest import LogManifest, SortedRun

@@ -11,10 +11,9 @@ from weakref import WeakValueDictionary
 
 import msgspec
 
-from impl.archive.interface import Archive
+from impl.base.environment import Clock, Random
+from impl.base.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
 from impl.config.tiers import LogSettings
-from impl.environment import Clock, Random
-from impl.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
 from impl.logtier import heads
 from impl.logtier.appender import Appender
 from impl.logtier.applier import Applier, HotTier, LogEntry, LogMeter
@@ -23,10 +22,11 @@ from impl.logtier.cold.compaction import newest
 from impl.logtier.cold.reader import CACHE_BYTES, ColdTier
 from impl.logtier.cold.runs import size_of
 from impl.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, AppendRequest, OrderedLog
+from impl.origin.bucket.interface import Archive
 from impl.storage.log.engine import HotEngine, LogRow
 from impl.storage.log.files import LogFiles
 from impl.storage.log.pager import PageLayout
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 ATTEMPTS_MAX: Final = 32
 BACKOFF_S: Final = 0.002

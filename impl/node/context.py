@@ -1,11 +1,12 @@
 """What all parts of a node share: its settings, its open disks, its links, and the guards that rest on these alone."""
 
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import partial
 from typing import Final
 
-from impl.archive.labels import site_name
-from impl.background import InProgress
+from impl.base.background import InProgress
+from impl.base.environment import Clock, Disk
+from impl.base.model import site_name
 from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint
 from impl.cluster.handshake import NodeIdentity
@@ -16,24 +17,21 @@ from impl.cluster.version import ClusterVersion
 from impl.cluster.watermarks import Watermarks
 from impl.cluster.wire import NodeFacts, Sender
 from impl.config.settings import Settings
-from impl.environment import Clock, Disk
 from impl.host.release import release
 from impl.node.environment import NodeEnvironment
 from impl.node.limits import Timing
 from impl.node.rounds import Rounds
 from impl.node.topology import MembershipRecord, addresses, topology_of
 from impl.protocol.rejoining import may_count
-from impl.storage.cache_store import SHRINK_BYTES, CacheStore, delete_cache
-from impl.storage.layout import CACHE_START
 from impl.storage.multidisk.databases import Databases
 from impl.storage.multidisk.directories import DataDirectory, Directories
 from impl.storage.multidisk.discovery import FoundDisks
 from impl.storage.multidisk.files import SpreadFiles, SpreadShards
 from impl.storage.parts import PartStore, ShardStore
 from impl.storage.records import FIRST
-from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE, FreeSpace
+from impl.storage.reserve import FreeSpace
 from impl.storage.store import Store
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 LOAD_WINDOW_S: Final = 0.25
 """The shortest time over which the load is averaged."""
@@ -71,6 +69,8 @@ class NodeContext:
         self.directories = directories
         self.new_disks = found.new
         """The disks of the configuration that the node does not have yet."""
+        self.found_table = found.table
+        """The table of disks as the node found it at its start, or None if there was none."""
         self.databases = databases
         self.free_space = free_space
         self.rounds = rounds
@@ -92,8 +92,6 @@ class NodeContext:
         self.shard_files = SpreadShards(directories, bodies, lambda: len(self.epochs.current.nodes("active")))
         self.parts = PartStore(self.part_files, settings.advanced)
         self.shards = ShardStore(self.shard_files, directories, bodies, settings.advanced)
-
-        self.cache_store = self._cache_store(found)
 
         node_id, others = identity.node_id, addresses(settings, self.epochs.current, topology.others)
         are_enough = partial(may_count, topology.groups, node_id)
@@ -173,7 +171,6 @@ class NodeContext:
         await self.peers.close()
         await self.parts.close()
         await self.shards.close()
-        await self.cache_store.close()
         await self.store.close()
         self.tracer.close()
         self.locks.close()
@@ -182,27 +179,7 @@ class NodeContext:
         """Drop all files without writing anything more, as a kill does; for a simulator."""
         self.tracer.abandon()
         self.store.abandon()
-        self.cache_store.abandon()
         self.locks.close()
-
-    def _cache_store(self, found: FoundDisks) -> CacheStore:
-        own, name = self.settings.cache.directory, f"{CACHE_START}{self.topology.node_id}.db"
-        for each in self.directories.serving.values() if own is None and found.table else ():
-            # the cache on any other disk, and on one that was out of service, has missed changes
-            if each is not self.first_directory or (found.table and found.table.disk(each.number).excluded_at):
-                with suppress(OSError):
-                    delete_cache(each.path / name, each.disk)
-
-        def free_bytes() -> int:
-            first = self.first_directory
-            if own is None and not first.reserve.has_space_for_parts():
-                return -SHRINK_BYTES
-            space = self.environment.space_at(own or first.path)
-            return space.free_bytes() - min(PLENTY_BYTES, int(RESERVE_SHARE * space.total_bytes()))
-
-        directory = own or self.first_directory.path
-        disk = self.environment.disk_at(directory)
-        return CacheStore(directory / name, disk, self.settings.cache.size_bytes, free_bytes, self.settings.advanced)
 
 
 class Fence:

@@ -1,30 +1,27 @@
 """The node as the layers above it see it: its interfaces, and the values that they return."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from typing import Literal, Protocol
+from typing import Protocol
 
 import msgspec
 
-from impl.config.limits import AdvancedSettings
-from impl.config.tiers import Mode
-from impl.model import (
+from impl.base.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
-    Applied,
     Attributes,
     DiskStatus,
     Head,
-    Quarantine,
     Register,
     ReplicaSet,
     Stored,
 )
+from impl.base.summary import Summary
+from impl.config.limits import AdvancedSettings
 from impl.protocol.events import Outcome
 from impl.protocol.membership import Membership
 from impl.protocol.operations import Condition
 from impl.protocol.retention import QuorumTime
 from impl.protocol.upgrade import Feature
-from impl.summary import Summary
 
 
 class WriteResult(Protocol):
@@ -108,76 +105,6 @@ class HashedSource:
     """In hex, of all that `read` has returned, once that has ended. It stays "" if it was not computed."""
 
 
-DiscoveryState = Literal["off", "running", "done"]
-
-
-class Lag(msgspec.Struct, frozen=True):
-    """The backlog of one node: registers that are not shipped yet, their bytes, and the age of the oldest.
-
-    `quarantined` counts those that the origin refuses; they are not part of the lag. `trouble` is why the origin does
-    not answer. `discovery` is the search for the buckets of the default origin.
-    """
-
-    pending: int
-    pending_bytes: int
-    oldest_s: float
-    quarantined: int
-    shipping_failures: int
-    circuit: str
-    trouble: str | None
-    mode: Mode
-    discovery: DiscoveryState
-
-
-class OriginRecord(msgspec.Struct, frozen=True):
-    """What this node has recorded about a path and its origin copy; `here` are the parts on its disk."""
-
-    path: str
-    head: Head
-    archived: int
-    is_finalized: bool
-    target: str
-    here: frozenset[str]
-
-
-class QuarantineOperations(Protocol):
-    """The paths that the origin refuses while it accepts others."""
-
-    async def named(self, after: str, limit: int) -> Sequence[tuple[str, Quarantine]]: ...
-    async def drop(self, path: str) -> int: ...
-
-
-class ConflictOperations(Protocol):
-    """The two ways to resolve a conflict at an origin. Each returns the path's generation."""
-
-    async def keep_ours(self, path: str) -> int: ...
-    async def take_theirs(self, path: str) -> int: ...
-
-
-class ArchiveOperations(Protocol):
-    """The origin operations of a node, run by its background task."""
-
-    @property
-    def refusals(self) -> QuarantineOperations: ...
-    @property
-    def conflicts(self) -> ConflictOperations: ...
-    def lag(self) -> Lag: ...
-    async def archive(self, path: str) -> tuple[int, str]: ...
-    async def verify(self, path: str, generation: int) -> bool: ...
-    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[OriginRecord], str | None]: ...
-
-
-class ColdTier(Protocol):
-    """The origin, as lifecycle transitions use it."""
-
-    @property
-    def evicts(self) -> bool: ...
-
-    async def archive(self, path: str) -> tuple[int, str]: ...
-
-    def evict_transitioned(self) -> None: ...
-
-
 StoreBody = Callable[[BodySource], Awaitable[Stored]]
 """Reads a body to its end, verifies it, and makes it durable in the cluster."""
 
@@ -242,7 +169,6 @@ class Node(ObjectWriter, Protocol):
     def has(self, feature: Feature) -> bool: ...
 
     def members(self) -> Sequence[MemberStatus]: ...
-    def lag(self) -> Lag | None: ...
     def locate(self, path: str) -> tuple[int, ReplicaSet]: ...
     def by_preference(self, nodes: Sequence[str]) -> Sequence[str]: ...
     def body(self, path: str, head: Head, start: int, end: int) -> AsyncIterator[bytes | memoryview]: ...
@@ -258,33 +184,12 @@ class Node(ObjectWriter, Protocol):
 
 
 class ObjectNode(Node, Protocol):
-    """What the S3 API also needs: bodies that are stored before their heads, the origin and the log."""
-
-    @property
-    def cold_tier(self) -> ColdTier | None: ...
+    """A node that can also store a body before its head, which the S3 API needs. `impl/node/node.py` implements it."""
 
     def quorum_time(self) -> QuorumTime: ...
-
-    @property
-    def log_name(self) -> str | None: ...
-    def is_logged(self, path: str) -> bool: ...
-    def stores(self) -> Sequence["ObjectNode"]: ...
-    def is_importing(self) -> bool: ...
-    async def awaits_import(self, prefix: str) -> bool: ...
-    async def await_versions(self, prefix: str) -> None: ...
-
-    async def archived_envelope(self, path: str) -> str: ...
-    async def restore(self, path: str) -> int: ...
-    async def rearchive(self, path: str) -> int: ...
-    async def await_log_shipped(self) -> None: ...
     async def list_objects(self, prefix: str, limit: int, after: str | None) -> ObjectListing: ...
     async def check_free_space(self, path: str) -> None: ...
     async def store(self, path: str, body: BodySource, inline_bytes_max: int = INLINE_BODY_BYTES_MAX) -> Stored: ...
-    async def confirm_upload_part(self, path: str, stored: Stored) -> None:
-        """After the record of an upload's part is written: make sure that its bytes were not evicted before."""
-
-    async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
-        """Before a retry is answered from `head.recent`: with write-through, wait as the write did."""
 
 
 class HealResult(msgspec.Struct):

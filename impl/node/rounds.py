@@ -8,8 +8,8 @@ range of its own (`generation << 40`) would not do: an early disk generation tha
 up in the range of a later one.
 """
 
+from impl.base.model import Ballot
 from impl.config.limits import AdvancedSettings
-from impl.model import Ballot
 from impl.storage.records import NodeRecords
 
 

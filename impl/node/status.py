@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Mapping, Sequence
 
-from impl.model import DiskStatus
+from impl.base.model import DiskStatus
 from impl.node.context import NodeContext
 from impl.node.interface import MemberStatus
 from impl.node.topology import described

@@ -14,15 +14,15 @@ from typing import Final
 
 import xxhash
 
+from impl.base.environment import Disk
+from impl.base.errors import ConfigError, InvalidArgument, MembershipConflict, NotReady
+from impl.base.model import ReplicaSet, slot_of
 from impl.cluster import wire
 from impl.cluster.endpoint import Epochs
 from impl.cluster.handshake import NodeIdentity
 from impl.config.cluster import NodeSettings
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.environment import Disk
-from impl.errors import ConfigError, InvalidArgument, MembershipConflict, NotReady
-from impl.model import ReplicaSet, slot_of
 from impl.protocol.membership import Member, Membership
 from impl.storage.layout import MEMBERSHIP, replacement
 

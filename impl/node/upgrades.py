@@ -9,10 +9,10 @@ import msgspec
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError, UpgradeIncomplete
 from impl.cluster.wire import NodeFacts
-from impl.errors import AmberioError, UpgradeIncomplete
 from impl.node.context import NodeContext
 from impl.node.membership.register import MembershipRegister
 from impl.protocol.upgrade import NEWEST, obstacles

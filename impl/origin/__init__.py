@@ -1,1 +1,1 @@
-"""Origins: the buckets elsewhere that this cluster's buckets are attached to, and the requests to them."""
+"""Origins: the object stores that the cluster caches. This package builds on `impl.node`, which does not know it."""

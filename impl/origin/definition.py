@@ -9,7 +9,7 @@ from typing import Final, Literal, get_args
 
 import msgspec
 
-from impl.model import CONTROL_START, Head, attribute
+from impl.base.model import CONTROL_START, Head, attribute
 
 ATTRIBUTE: Final = "origin"
 DECODED_MAX: Final = 1024

@@ -9,7 +9,7 @@ from typing import TypedDict
 
 import msgspec
 
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, vacant
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, vacant
 from impl.protocol import events
 from impl.protocol.change import Result, described
 from impl.protocol.messages import Accept, Prepare, Read, State

@@ -9,7 +9,7 @@ from zlib import crc32
 
 import msgspec
 
-from impl.model import (
+from impl.base.model import (
     ARCHIVED_ETAG,
     NULL_VERSION,
     RECENT_WRITES_MAX,

@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from impl.model import Code
+from impl.base.model import Code
 from impl.protocol.placement import place_on_disks, rank_disks
 from impl.protocol.striping import tolerance
 

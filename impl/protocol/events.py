@@ -4,8 +4,9 @@ These structs are the only definition of the trace format: `ci/reference/trace.p
 and the list in `spec/README.md` from them. The constraints of their fields (`Meta`) are for that schema, and cost
 nothing when an event is written.
 
-Pure values; `impl/trace.py` adds node, incarnation, seq and time (`Line`). Each event states what the step found
-(`was_*`), so the checker notices if that contradicts earlier events. A ballot is None where the register had none.
+Pure values; `impl/tracing/tracer.py` adds node, incarnation, seq and time (`Line`). Each event states what the step
+found (`was_*`), so the checker notices if that contradicts earlier events. A ballot is None where the register had
+none.
 """
 
 from typing import Annotated, ClassVar, Final, Literal
@@ -13,7 +14,7 @@ from typing import Annotated, ClassVar, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from impl.model import Ballot
+from impl.base.model import Ballot
 from impl.protocol.stripe_events import StripeEvent
 
 SCHEMA: Final = 1

@@ -11,7 +11,7 @@ a part unless this node has accepted a head that refers to it (impl/node/replica
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from impl.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version, present, vacant
+from impl.base.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version, present, vacant
 from impl.protocol import events
 from impl.protocol.acceptor import Step, known
 from impl.protocol.messages import State

@@ -16,7 +16,7 @@ from zlib import crc32
 
 from msgspec.structs import replace
 
-from impl.model import ENVELOPE, Fingerprint, Head, Lineage, attribute
+from impl.base.model import ENVELOPE, Fingerprint, Head, Lineage, attribute
 
 FORMER_MAX: Final = 64
 """After this many different bodies, any bytes may have been there."""

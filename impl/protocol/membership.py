@@ -14,8 +14,8 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from impl.errors import InvalidArgument, MembershipConflict
-from impl.model import UNPROMISED, Ballot, Head, Register, ReplicaSet, joint
+from impl.base.errors import InvalidArgument, MembershipConflict
+from impl.base.model import UNPROMISED, Ballot, Head, Register, ReplicaSet, joint
 from impl.protocol import events
 from impl.protocol.acceptor import Step, known, traced
 from impl.protocol.messages import State

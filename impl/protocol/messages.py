@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from impl.model import BUCKETS_START, CONTROL_START, UPLOADS_START, Ballot, Head, Quarantine
+from impl.base.model import BUCKETS_START, CONTROL_START, UPLOADS_START, Ballot, Head, Quarantine
 
 
 class Prepare(msgspec.Struct, frozen=True, tag="prepare", array_like=True):

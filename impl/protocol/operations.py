@@ -9,7 +9,7 @@ from typing import ClassVar, Final
 
 import msgspec
 
-from impl.model import NULL_VERSION, Attributes, PartRef, Pending, VersionIndex
+from impl.base.model import NULL_VERSION, Attributes, PartRef, Pending, VersionIndex
 from impl.protocol.events import ConditionKind, Operation
 from impl.protocol.origin_fields import NO_ORIGIN, OriginTerms
 from impl.protocol.retention import NO_CLEARANCE, Clearance

@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.model import Head, PartRef
+from impl.base.model import Head, PartRef
 from impl.protocol.lineage import admitting, following
 
 

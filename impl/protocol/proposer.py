@@ -9,8 +9,8 @@ from typing import Literal
 
 import msgspec
 
-from impl.errors import AmberioError
-from impl.model import NO_BALLOT, RECENT_WRITES_MAX, Ballot, Head, QuorumSize, Register, ReplicaSet
+from impl.base.errors import AmberioError
+from impl.base.model import NO_BALLOT, RECENT_WRITES_MAX, Ballot, Head, QuorumSize, Register, ReplicaSet
 from impl.protocol.acceptor import is_unpromised
 from impl.protocol.change import Result, apply
 from impl.protocol.messages import Failure, Refusal, Reply, State

@@ -7,7 +7,7 @@ them. A single register whose row is corrupt is recovered in the same way (`impl
 
 from collections.abc import Callable, Collection, Iterable, Mapping
 
-from impl.model import UNPROMISED, Ballot, Register, ReplicaSet, vacant
+from impl.base.model import UNPROMISED, Ballot, Register, ReplicaSet, vacant
 from impl.protocol import events
 from impl.protocol.acceptor import Step, known
 from impl.protocol.messages import State

@@ -9,7 +9,7 @@ from typing import Final, Literal, cast
 
 import msgspec
 
-from impl.model import STATE_START, Attributes, attribute, with_attribute
+from impl.base.model import STATE_START, Attributes, attribute, with_attribute
 
 Mode = Literal["GOVERNANCE", "COMPLIANCE"]
 Hold = Literal["ON", "OFF"]

@@ -9,7 +9,7 @@ from functools import lru_cache
 from itertools import combinations
 from typing import Final, NamedTuple
 
-from impl.model import Code, Head, PartRef
+from impl.base.model import Code, Head, PartRef
 
 WIDTH_MAX: Final = 20
 

@@ -17,7 +17,7 @@ from zlib import crc32
 
 import msgspec
 
-from impl.model import (
+from impl.base.model import (
     RECENT_WRITES_MAX,
     STATE_START,
     Applied,
@@ -42,7 +42,7 @@ class Seen(msgspec.Struct, frozen=True):
     It `is_inherited` if a site that this one replaces has shipped it. `record` names the rest of a label, if any.
 
     The record or ordinary object of a version has the `name` of its body; the former its `link`, and the latter the
-    id of its `version` (impl/archive/records.py). `native` is the object's own id at an origin with versioning.
+    id of its `version` (impl/origin/bucket/records.py). `native` is the object's own id at an origin with versioning.
     """
 
     is_present: bool

@@ -17,7 +17,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.model import (
+from impl.base.model import (
     NULL_VERSION,
     STATE_START,
     Attributes,

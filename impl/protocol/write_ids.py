@@ -17,8 +17,8 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import OutcomeUnknown
-from impl.model import RECENT_WRITES_MAX, Head, WriteIds
+from impl.base.errors import OutcomeUnknown
+from impl.base.model import RECENT_WRITES_MAX, Head, WriteIds
 
 FINGERPRINTS_MIN: Final = 512
 """A head keeps the fingerprints of at least this many writes, and of up to twice as many."""

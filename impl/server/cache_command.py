@@ -18,13 +18,13 @@ from botocore.exceptions import BotoCoreError
 
 from impl.access.credentials import Credential
 from impl.api.admin.origins import Attachment, OriginSettings, edited
+from impl.base.errors import ConfigError
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
 from impl.cli.output import size
 from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, unwrapped, warn
 from impl.cli.session import Session
 from impl.config.storage import DEFAULT_KEY
-from impl.errors import ConfigError
 from impl.host.progress import progress
 from impl.origin.definition import Location, Origin
 from impl.server import quickstart

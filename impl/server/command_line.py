@@ -10,6 +10,7 @@ from typing import Annotated, Final, Literal
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from impl.base.errors import AmberioError
 from impl.cli.program import (
     COMMANDS,
     NODE_EXIT_CODES,
@@ -26,7 +27,6 @@ from impl.cli.program import (
     warn,
 )
 from impl.config.tls import PeerTlsSettings
-from impl.errors import AmberioError
 from impl.host.event_loop import run
 from impl.host.private_files import PRIVATE_UMASK
 from impl.host.release import release

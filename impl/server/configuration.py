@@ -10,7 +10,9 @@ from typing import Final
 import msgspec
 
 from impl.access.keys_file import read as read_keys
-from impl.background import Job
+from impl.base.background import Job
+from impl.base.environment import RealDisk
+from impl.base.errors import ConfigError
 from impl.bodies.codec import check_codes
 from impl.cluster.registry.agreement import AgreedCluster, agree, registry_of
 from impl.cluster.registry.embedded import Cluster, Wanted, recorded
@@ -21,9 +23,7 @@ from impl.config.secret_values import without_secrets
 from impl.config.settings import Settings
 from impl.config.source import Errors
 from impl.config.tls import TlsContext, peer_context, server_context
-from impl.environment import RealDisk
-from impl.errors import ConfigError
-from impl.node.cache.tier import default_id
+from impl.origin.exclusive.tier import default_id
 from impl.protocol.membership import Member, Membership
 from impl.protocol.placement import Site
 from impl.storage.layout import DISK_TABLE, NEEDS_ARCHIVE

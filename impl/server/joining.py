@@ -10,6 +10,8 @@ from urllib.parse import quote
 
 import msgspec
 
+from impl.base.environment import RealClock
+from impl.base.errors import ConfigError, PeerError
 from impl.cli.http import call_internal_api
 from impl.cli.program import warn
 from impl.cluster.registry.agreement import agree
@@ -20,8 +22,6 @@ from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.source import Errors
 from impl.config.tls import PeerTlsSettings, peer_context
-from impl.environment import RealClock
-from impl.errors import ConfigError, PeerError
 from impl.host.private_files import exposed_mode
 from impl.server.configuration import SECRET_VARIABLE, NodeConfig, SharedConfig, check_files, wanted_cluster, with_data
 from impl.storage.layout import JOINED

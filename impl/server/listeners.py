@@ -34,7 +34,12 @@ from impl.api.monitoring.metrics import METRICS, HttpMetrics, frontend_metrics
 from impl.api.monitoring.paths import MONITORING
 from impl.api.native.guard import ADMIN
 from impl.api.s3.api import PATTERN
-from impl.background import Job
+from impl.base.background import Job
+from impl.base.environment import Clock, Random
+from impl.base.errors import NotReady
+from impl.base.metrics import CERTIFICATE_EXPIRY
+from impl.base.request_scope import DocumentBudget
+from impl.base.s3_errors import S3Error
 from impl.cluster.handshake import TARGET
 from impl.cluster.secret import Secret
 from impl.config.cluster import WILDCARDS
@@ -44,13 +49,8 @@ from impl.config.monitoring import HEALTH as HEALTH_OPERATION
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tls import Certificate, PeerTls, TlsContext, peer_context
-from impl.environment import Clock, Random
-from impl.errors import NotReady
 from impl.host.systemd import report_started
-from impl.metrics import CERTIFICATE_EXPIRY
 from impl.node.startup.bootstrap import Uninitialised
-from impl.request_scope import DocumentBudget
-from impl.s3_errors import S3Error
 from impl.server.configuration import NodeConfig, tls_context
 from impl.server.http_workers.messages import Configuration
 from impl.server.http_workers.pool import HttpWorkers, worker_metrics

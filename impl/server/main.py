@@ -25,23 +25,26 @@ from impl.api.admin.relay import RELAY
 from impl.api.http.listener import ServerName
 from impl.api.iam.issuer_client import fetch_from_issuer
 from impl.api.monitoring.metrics import ProcessMetrics
-from impl.archive.opening import open_archive
-from impl.background import BackgroundTask, Job, JobGroup, every
+from impl.base.background import BackgroundTask, Job, JobGroup, every
+from impl.base.environment import RealClock, RealDisk, RealNetwork, RealRandom
+from impl.base.errors import AmberioError, ConfigError, InternalError
 from impl.cluster.secret import Secret
 from impl.config.apis import anonymous_access
 from impl.config.cluster import NodeSettings
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tls import PeerTls, tested_peer_contexts
-from impl.environment import RealClock, RealDisk, RealNetwork, RealRandom
-from impl.errors import AmberioError, ConfigError, InternalError
 from impl.host.event_loop import tune_garbage_collector
 from impl.host.freed_memory import FreedMemory
 from impl.host.progress import TICK_S, progress
 from impl.host.systemd import report_started
+from impl.job_processes.pool import WorkerPool
 from impl.node.environment import NodeEnvironment
 from impl.node.runtime import NodeRuntime
-from impl.origin.transport import Transport
+from impl.origin.bucket.opening import open_archive
+from impl.origin.client.transport import Transport
+from impl.origin.connections import Origins
+from impl.origin.environment import OriginEnvironment
 from impl.server import logging as logs
 from impl.server.configuration import ArchiveMarker, NodeConfig
 from impl.server.listeners import SocketListeners
@@ -51,7 +54,6 @@ from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.recovery.takeover import Takeover
 from impl.storage.layout import AUDIT, DirectoryLock, replacement
 from impl.storage.reserve import RealSpace
-from impl.workers.pool import WorkerPool
 
 if TYPE_CHECKING:
     from impl.logtier.tier import LogEnvironment
@@ -130,17 +132,6 @@ async def greet(greeting: Greeting, stop: StopSignals) -> None:
 def node_environment(peer_tls: PeerTls | None = None) -> NodeEnvironment:
     """The clock, randomness, disks and network of this machine. Links to other nodes use `peer_tls`."""
     clock, random, disk = RealClock(), RealRandom(), RealDisk()
-
-    async def open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogEnvironment":
-        from impl.logtier.opening import open_tier  # lazy import: most nodes have no log
-
-        return await open_tier(settings, node_id, locks, clock, random)
-
-    def load_transport() -> Transport:
-        from impl.origin.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
-
-        return HttpTransport()
-
     return NodeEnvironment(
         clock=clock,
         random=random,
@@ -149,10 +140,27 @@ def node_environment(peer_tls: PeerTls | None = None) -> NodeEnvironment:
         disk_at=lambda directory: disk,
         space_at=RealSpace,
         lock=DirectoryLock,
-        open_archive=lambda settings, was_there: open_archive(settings, was_there, clock, random, disk),
-        open_transport=partial(asyncio.to_thread, load_transport),
-        open_log_tier=open_log_tier,
     )
+
+
+def origin_environment() -> OriginEnvironment:
+    """Return the means by which this machine reaches origins."""
+
+    def load_transport() -> Transport:
+        from impl.origin.client.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
+
+        return HttpTransport()
+
+    return OriginEnvironment(
+        open_archive=partial(open_archive, clock=RealClock(), random=RealRandom(), disk=RealDisk()),
+        open_transport=partial(asyncio.to_thread, load_transport),
+    )
+
+
+async def _open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogEnvironment":
+    from impl.logtier.opening import open_tier  # lazy import: most nodes have no log
+
+    return await open_tier(settings, node_id, locks, RealClock(), RealRandom())
 
 
 def _environment(
@@ -174,13 +182,15 @@ def _environment(
     workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
     relay = _RelayClient(settings, peer_tls)
 
-    async def examine(runtime: NodeRuntime) -> list[Finding]:
+    async def examine(runtime: NodeRuntime, origins: Origins) -> list[Finding]:
         from impl.server.doctor.examination import while_running  # lazy import: a start does not need it
 
-        return await while_running(runtime, reloads.settings, config.reread, listeners.expiries_s())
+        return await while_running(runtime, origins, reloads.settings, config.reread, listeners.expiries_s())
 
     return Environment(
         node=node,
+        origins=origin_environment(),
+        open_log_tier=_open_log_tier,
         listeners=listeners,
         access_keys=keys.ring,
         workers=workers,

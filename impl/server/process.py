@@ -29,12 +29,12 @@ from prometheus_client import Metric
 from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
 
-from impl import metrics
 from impl.api.admin.nodes import Diagnostics, Reloaded
 from impl.api.admin.reports import Figures
-from impl.background import BackgroundTask, Job
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError
 from impl.config.settings import Settings
-from impl.errors import AmberioError
 from impl.host.control_threads import in_control_thread
 from impl.host.release import release
 from impl.server.logging import recent_lines

@@ -27,6 +27,8 @@ import msgspec
 from impl.access.credentials import Credential
 from impl.access.credentials import load as load_keys
 from impl.api.console.api import PREFIX as CONSOLE
+from impl.base.environment import RealClock
+from impl.base.errors import ConfigError
 from impl.cli.http import HttpClient, Unavailable
 from impl.cli.program import warn
 from impl.config.cluster import WILDCARDS, Replication
@@ -34,8 +36,6 @@ from impl.config.file import load
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tiers import CacheSettings
-from impl.environment import RealClock
-from impl.errors import ConfigError
 from impl.host.event_loop import run
 from impl.host.progress import progress
 from impl.server.configuration import from_file

@@ -19,9 +19,8 @@ import typer
 from msgspec.structs import asdict, replace
 
 from impl.api.admin.origins import OriginSettings, edited
-from impl.archive.fence import read_fence
-from impl.archive.interface import Archive
-from impl.archive.origin import open_origin
+from impl.base.environment import RealClock, RealRandom
+from impl.base.errors import ArchiveError, CheckpointDamaged, ConfigError, OriginUnavailable, Unrecoverable
 from impl.cli import origin_options as options
 from impl.cli.declarations import AsJson, group
 from impl.cli.program import Host, LocalNode, NodeCount, Port, epilog, unwrapped, warn
@@ -30,18 +29,20 @@ from impl.config.settings import Settings
 from impl.config.storage import DEFAULT_KEY
 from impl.config.tiers import ArchiveSettings
 from impl.config.yaml_reader import read_yaml
-from impl.errors import ArchiveError, CheckpointDamaged, ConfigError, OriginUnavailable, Unrecoverable
 from impl.host.event_loop import run
 from impl.host.printable import printable
 from impl.host.progress import progress
-from impl.origin.client import OriginClient, OriginLink
+from impl.origin.bucket.fence import read_fence
+from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.origin import open_origin
+from impl.origin.client.client import OriginClient, OriginLink
+from impl.origin.client.probe import region_of
+from impl.origin.client.transport import Transport, TransportError
 from impl.origin.definition import SITE_START, AccessKey, Location, Origin
-from impl.origin.probe import region_of
-from impl.origin.transport import Transport, TransportError
 from impl.server import quickstart, recover_config
 from impl.server.cache_command import Size, select_profile
 from impl.server.configuration import from_file
-from impl.server.main import node_environment, serve
+from impl.server.main import node_environment, origin_environment, serve
 from impl.server.quickstart import QuickstartOptions
 from impl.server.recover_config import Sections
 from impl.server.services import master_keys
@@ -221,7 +222,7 @@ def _examine(place: Location | Path, settings: Settings, *, reads_all: bool) -> 
 
     async def examine() -> _Found:
         async with AsyncExitStack() as opened:
-            origins = _Origins(await environment.open_transport())
+            origins = _Origins(await origin_environment().open_transport())
             opened.push_async_callback(origins.transport.close)
             where, archive, prefix = await origins.open_place(place, settings)
             opened.push_async_callback(archive.close)
@@ -269,7 +270,7 @@ class _Origins:
 
     def __init__(self, transport: Transport) -> None:
         self.transport = transport
-        self._environment = node_environment()
+        self._environment = origin_environment()
 
     async def open_place(self, place: Location | Path, settings: Settings) -> tuple[Location | Path, Archive, str]:
         """The place with its region, its archive, and the prefix of its keys."""
@@ -286,15 +287,15 @@ class _Origins:
         return open_origin(
             origin,
             lambda: self._client(origin, key),
-            self._environment.origin_limits,
-            self._environment.clock,
-            self._environment.random,
+            self._environment.limits,
+            RealClock(),
+            RealRandom(),
         )
 
     async def _client(self, origin: Origin, key: AccessKey | None) -> OriginClient:
         if origin.credentials == "environment" and (key := await self.transport.default_key()) is None:
             raise OriginUnavailable("there are no credentials; set AWS_ACCESS_KEY_ID and its secret, or give --profile")
-        return OriginClient(origin, key, OriginLink(self._environment.clock), self.transport, self._environment.clock)
+        return OriginClient(origin, key, OriginLink(RealClock()), self.transport, RealClock())
 
 
 def _configure(draft: _Draft, found: _Found) -> None:

@@ -8,10 +8,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from impl.base.errors import ConfigError
 from impl.config.file import examine, settings_of
 from impl.config.settings import Settings
 from impl.config.yaml_reader import BadYaml, read_yaml
-from impl.errors import ConfigError
 from impl.origin.definition import Location
 
 Sections = dict[str, Any]

@@ -1,9 +1,14 @@
 """The composition root: `start_server` makes a whole server from a configuration and an environment.
 
-The program (main.py) and the simulator both call it, and differ only in their `Environment`. It builds the node
-(impl/node/runtime.py), the services on the node (services.py), the admin API, the routes and the background jobs. Each
-part gets what it depends on as constructor arguments, and nothing runs until all parts exist. To add a background job,
-add it to those of `Server.takeover`.
+The program (main.py) and the simulator both call it, and differ only in their `Environment`. Each part gets what it
+depends on as constructor arguments, and nothing runs until all parts exist. They are built in this order:
+
+1. The plain registers (`RequestPath` in impl/node/runtime.py), the access to origins, and the log tier.
+2. The checkpoint, which saves the cluster's state at an origin. Its guards say when an action is safe.
+3. The stores that ship to origins, and the node on top of them (tiered_node.py).
+4. The services (services.py), the node's maintenance, the admin API and the routes.
+
+To add a background job, add it to those of `Server.takeover`.
 """
 
 import asyncio
@@ -12,7 +17,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import structlog
 from msgspec.structs import replace
@@ -52,18 +57,34 @@ from impl.api.monitoring.health import Checks, HealthApi, checks_of
 from impl.api.monitoring.metrics import metrics_route
 from impl.api.native.archive import ArchiveApi
 from impl.api.s3.remote import S3Remote
-from impl.background import Job, JobGroup, task_metrics
+from impl.base import metrics
+from impl.base.background import Job, JobGroup, task_metrics
+from impl.base.errors import ConfigError, NotReady
 from impl.cluster.secret import Secret
 from impl.config.schema import Address
-from impl.errors import ConfigError, NotReady
+from impl.job_processes.pool import Workers
+from impl.keys.cluster_keys import ClusterKeys
+from impl.node.context import NodeContext
 from impl.node.environment import NodeEnvironment
-from impl.node.runtime import NodeRuntime, build_node
+from impl.node.node import Node
+from impl.node.runtime import Extensions, NodeRuntime, RequestPath
 from impl.node.startup.bootstrap import Uninitialised
 from impl.node.startup.opening import open_node
 from impl.node.topology import addresses
+from impl.origin.access import OriginAccess, open_origins
+from impl.origin.connections import Origins
+from impl.origin.environment import OriginEnvironment
+from impl.origin.exclusive.backfill import Backfill
+from impl.origin.exclusive.import_pass import ImportPass
+from impl.origin.exclusive.store import OriginStore
+from impl.origin.exclusive.tiering import Tiering
+from impl.origin.exclusive.transfer.transferrer import Transferrer
+from impl.origin.service import CacheService
+from impl.protocol.operations import Delete, Mark, Write
 from impl.server.configuration import NodeConfig
 from impl.server.process import Reloads, ServerProcess, StopSignals, first_of
 from impl.server.services import Services, master_keys
+from impl.server.tiered_node import OpenLogTier, RoutedView, TieredView, log_with, open_log
 from impl.services.admin.audit_log import AuditLog
 from impl.services.buckets.origins import Attachments
 from impl.services.buckets.transfers import Transfers
@@ -72,13 +93,16 @@ from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.jobs.upload_metrics import UploadMetrics
 from impl.services.recovery.dry_runs import DryRuns
 from impl.services.recovery.exposure import Exposures
+from impl.services.recovery.guards import CheckpointGuards, NoCheckpoint
 from impl.services.recovery.layout import Configuration
 from impl.services.recovery.service import Checkpoints
 from impl.services.recovery.takeover import Takeover
 from impl.services.volumes.service import VolumeService
 from impl.storage.layout import AUDIT
-from impl.trace import SharedTrace
-from impl.workers.pool import Workers
+from impl.tracing.tracer import SharedTrace
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
 
 log = structlog.get_logger("amberio")
 
@@ -108,6 +132,8 @@ class Environment:
 
     node: NodeEnvironment
     """Clock, randomness, disks and network."""
+    origins: OriginEnvironment
+    open_log_tier: OpenLogTier
     listeners: Listeners
     access_keys: KeyRing
     workers: Workers
@@ -121,7 +147,7 @@ class Environment:
     """For temporary files; None is the system's default."""
     reloads: Reloads
     stop: StopSignals
-    examine: Callable[[NodeRuntime], Awaitable[list[Finding]]]
+    examine: Callable[[NodeRuntime, Origins], Awaitable[list[Finding]]]
     """Runs the checks of `amberio doctor`."""
     host: Job
     """The background work and the metrics of all the above. It starts last, and closes first."""
@@ -135,24 +161,18 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
     Raises ConfigError, DiskFull.
     """
     settings, cluster, listeners = config.settings, config.agreed.cluster, environment.listeners
-    server: Server
-
-    async def on_bucket(name: str) -> bool:
-        return await server.services.buckets.adopt(name)
-
     context = await open_node(
         settings, cluster, config.me.node_id, environment.node, listeners.bootstrapping, may_migrate
     )
-    runtime = await build_node(
-        context,
-        on_bucket,
-        lambda: server.services.buckets.uploads.end_leftovers(),
-        lambda sealed, purpose: server.services.keys.open(sealed, purpose),
-    )
-    built: Job = runtime
+    built: Job | NodeContext = context
     try:
-        server = Server(config, environment, runtime)
+        # a replica may need a part from an origin, and finding a bucket's origin takes a read of the replicas
+        path: RequestPath = RequestPath(context, lambda name, head: origins.fetcher.source(name, head))
+        keys = ClusterKeys(Node(context, path.registers), master_keys(settings))
+        origins: OriginAccess = await open_origins(context, environment.origins, path.registers, keys.open)
+        server = Server(config, environment, path, keys, origins, await open_log(origins, environment.open_log_tier))
         built = server.jobs
+        await server.runtime.prepare()
         server.jobs.start()
         await listeners.open(server)
     except (Exception, asyncio.CancelledError):
@@ -164,16 +184,41 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
 class Server(Collector):
     """A node with its services, all of its HTTP `routes`, its background `jobs`, and its metrics."""
 
-    def __init__(self, config: NodeConfig, environment: Environment, runtime: NodeRuntime) -> None:
-        settings, node = config.settings, runtime.node
-        clock, random = environment.node.clock, environment.node.random
+    def __init__(
+        self,
+        config: NodeConfig,
+        environment: Environment,
+        path: RequestPath,
+        keys: ClusterKeys,
+        origins: OriginAccess,
+        log_tier: "LogService | None",
+    ) -> None:
+        settings, context, registers = config.settings, path.context, path.registers
+        clock, random, requests = context.clock, context.random, registers.requests
         self._config = config
         self._environment = environment
-        self.runtime = runtime
+        self.origins = origins
+        self.log_tier = log_tier
+
+        unguarded = RoutedView(context, registers, log_with(log_tier, origins.node, _only_reads))
+        self.checkpoints = checkpoints = Checkpoints(origins, unguarded, log_tier, keys, self._configuration)
+        guards: CheckpointGuards = checkpoints if checkpoints.is_enabled else NoCheckpoint()
+
+        self.tiering = tiering = _build_tiering(origins, guards)
+        self.caches = CacheService(context, origins.cache, origins.backlogs, tiering)
+        self.import_pass = ImportPass(context, origins.resolver, tiering.lookup, requests.coordinator)
+        store, before_logging = (
+            OriginStore(context, registers, tiering, guards.before_response),
+            partial(_before_logging, origins, guards),
+        )
+        self.node = node = TieredView(context, store, log_with(log_tier, Node(context, store), before_logging))
+
         self.services = services = Services(
             node,
-            runtime.cache,
+            origins.cache,
             settings,
+            keys=keys,
+            guards=guards,
             clock=clock,
             random=random,
             access_keys=environment.access_keys,
@@ -182,26 +227,41 @@ class Server(Collector):
             spool_directory=environment.spool_directory,
         )
         environment.reloads.register("master keys", master_keys, services.rotation.take_over, ("encryption.keys",))
-        self.attachments = Attachments(services.buckets, runtime.cache, services.keys, runtime.transferrer)
-        self.transfers = Transfers(node, self.attachments, runtime.transferrer, clock, settings.limits.request_s)
-        self.volumes = VolumeService(node, settings.volumes, clock, random, self._volume_trace())
-        self.checkpoints = self._checkpoints()
-        self.dry_runs = DryRuns(runtime, self.checkpoints, services.keys)
-        log_checks: Checks = {"log": (runtime.log_tier.trouble, "degraded")} if runtime.log_tier else {}
+        transferrer = Transferrer(context, tiering, node, requests.reader, requests.lister, requests.coordinator)
+        self.attachments = Attachments(services.buckets, self.caches, keys, transferrer)
+        self.transfers = Transfers(
+            node, self.attachments, transferrer, clock, settings.limits.request_s, guards.release_origin
+        )
+        self.volumes = VolumeService(
+            node, settings.volumes, clock, random, checkpoints.fetch_extent, self._volume_trace()
+        )
+        self.dry_runs = DryRuns(origins, checkpoints, keys)
+        self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
+
+        extensions = Extensions(
+            views=node.stores(),
+            copies=store,
+            end_uploads=services.buckets.uploads.end_leftovers,
+            relocations=(origins.cache.relocate, self._relocate),
+            serve_cache=self.caches.serve,
+            jobs=JobGroup(origins.cache, tiering, log_tier),
+        )
+        self.runtime = runtime = NodeRuntime(path, node, extensions)
+        log_checks: Checks = {"log": (self.log_tier.trouble, "degraded")} if self.log_tier else {}
         recovery: Checks = {"recovery": (self._why_closed, "unhealthy")} if settings.site.epoch else {}
         self.health = HealthApi({**checks_of(node), **log_checks, **recovery}, clock)
 
         self._relay = Relay(node, self._post_to)
-        self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
-        runtime.rebalancer.relocations.append(self._relocate)
         self.rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
         admin = self._admin_sections()
         self.routes = self._routes(admin)
 
         upload_metrics = UploadMetrics(node, runtime.replica, services.s3.upload_meter, clock)
         self.takeover: Takeover = Takeover(
-            runtime,
-            services.keys,
+            origins,
+            node,
+            log_tier,
+            keys,
             JobGroup(self.checkpoints, self.dry_runs, is_enabled=settings.is_recoverable),
             self.transfers,
             services.lifecycle,
@@ -214,7 +274,12 @@ class Server(Collector):
             self.audit_log,
             *(section for section in admin if isinstance(section, Job)),
         )
-        self.jobs = JobGroup(runtime, self.takeover, environment.host)
+        imports = (
+            tiering.discovery.job(services.buckets.adopt),
+            self.import_pass,
+            Backfill(context, tiering, requests.reader),
+        )
+        self.jobs = JobGroup(runtime, *imports, self.takeover, environment.host)
 
     def collect(self) -> Iterator[Metric]:
         """All metrics of the server."""
@@ -222,6 +287,16 @@ class Server(Collector):
         collectors = self.jobs, self.health, services.verifier.stages, services.catalog.metrics
         yield from self._environment.totals(family for each in collectors for family in each.collect())
         yield from task_metrics(self.jobs.all_tasks())
+        yield metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
+
+    def in_use(self) -> dict[str, int]:
+        """Return how much requests hold of each limited resource. Whatever an idle server still holds has leaked."""
+        return {**self.runtime.in_use(), "ships": self.tiering.ships()}
+
+    def abandon(self) -> None:
+        """Drop all files without writing anything more, as a kill does. This is for the simulator."""
+        self.origins.cache.store.abandon()
+        self.runtime.context.abandon()
 
     async def shut_down(self) -> None:
         """Fail the health check while still serving, let requests finish, and close all jobs (see `StopSignals`)."""
@@ -246,42 +321,25 @@ class Server(Collector):
         if self._environment.audit_directory is not None and self._config.settings.audit.directory is None:
             await self.audit_log.move_to(first / AUDIT, [other / AUDIT for other in others])
 
-    def _checkpoints(self) -> Checkpoints:
-        """It is built on the parts that wait for it, so they get it afterwards."""
-        runtime, services, ring = self.runtime, self.services, self._environment.access_keys
-        archive = self._config.settings.archive
+    def _configuration(self) -> Configuration:
+        """Return what the checkpoint saves of the configuration file and of the file of access keys."""
+        archive, ring = self._config.settings.archive, self._environment.access_keys
         modes: dict[str, str] = {"": archive.mode, **{rule.prefix: rule.mode for rule in archive.rules}}
-
-        def configuration() -> Configuration:
-            return Configuration(self._config.shared.configuration, ring.keys.entries() if ring.is_set else None, modes)
-
-        made = Checkpoints(
-            runtime, services.keys, services.catalog, self.volumes.untraced, self.transfers, configuration
-        )
-        if made.is_enabled:
-            runtime.node.before_response = made.before_response
-            runtime.node.before_logged_removal = made.before_logged_removal
-            runtime.tiering.hold_removals(made.before_removal)
-            services.rotation.before_retiring = made.release_keys
-            services.buckets.guard.before_creation = made.release_name
-            self.transfers.before_end = made.release_origin
-        if self._config.settings.site.epoch:
-            self.volumes.store.fetch_missing = made.fetch_extent
-        return made
+        return Configuration(self._config.shared.configuration, ring.keys.entries() if ring.is_set else None, modes)
 
     def _admin_sections(self) -> Sequence[object]:
         """One object for each class in `impl.api.admin.api.SECTIONS`."""
         settings, environment, services = self._config.settings, self._environment, self.services
         clock, random = environment.node.clock, environment.node.random
-        runtime, node, relay = self.runtime, self.runtime.node, self._relay
-        durability = DurabilityAdmin(node, runtime.moves, runtime.log_tier, services.keys, services.encryption)
+        runtime, node, relay = self.runtime, self.node, self._relay
+        durability = DurabilityAdmin(node, runtime.moves, self.log_tier, services.keys, services.encryption)
         traces = TracesAdmin(settings.trace, runtime.context.tracer, node, relay, environment.node.disk, clock)
 
         def problems() -> Sequence[str]:
             found = (*services.rotation.problems(), *durability.problems(), *self.transfers.problems())
-            found += (*self.checkpoints.problems(), *runtime.import_pass.problems())
-            found += (*runtime.tiering.resolver.endangered(), *traces.problems(), *runtime.disk_operations.problems())
-            return [*filter(None, (self.audit_log.trouble, *found, *runtime.tiering.resolver.fenced()))]
+            found += (*self.checkpoints.problems(), *self.import_pass.problems())
+            found += (*self.tiering.resolver.endangered(), *traces.problems(), *runtime.disk_operations.problems())
+            return [*filter(None, (self.audit_log.trouble, *found, *self.tiering.resolver.fenced()))]
 
         process = ServerProcess(
             self._config.shared.configuration,
@@ -300,31 +358,35 @@ class Server(Collector):
             DisksAdmin(runtime.disk_operations, lambda: environment.reloads.settings.node(node.node_id)),
             MembershipAdmin(node.node_id, runtime.moves),
             nodes,
-            ExaminationAdmin(partial(environment.examine, runtime)),
+            ExaminationAdmin(partial(environment.examine, runtime, self.origins.cache.origins)),
             self.rate_limits,
             AuditAdmin(self.audit_log, relay),
             traces,
             VolumesAdmin(self.volumes, relay),
             BucketsAdmin(services.buckets),
-            OriginsAdmin(services.buckets, self.attachments, runtime.cache, self.transfers),
+            OriginsAdmin(services.buckets, self.attachments, self.caches, self.transfers),
             ConfigurationAdmin(node, services.keys, self.attachments, random),
             durability,
-            RecoveryAdmin(self.checkpoints, self.dry_runs, Exposures(runtime, self.checkpoints, self.transfers)),
-            EncryptionAdmin(node, services.rotation, relay, clock, settings.log.retention_s if runtime.log_tier else 0),
+            RecoveryAdmin(
+                self.checkpoints,
+                self.dry_runs,
+                Exposures(self.origins, node, self.log_tier, self.checkpoints, self.transfers),
+            ),
+            EncryptionAdmin(node, services.rotation, relay, clock, settings.log.retention_s if self.log_tier else 0),
             LifecycleAdmin(services.buckets, services.lifecycle),
-            LogAdmin(node, runtime.log_tier, services.catalog, services.rotation, runtime.node.flusher),
+            LogAdmin(node, self.log_tier, services.catalog, services.rotation, node.flusher),
             SharingAdmin(services.shares),
         )
 
     def _routes(self, admin: Sequence[object]) -> tuple[Route, ...]:
         """All routes, audited and rate-limited; and the pages of the console, which are public."""
-        config, settings, runtime, node = self._config, self._config.settings, self.runtime, self.runtime.node
+        config, settings, runtime, node = self._config, self._config.settings, self.runtime, self.node
         clock, random = self._environment.node.clock, self._environment.node.random
         for_clients = (
             metrics_route((self,)),
             *admin_routes(admin, self._relay),
             *self.health.routes(),
-            *ArchiveApi(node, runtime.tiering).routes(),
+            *ArchiveApi(node, self.tiering).routes(),
         )
         nodes_only = NodesOnly(Secret(*settings.auth.secrets), clock, random)
         in_flight, shared = self._environment.listeners.in_flight, config.shared.with_members
@@ -357,7 +419,7 @@ class Server(Collector):
         return self.takeover.step and f"this site is being recovered: {self.takeover.step}"
 
     async def _post_to(self, node_id: str, body: bytes) -> bytes:
-        address = addresses(self._config.settings, self.runtime.node.membership(), [node_id])[node_id]
+        address = addresses(self._config.settings, self.node.membership(), [node_id])[node_id]
         return await self._environment.relay(Address(*address), body)
 
     def _volume_trace(self) -> SharedTrace | None:
@@ -367,3 +429,28 @@ class Server(Collector):
             return SharedTrace(self._environment.node.disk.open_to_append(file).write, self._config.me.node_id)
         except OSError as error:
             raise ConfigError(f"volumes.trace_file is {file}: {error.strerror}; name a writable file") from None
+
+
+def _build_tiering(origins: OriginAccess, guards: CheckpointGuards) -> Tiering:
+    cache, totals = origins.cache, origins.backlogs.totals
+    return Tiering(
+        origins.context,
+        origins.registers,
+        origins.resolver,
+        origins.fetcher,
+        cache.pages,
+        cache.store,
+        totals,
+        guards.before_removal,
+    )
+
+
+async def _before_logging(origins: OriginAccess, guards: CheckpointGuards, path: str, change: Write) -> None:
+    assert origins.resolver.default is not None, "a log needs a default origin"
+    await origins.resolver.default.refuse_if_fenced()
+    if isinstance(change, Delete | Mark):
+        await guards.before_logged_removal(path)
+
+
+async def _only_reads(path: str, change: Write) -> None:
+    raise AssertionError(f"the checkpoint only reads the log, but has tried to write {path!r}")

@@ -20,16 +20,18 @@ from impl.api.native.api import NativeApi
 from impl.api.native.guard import AccessGuard
 from impl.api.native.ownership import OwnershipApi
 from impl.api.s3.api import S3Api
-from impl.background import BackgroundTask, every
+from impl.base.background import BackgroundTask, every
+from impl.base.environment import Clock, Random
+from impl.base.errors import NoSuchRoute
+from impl.base.request_scope import DocumentBudget
 from impl.config.settings import Settings
-from impl.environment import Clock, Random
-from impl.errors import NoSuchRoute
+from impl.job_processes.pool import Workers
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys, configured
 from impl.keys.vault import Vault
-from impl.node.cache.clean import Cache
-from impl.node.interface import ObjectNode
-from impl.request_scope import DocumentBudget
+from impl.origin.cache import Cache
+from impl.origin.interface import TieredNode
+from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.service import Buckets
 from impl.services.catalog import maintenance
 from impl.services.catalog.errors import NotInstalled
@@ -40,8 +42,8 @@ from impl.services.jobs.access_logs import AccessLogs
 from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.writers import Writers
+from impl.services.recovery.guards import CheckpointGuards
 from impl.services.sharing.registry import Registry
-from impl.workers.pool import Workers
 
 
 class Services:
@@ -49,10 +51,12 @@ class Services:
 
     def __init__(
         self,
-        node: ObjectNode,
+        node: TieredNode,
         cache: Cache,
         settings: Settings,
         *,
+        keys: ClusterKeys,
+        guards: CheckpointGuards,
         clock: Clock,
         random: Random,
         access_keys: KeyRing,
@@ -66,17 +70,27 @@ class Services:
         quotas = Quotas(node, clock, spool_directory)
         writers = Writers(node, s3.rules)
 
-        self.keys = ClusterKeys(node, master_keys(settings))
+        self.keys = keys
         vault = None if settings.encryption.vault is None else Vault(settings.encryption.vault)
         self.encryption = encryption = Encryption(node, self.keys, random, vault)
-        self.rotation = Rotation(node, self.keys, clock, settings.encryption.rotation_grace_s, writers.outboxes)
+        self.rotation = Rotation(
+            node, self.keys, clock, settings.encryption.rotation_grace_s, writers.outboxes, guards.release_keys
+        )
 
         self.directory = directory = Directory(node, access_keys, self.keys, clock, random)
         self.verifier = verifier = Verifier(access_keys, s3.region, clock, s3.simple_keys, s3.signature_v2, directory)
         self.iam = IamApi(node, verifier, settings.access.oidc_issuers, issuer_client)
 
         self.buckets = buckets = Buckets(
-            node, clock, random, s3.region, directory=directory, encryption=encryption, writers=writers, quotas=quotas
+            node,
+            clock,
+            random,
+            s3.region,
+            directory=directory,
+            encryption=encryption,
+            writers=writers,
+            quotas=quotas,
+            guard=BucketGuard(node, guards.release_name),
         )
         self.lifecycle = Lifecycle(buckets)
         self.access_logs = AccessLogs(buckets)

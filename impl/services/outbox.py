@@ -13,8 +13,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.errors import Overloaded
-from impl.model import INLINE_BODY_BYTES_MAX, NULL_VERSION, RECENT_WRITES_MAX, SYSTEM_START, Applied, Head, Stored
+from impl.base.errors import Overloaded
+from impl.base.model import INLINE_BODY_BYTES_MAX, NULL_VERSION, RECENT_WRITES_MAX, SYSTEM_START, Applied, Head, Stored
 from impl.node.interface import ObjectNode
 from impl.protocol.change import recorded
 from impl.protocol.operations import Condition

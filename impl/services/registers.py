@@ -5,8 +5,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Final, TypeVar
 
-from impl.errors import Overloaded
-from impl.model import Attributes, Head
+from impl.base.errors import Overloaded
+from impl.base.model import Attributes, Head
 from impl.node.interface import Node, ObjectNode
 from impl.node.versions.reading import version_of
 from impl.protocol.operations import Condition

@@ -4,22 +4,22 @@ A node's ordinary reads and lists show what its configuration selects. They leav
 
 - the registers of a bucket that is in `log.buckets`, and the log's entries of a bucket that is not;
 - a whole log that is no longer configured;
-- logs and buckets in the archive that are not discovered yet (`ObjectNode.awaits_import`).
+- logs and buckets in the archive that are not discovered yet (`TieredNode.awaits_import`).
 
-The first can be read through `ObjectNode.stores`. The others cannot, so a decision that depends on them is refused.
-Objects that are only at an exclusive origin are in every list (impl/node/cache/overlay.py).
+The first can be read through `TieredNode.stores`. The others cannot, so a decision that depends on them is refused.
+Objects that are only at an exclusive origin are in every list (impl/origin/exclusive/overlay.py).
 """
 
 from collections.abc import AsyncIterator
 
-from impl.errors import Conflict
-from impl.model import LOGS_START, Head
-from impl.node.interface import ObjectNode
+from impl.base.errors import Conflict
+from impl.base.model import LOGS_START, Head
+from impl.origin.interface import RoutedNode, TieredNode
 from impl.services.registers import walk
 from impl.services.rules.bucket import path_of
 
 
-async def require_all_logs(node: ObjectNode) -> None:
+async def require_all_logs(node: RoutedNode) -> None:
     """Raises Conflict if the cluster has had buckets in a log that this node is not configured with."""
     async for path, _ in walk(node, LOGS_START):
         if (name := path.removeprefix(LOGS_START)) != node.log_name:
@@ -29,26 +29,26 @@ async def require_all_logs(node: ObjectNode) -> None:
             )
 
 
-async def require_complete(node: ObjectNode) -> None:
+async def require_complete(node: TieredNode) -> None:
     """Raises Conflict unless the node's stores have every head of the cluster, and ArchiveError."""
     await require_all_logs(node)
     if await node.awaits_import(""):
         raise Conflict("the archive has buckets that may not be discovered yet; try again in a moment")
 
 
-async def walk_stores(node: ObjectNode, prefix: str) -> AsyncIterator[tuple[ObjectNode, str, Head]]:
+async def walk_stores(node: TieredNode, prefix: str) -> AsyncIterator[tuple[TieredNode, str, Head]]:
     """Each path with this prefix that has a version, hidden or not, with its store and its head as lists have it."""
     for store in node.stores():
         async for path, head in walk(store, prefix, with_older=True):
             yield store, path, head
 
 
-def is_hidden(node: ObjectNode, store: ObjectNode, path: str) -> bool:
+def is_hidden(node: TieredNode, store: TieredNode, path: str) -> bool:
     """Whether requests for a path go to another store than this one."""
     return store.is_logged(path) != node.is_logged(path)
 
 
-async def require_not_hidden(node: ObjectNode, bucket: str) -> None:
+async def require_not_hidden(node: TieredNode, bucket: str) -> None:
     """Call this before concluding that a bucket was deleted. Raises Conflict if it may only be hidden."""
     await require_all_logs(node)
     path = path_of(bucket)

@@ -9,16 +9,16 @@ from collections.abc import Callable
 from itertools import groupby
 from typing import Final
 
+from impl.base.errors import AmberioError, DiskFull
+from impl.base.model import Rows
 from impl.config.limits import AdvancedSettings
-from impl.errors import AmberioError, DiskFull
-from impl.model import Rows
 from impl.protocol.acceptor import raised_floors
 from impl.storage.disks import DataDisk
 from impl.storage.engine import PROMISED, WATERMARK, Batch, Put, as_error
 from impl.storage.listing import unpacked
 from impl.storage.steps import PendingStep
 from impl.storage.watermarks import StoredWatermarks
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 QUEUE_BYTES_MAX: Final = 64 * 1024 * 1024
 

@@ -19,8 +19,8 @@ from typing import Final
 import msgspec
 import xxhash
 
-from impl.errors import AmberioError, NotReady
-from impl.model import Ballot, Register, head_digest
+from impl.base.errors import AmberioError, NotReady
+from impl.base.model import Ballot, Register, head_digest
 from impl.storage.disks import DataDisk, DiskSet
 from impl.storage.engine import CorruptPages, as_error
 

@@ -24,7 +24,7 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import ConfigError
+from impl.base.errors import ConfigError
 
 FIRST: Final = 1
 

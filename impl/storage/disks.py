@@ -16,10 +16,10 @@ from typing import Final, TypeVar
 
 import structlog
 
-from impl.background import InProgress
+from impl.base.background import InProgress
+from impl.base.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
+from impl.base.model import TOTAL_SLOTS, slot_of
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
-from impl.model import TOTAL_SLOTS, slot_of
 from impl.protocol.disks import DiskTable
 from impl.protocol.placement import place_on_disks
 from impl.storage.disk_labels import ConfiguredDisk, DiskEntry, DiskLabel, DiskNumbers, identify

@@ -23,9 +23,9 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 import structlog
 
+from impl.base.errors import AmberioError, InternalError, NothingWritten
+from impl.base.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.errors import AmberioError, InternalError, NothingWritten
-from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import DiskEntry
 
@@ -40,7 +40,7 @@ DISK_GENERATION: Final = "disk_generation"
 RESTORED: Final = "restored"
 """The disk generation that began when the whole cluster was restored from backups; 0 if it never was."""
 BACKFILLED: Final = "backfilled"
-"""1 if the versions of all shipped heads are shipped or queued, too (impl/node/cache/backfill.py)."""
+"""1 if the versions of all shipped heads are shipped or queued, too (impl/origin/exclusive/backfill.py)."""
 CLUSTER_VERSION: Final = "cluster_version"
 """The cluster version that the node has entered, if it is not the first."""
 WATERMARK: Final = "watermark"

@@ -12,9 +12,9 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from impl.base.environment import Disk
+from impl.base.errors import ConfigError
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.environment import Disk
-from impl.errors import ConfigError
 from impl.storage.engine import Engine
 from impl.storage.files import FilesBackend
 from impl.storage.keyvalue.engine import KeyValueEngine

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
+from impl.base.environment import Disk
+from impl.base.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.environment import Disk
-from impl.errors import ConfigError, Damaged, DiskFull, InternalError
 from impl.storage.keyvalue.backend import Changes
 from impl.storage.keyvalue.records import BadRecord, pack, unpack
 from impl.storage.layout import replacement

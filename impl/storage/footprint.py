@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from impl.model import UPLOAD_PARTS_START, Head, Register, replicated
+from impl.base.model import UPLOAD_PARTS_START, Head, Register, replicated
 
 ROW_BYTES: Final = 400
 """The estimated size of a row and its index entries, without path, body, attributes, parts and recent writes."""

@@ -32,8 +32,8 @@ from functools import cache, partial
 from pathlib import Path
 from typing import Final, Protocol
 
-from impl.environment import LOCKED_DIRECTORIES, forget_directories, make_directory_durably
-from impl.errors import ConfigError
+from impl.base.environment import LOCKED_DIRECTORIES, forget_directories, make_directory_durably
+from impl.base.errors import ConfigError
 from impl.host.private_files import close_to_everybody
 
 DATABASE: Final = "registers.db"

@@ -12,8 +12,8 @@ from typing import Final
 
 import msgspec
 
-from impl.model import Ballot, Head, Packed, Register, Rows
-from impl.summary import Summary, abridged_head
+from impl.base.model import Ballot, Head, Packed, Register, Rows
+from impl.base.summary import Summary, abridged_head
 
 TOMBSTONE: Final = 1
 MARKER: Final = 2

@@ -11,8 +11,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from impl.environment import Disk
-from impl.errors import ConfigError, DiskFull
+from impl.base.environment import Disk
+from impl.base.errors import ConfigError, DiskFull
 from impl.storage.engine import INCARNATION, Batch
 from impl.storage.keyvalue.backend import Changes
 from impl.storage.keyvalue.engine import KeyValueEngine

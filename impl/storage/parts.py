@@ -28,11 +28,11 @@ import xxhash
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
+from impl.base import metrics
+from impl.base.environment import Disk
+from impl.base.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.bodies import shard
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.environment import Disk
-from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.hot_pieces import HotPieces
 from impl.storage.layout import STRIPING
 from impl.storage.multidisk.directories import Directories

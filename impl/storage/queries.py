@@ -15,8 +15,8 @@ from typing import Any, Concatenate, Final, ParamSpec, TypeVar
 
 import msgspec
 
-from impl.errors import AmberioError
-from impl.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, present
+from impl.base.errors import AmberioError
+from impl.base.model import AcceptedPage, Ballot, Head, Quarantine, Register, Rows, Unshipped, present
 from impl.storage.digests import Slotlet, path_hash, slotlets_of
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
 from impl.storage.engine import Batch, CorruptRow, CorruptRows, DiskScan, Loaded, View

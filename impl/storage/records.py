@@ -19,7 +19,7 @@ from typing import Final
 import msgspec
 import structlog
 
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import DiskEntry, renewed
 from impl.storage.disks import DataDisk, DiskSet

@@ -22,12 +22,11 @@ from msgspec.structs import replace
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
-from impl.errors import AmberioError, DiskFailed, InternalError, Overloaded, RegisterLost, as_ours
-from impl.model import NO_BALLOT, UNPROMISED, Register, Rows
+from impl.base import metrics
+from impl.base.errors import AmberioError, DiskFailed, InternalError, Overloaded, RegisterLost, as_ours
+from impl.base.model import NO_BALLOT, UNPROMISED, Register, Rows
 from impl.protocol import events
 from impl.protocol.acceptor import Step, raised_floor, raised_floors
-from impl.storage.cache import Backlog, RegisterCache
 from impl.storage.commits import GroupCommits
 from impl.storage.digests import SlotDigests
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
@@ -41,9 +40,10 @@ from impl.storage.engine import (
     Waiting,
     unless_corrupt,
 )
+from impl.storage.register_cache import Backlog, RegisterCache
 from impl.storage.steps import Committed, Decide, OnCommitted, OnRead, PendingStep, Recover, encode_event, into, notify
 from impl.storage.watermarks import StoredWatermarks
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 T = TypeVar("T")
 log = structlog.get_logger(__name__)

@@ -18,7 +18,7 @@ import structlog
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
+from impl.base import metrics
 
 RESERVE: Final = "reserve"
 RESERVE_BYTES_MAX: Final = 4 * 1024 * 1024

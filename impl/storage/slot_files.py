@@ -6,7 +6,7 @@ Here each slot has one directory. `multidisk/files.py` has the same for files th
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from impl.environment import Disk
+from impl.base.environment import Disk
 from impl.storage.layout import PartLayout
 
 Fits = Callable[[bytes], bool]

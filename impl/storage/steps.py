@@ -7,8 +7,8 @@ from typing import Final, TypeVar
 import msgspec
 import structlog
 
-from impl.errors import AmberioError
-from impl.model import Register
+from impl.base.errors import AmberioError
+from impl.base.model import Register
 from impl.protocol.acceptor import Step
 
 MORE_BYTES_MAX: Final = 128

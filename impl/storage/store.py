@@ -21,7 +21,7 @@ from impl.storage.queries import Queries
 from impl.storage.records import NodeRecords
 from impl.storage.registers import Registers
 from impl.storage.watermarks import StoredWatermarks
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 
 class Store:

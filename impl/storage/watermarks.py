@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Final, Protocol
 
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 from impl.storage.disks import DataDisk, DiskSet
 from impl.storage.engine import WATERMARK, Batch, DiskState
 

@@ -9,7 +9,7 @@ from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 from prometheus_client.registry import Collector
 
-from impl.metrics import Family
+from impl.base.metrics import Family
 
 Source = bytes | Collector
 """The body of an answer from `/_metrics`, or an object of the server that counts."""

@@ -7,9 +7,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from impl import background, metrics
-from impl.background import BackgroundTask, JobGroup, task_metrics
-from impl.errors import InternalError
+from impl.base import background, metrics
+from impl.base.background import BackgroundTask, JobGroup, task_metrics
+from impl.base.errors import InternalError
 from impl.tests.moved import assert_moved
 
 WAIT_S = 20.0

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.environment import RealDisk
+from impl.base.environment import RealDisk
 
 
 @pytest.mark.deep  # a thousand directories are made durable

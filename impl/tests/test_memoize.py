@@ -8,7 +8,7 @@ import pytest
 from impl.access.auth.claim import _epoch_s, _split_credential
 from impl.access.policy.parser import parse_identity
 from impl.access.principal import of_account
-from impl.memoize import memoize
+from impl.base.memoize import memoize
 
 POLICY = '{"Statement": {"Sid": "%s", "Effect": "Allow", "Action": "*", "Resource": "*"}}'
 

@@ -8,9 +8,9 @@ import pytest
 
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import CompleteMultipartUpload
-from impl.client import is_account
-from impl.request_scope import INLINE_PARSE_BYTES_MAX, DocumentBudget, parsed, request_scope
-from impl.s3_errors import MalformedXML
+from impl.base.request_scope import INLINE_PARSE_BYTES_MAX, DocumentBudget, parsed, request_scope
+from impl.base.requester import is_account
+from impl.base.s3_errors import MalformedXML
 
 complete_multipart_upload = partial(xml.read, kind=CompleteMultipartUpload)
 

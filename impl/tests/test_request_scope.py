@@ -9,10 +9,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.budget import WAITING_MAX, Loan
-from impl.client import CLIENT, Client
-from impl.errors import DocumentTooLarge, Overloaded
-from impl.request_scope import FREE_BYTES, LISTING_BYTES, DocumentBudget, request_scope, reserve, reserve_decoded
+from impl.base.budget import WAITING_MAX, Loan
+from impl.base.errors import DocumentTooLarge, Overloaded
+from impl.base.request_scope import FREE_BYTES, LISTING_BYTES, DocumentBudget, request_scope, reserve, reserve_decoded
+from impl.base.requester import CLIENT, Client
 from impl.tests.waiting import run_in_idle_time
 
 MIB = 2**20
@@ -98,7 +98,7 @@ def test_a_slow_request_is_displaced_for_an_account_with_less_or_if_it_is_stalle
         (outcome,) = await asyncio.gather(request(budget, Client("", newcomer), 6), return_exceptions=True)
         assert isinstance(outcome, int if displaces else Overloaded)
 
-    monkeypatch.setattr("impl.request_scope.GRACE_S", 0.01)
+    monkeypatch.setattr("impl.base.request_scope.GRACE_S", 0.01)
     run_in_idle_time(check())
 
 

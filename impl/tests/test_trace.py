@@ -13,13 +13,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import inspect
 
-from impl import trace
-from impl.model import UNPROMISED, Ballot, Register
+from impl.base.model import UNPROMISED, Ballot, Register
 from impl.protocol import events
 from impl.storage.tests.rig import head
 from impl.tests.schema import faults
-from impl.trace import FileTrace, complete
-from impl.trace_segments import delete_before, segments_of, trace_file
+from impl.tracing import tracer as trace
+from impl.tracing.segments import delete_before, segments_of, trace_file
+from impl.tracing.tracer import FileTrace, complete
 
 NODE, NOW_MS = "n1", 1_700_000_000_000
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from impl.environment import RealClock
+from impl.base.environment import RealClock
 
 WAIT_S: Final = 10.0
 """The timeout for anything that is expected to happen. It is below the HTTP server's own, which could hide a bug."""

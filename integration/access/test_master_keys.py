@@ -15,7 +15,7 @@ import boto3
 import pytest
 import urllib3
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.amberio_command import CommandResult, amberio

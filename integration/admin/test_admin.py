@@ -14,8 +14,8 @@ import jsonschema
 import msgspec
 import pytest
 
-from impl import metrics
 from impl.api.admin.configuration import Backup
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.cluster import SECRET, Nodes, running, wait_until

@@ -9,7 +9,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until

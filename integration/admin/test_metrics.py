@@ -1,11 +1,11 @@
-"""The table of metrics in `impl/metrics.py` has exactly the families that a node serves, and tests move each."""
+"""The table of metrics in `impl/base/metrics.py` has exactly the families that a node serves, and tests move each."""
 
 import ast
 import re
 from pathlib import Path
 
-from impl import metrics
-from impl.metrics import FAMILIES
+from impl.base import metrics
+from impl.base.metrics import FAMILIES
 from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.packages import ROOT

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.cluster.handshake import TARGET
 from impl.tests.moved import assert_moved
 from integration.support.cluster import blob, running, wait_until

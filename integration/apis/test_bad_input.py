@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from impl.model import slot_of
+from impl.base.model import slot_of
 from integration.support.cluster import BLOBS, Nodes, Reply, blob, running, wait_until
 from integration.support.disks import fill
 

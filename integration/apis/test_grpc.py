@@ -15,7 +15,7 @@ from grpc_health.v1 import health_pb2, health_pb2_grpc
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved, moved
 from integration.support.cluster import read_files, running, wait_until
 from integration.support.grpc_client import (

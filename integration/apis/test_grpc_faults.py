@@ -13,7 +13,7 @@ import psutil
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved, moved
 from integration.support.cluster import running, wait_until
 from integration.support.disks import fill

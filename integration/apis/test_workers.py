@@ -19,7 +19,7 @@ from time import sleep
 import pytest
 from botocore.exceptions import BotoCoreError
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import moto_server, presets
 from integration.support.attached import BucketClient, attached, refusal

@@ -12,15 +12,15 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, TypeVar
 
-from impl.archive.directory import DirectoryBucket, open_directory
-from impl.archive.interface import Archive, ArchiveCondition
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
-from impl.archive.s3 import S3Bucket, open_s3
-from impl.archive.tree import ArchiveTree, ObjectMetadata
+from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.errors import ArchiveUnavailable
 from impl.config.tiers import S3ArchiveSettings
-from impl.environment import RealClock, RealDisk, RealRandom
-from impl.errors import ArchiveUnavailable
+from impl.origin.bucket.directory import DirectoryBucket, open_directory
+from impl.origin.bucket.interface import Archive, ArchiveCondition
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.s3 import S3Bucket, open_s3
+from impl.origin.bucket.tree import ArchiveTree, ObjectMetadata
 from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
 from integration.support.presets import KEYS

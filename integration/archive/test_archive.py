@@ -16,8 +16,7 @@ from hypothesis import HealthCheck, assume, event, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 
-from impl.archive.interface import METADATA_BYTES_MAX, Archive, ArchivedObject, ArchiveEntry
-from impl.errors import (
+from impl.base.errors import (
     ArchiveChanged,
     ArchiveCorrupted,
     ArchiveThrottled,
@@ -27,6 +26,7 @@ from impl.errors import (
     NotInArchive,
     RangeNotSatisfiable,
 )
+from impl.origin.bucket.interface import METADATA_BYTES_MAX, Archive, ArchivedObject, ArchiveEntry
 from integration.archive.archives import KINDS, PART_BYTES, Opened, opened
 from integration.support.moto_server import Moto, in_xml, running
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import moto_server
 from integration.support.cluster import Nodes, blob, running, wait_until

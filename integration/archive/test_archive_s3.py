@@ -13,14 +13,9 @@ import botocore.httpsession
 import msgspec
 import pytest
 
-from impl import metrics
-from impl.archive.interface import Archive
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
-from impl.archive.s3 import open_s3
-from impl.config.tiers import S3ArchiveSettings
-from impl.environment import RealRandom
-from impl.errors import (
+from impl.base import metrics
+from impl.base.environment import RealRandom
+from impl.base.errors import (
     ArchiveCorrupted,
     ArchiveError,
     ArchiveRefused,
@@ -28,6 +23,11 @@ from impl.errors import (
     ArchiveUnavailable,
     NotInArchive,
 )
+from impl.config.tiers import S3ArchiveSettings
+from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.s3 import open_s3
 from impl.tests.moved import assert_moved
 from impl.tests.waiting import WAIT_S, until
 from integration.archive.archives import bucket_of, open_moto, s3_settings

@@ -6,10 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.archive.s3 import open_s3
+from impl.base.environment import RealClock, RealRandom
 from impl.config.tiers import ArchiveSettings
-from impl.environment import RealClock, RealRandom
-from impl.node.cache.tier import OriginMonitor, OriginTier
+from impl.origin.bucket.s3 import open_s3
+from impl.origin.exclusive.tier import OriginMonitor, OriginTier
 from impl.protocol.lineage import PUT
 from integration.archive.archives import s3_settings
 from integration.support import moto_server

@@ -11,18 +11,18 @@ from msgspec.structs import replace
 
 from impl.access.acl import PRIVATE, PUBLIC_READ
 from impl.api.s3.wire.metadata import of_acl, with_tags
-from impl.archive import labels
-from impl.archive.interface import Archive
-from impl.archive.remote import RemoteArchive
+from impl.base.model import Attributes, Head
 from impl.config.tiers import KEY_BYTES_MAX, ArchiveSettings, ScanSettings
-from impl.model import Attributes, Head
-from impl.node.cache.importer import Importer
-from impl.node.cache.lookup import Lookup
-from impl.node.cache.overlay import Overlay
-from impl.node.cache.resolver import Resolver
-from impl.node.cache.tier import OriginTier
 from impl.node.interface import Listing
 from impl.node.tests.rig import SETTINGS, context_of
+from impl.origin.bucket import labels
+from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.exclusive.importer import Importer
+from impl.origin.exclusive.lookup import Lookup
+from impl.origin.exclusive.overlay import Overlay
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.tier import OriginTier
 from impl.protocol.change import apply
 from impl.protocol.operations import Change
 from impl.services.rules.bucket import Tag

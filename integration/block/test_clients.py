@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.block.nodes import MIB, BlockNodes, assert_identical, qemu_io, run
 from integration.support.packages import need, unpacked

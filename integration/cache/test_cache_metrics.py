@@ -5,7 +5,7 @@ from pathlib import Path
 import jsonschema
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.config.schema import MIB
 from impl.tests.moved import assert_moved, moved
 from integration.support.attached import attached

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.services.recovery.layout import CHUNKS, MANIFEST
 from impl.services.recovery.store import MANIFESTS_KEPT
 from impl.tests.moved import assert_moved, moved

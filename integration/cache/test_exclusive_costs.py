@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.config.schema import KIB, MIB
 from impl.tests.moved import assert_moved
 from integration.support import encrypting

@@ -8,13 +8,13 @@ from typing import Any, cast
 
 import pytest
 
+from impl.base.environment import RealClock
+from impl.base.errors import OriginUnavailable
 from impl.config.schema import KIB, MIB
-from impl.environment import RealClock
-from impl.errors import OriginUnavailable
-from impl.origin.client import SILENT_AFTER_S, OriginClient, OriginLink
+from impl.origin.client.client import SILENT_AFTER_S, OriginClient, OriginLink
+from impl.origin.client.requests import OriginRequest
+from impl.origin.client.transport import HttpRequest, Transport, TransportError
 from impl.origin.definition import Location, Origin
-from impl.origin.requests import OriginRequest
-from impl.origin.transport import HttpRequest, Transport, TransportError
 from tracegen.backends.sim.loop import SimLoop
 
 PIECE = bytes(256 * KIB)

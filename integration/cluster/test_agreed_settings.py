@@ -11,10 +11,10 @@ from typing import cast
 import pytest
 
 from ci.reference.configuration import keys as documented_keys
+from impl.base.environment import RealDisk
+from impl.base.errors import PeerError
 from impl.cluster.peers import Peers
 from impl.cluster.wire import DiskGeneration
-from impl.environment import RealDisk
-from impl.errors import PeerError
 from impl.node.startup.settings_record import Presenting, SettingsRecord
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.logged import Logged, contents, log_in_etcd

@@ -15,7 +15,7 @@ import pytest
 
 from checker.resources import spec_file
 from checker.verify import Options, verify
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.cluster import Nodes, blob, read_files, running, wait_until

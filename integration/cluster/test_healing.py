@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from impl.model import slot_of
+from impl.base.model import slot_of
 from integration.support import presets
 from integration.support.cluster import Nodes, Reply, blob, running, wait_until
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from impl.model import RECENT_WRITES_MAX
+from impl.base.model import RECENT_WRITES_MAX
 from integration.support.cluster import Nodes, running
 
 pytestmark = pytest.mark.gate

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from impl.model import slot_of
+from impl.base.model import slot_of
 from integration.support.cluster import Nodes, Reply, running
 
 pytestmark = pytest.mark.gate

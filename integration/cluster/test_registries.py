@@ -10,11 +10,11 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from impl.base.errors import ConfigError, RegistryUnavailable
 from impl.cluster.registry.agreement import AgreedCluster, agree, registry_of
 from impl.cluster.registry.embedded import Registry, Wanted
 from impl.cluster.registry.file import NAME, DirectoryFile
 from impl.config.cluster import EtcdSettings, RedisSettings, RegistrySettings
-from impl.errors import ConfigError, RegistryUnavailable
 from impl.protocol.placement import Site
 from integration.support.registries import PASSWORD, USER, etcd_server, lock_etcd, redis_server
 from integration.support.tls import certificate

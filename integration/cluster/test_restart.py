@@ -12,7 +12,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.schema import SCHEMA, faults
 from integration.support.cluster import SECRET, WAIT_S, Nodes, Reply, blob, running, wait_until
 

@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from impl.model import RECENT_WRITES_MAX
+from impl.base.model import RECENT_WRITES_MAX
 from impl.protocol.write_ids import FINGERPRINTS_MIN
 from integration.support.cluster import WAIT_S, blob, running
 from integration.support.logged import Logged

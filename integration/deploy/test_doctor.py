@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from redis import Redis
 
-from impl import metrics
+from impl.base import metrics
 from impl.server.doctor import findings
 from impl.server.doctor.machine import check_latency, check_mount, mount_of
 from impl.tests.moved import assert_moved

@@ -16,7 +16,7 @@ from pyiceberg.typedef import Record
 
 from impl.access.tests.policies import S3, allow, deny
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
-from impl.errors import NoQuorum
+from impl.base.errors import NoQuorum
 from impl.server.tests.rig import WORKERS
 from impl.services.catalog.files import JobFiles
 from impl.services.catalog.formats import rewriting

@@ -5,8 +5,8 @@ from itertools import count, product
 from typing import Any
 from unittest.mock import patch
 
-from impl import metrics
-from impl.errors import NoQuorum, OutcomeUnknown
+from impl.base import metrics
+from impl.base.errors import NoQuorum, OutcomeUnknown
 from impl.services.catalog import maintenance, store
 from impl.services.catalog.files import Files
 from impl.services.catalog.formats.properties import expired_snapshots

@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 import urllib3
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.lakehouse.appends import REBASING, SCHEMA
 from integration.support import presets

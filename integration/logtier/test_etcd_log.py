@@ -14,11 +14,11 @@ import pytest
 from aiohttp import web
 from msgspec.structs import asdict, replace
 
+from impl.base.environment import RealClock
+from impl.base.errors import ConfigError, LogGap, LogUnavailable, OutcomeUnknown
 from impl.config.cluster import EtcdSettings
 from impl.config.schema import KIB, MIB
 from impl.config.tiers import LogEtcdSettings
-from impl.environment import RealClock
-from impl.errors import ConfigError, LogGap, LogUnavailable, OutcomeUnknown
 from impl.logtier.log.etcd import EtcdLog
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import BLIND, CONFLICT, AppendRequest, OrderedLog

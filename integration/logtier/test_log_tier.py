@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.logtier.heads import ERA
 from impl.logtier.restoring import BATCH_VERSIONS
 from impl.tests.moved import assert_moved

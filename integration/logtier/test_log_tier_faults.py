@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from checker.verify import Options, verify
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved, moved
 from integration.support.cluster import running, wait_until
 from integration.support.logged import Logged, contents, log_in_etcd, seq_of

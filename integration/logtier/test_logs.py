@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
+from impl.base.environment import RealClock
+from impl.base.errors import LogUnavailable
 from impl.config.tiers import LogEtcdSettings
-from impl.environment import RealClock
-from impl.errors import LogUnavailable
 from impl.logtier.log.etcd import EtcdLog
 from impl.logtier.log.file import FileLog
 from impl.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks, OrderedLog

@@ -65,9 +65,9 @@ def test_only_background_tasks_which_survive_errors_run_for_ever() -> None:
         for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and runs_for_ever(node)
     ]
-    assert endless == ["impl/background.py _repeat"]
+    assert endless == ["impl/base/background.py _repeat"]
 
 
 def test_every_metric_is_a_row_of_the_table() -> None:
     declaring = [file for file in sources("impl") if "metrics_core" in file.read_text(encoding="utf-8")]
-    assert declaring == [ROOT / "impl/metrics.py"]
+    assert declaring == [ROOT / "impl/base/metrics.py"]

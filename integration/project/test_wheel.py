@@ -64,7 +64,7 @@ def _no_job_summary(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(scope="module")
 def source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = copy_of_tree(tmp_path_factory.mktemp("source"))
-    py_compile.compile(str(folder / "impl/errors.py"))  # a used checkout has bytecode, which must not ship
+    py_compile.compile(str(folder / "impl/base/errors.py"))  # a used checkout has bytecode, which must not ship
     return folder
 
 

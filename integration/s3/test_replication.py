@@ -6,7 +6,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.cluster import Nodes, running, wait_until

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.tests.moved import assert_moved
 from integration.support import presets
 from integration.support.amberio_command import amberio

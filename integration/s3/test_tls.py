@@ -23,8 +23,8 @@ from boto3.s3.transfer import TransferConfig
 
 from impl.access.tests.policies import S3, allow, document
 from impl.api.http.accepting import ACCEPT_BATCH
+from impl.base.errors import ConfigError
 from impl.config.tls import TlsSettings, server_context
-from impl.errors import ConfigError
 from integration.support.cluster import wait_until
 from integration.support.s3_fixtures import LARGE
 from integration.support.tls import CLIENTS_MAX, TlsNodes, certificate

@@ -12,13 +12,13 @@ from typing import Any, Final
 import msgspec
 from msgspec import inspect
 
+from impl.base.model import AcceptedPage, Rows
 from impl.cluster import handshake, wire
 from impl.cluster.handshake import Dialling, Greeting, Hello, NodeIdentity
 from impl.cluster.secret import Secret
-from impl.model import AcceptedPage, Rows
-from impl.node.cache import calls as cache_calls
 from impl.node.erasure import calls as shard_calls
 from impl.node.membership import calls as move_calls
+from impl.origin.pages import calls as cache_calls
 from impl.protocol import messages
 from impl.protocol.membership import Membership
 

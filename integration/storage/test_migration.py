@@ -9,7 +9,7 @@ from pathlib import Path
 import apsw
 import pytest
 
-from impl.errors import AmberioError, DiskFull
+from impl.base.errors import AmberioError, DiskFull
 from impl.storage.sqlite import database, migrate
 from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_rows
 from impl.storage.tests.rig import view_of

@@ -24,7 +24,7 @@ import boto3.session
 import botocore.config
 from botocore.credentials import Credentials
 
-from impl.model import slot_of
+from impl.base.model import slot_of
 from integration.support.amberio_command import CommandResult, amberio
 from integration.support.presets import ACCOUNTS, NATIVE, Preset, Sections, merged, token
 from tracegen.backends.spawning import free_ports

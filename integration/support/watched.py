@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from impl.access.auth.verifier import SAMPLE_EVERY
-from impl.metrics import Family
+from impl.base.metrics import Family
 from impl.tests.moved import moved
 from integration.support import presets
 from integration.support.grpc_client import TIMEOUT_S, GrpcNodes, credentials

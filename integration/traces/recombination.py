@@ -19,7 +19,7 @@ from checker.trace import manifest as manifests
 from checker.trace.load import COMMON_FIELDS, load
 from checker.trace.manifest import Manifest
 from checker.trace.order import linear_extension
-from impl.model import slot_of
+from impl.base.model import slot_of
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.simulator import simulate

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
 from impl.host.release import release
 from impl.tests.moved import assert_moved
 from integration.support.cluster import Nodes, running, wait_until

@@ -15,8 +15,8 @@ from typing import Final
 import apsw
 
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.storage.cache_extents import ExtentFiles
-from impl.storage.cache_file import CacheFile, Name
+from impl.origin.disk.extents import ExtentFiles
+from impl.origin.disk.file import CacheFile, Name
 from impl.storage.memory import MemoryDisk, MemoryQuota
 
 PAGES, CACHED_PAGES, ROUNDS = 20_000, 1000, 20

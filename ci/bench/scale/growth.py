@@ -15,7 +15,7 @@ from pathlib import Path
 from ci.bench import stores
 from ci.bench.load import Load, send_once
 from ci.bench.server import keys, measure
-from impl.model import Applied, Ballot, Head, Register, slot_of
+from impl.base.model import Applied, Ballot, Head, Register, slot_of
 from impl.storage.layout import DiskLayout
 from impl.storage.sqlite import database
 from impl.storage.sqlite.rows import PUT, SqlRow, row_of

@@ -12,8 +12,8 @@ from typing import Any
 
 from ci.bench.scale.growth import fill
 from impl.api.s3.wire.responses import contents_of
+from impl.base.model import ReplicaSet
 from impl.host.event_loop import YOUNG_OBJECTS_MAX
-from impl.model import ReplicaSet
 from impl.node.coordinator.lister import Lister, summarised
 from impl.node.interface import ObjectListing
 from impl.node.tests.rig import context_of, seen_by

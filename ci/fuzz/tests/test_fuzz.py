@@ -7,7 +7,7 @@ import pytest
 from ci.fuzz import engine
 from ci.fuzz.engine import at_random, by_coverage, has_atheris
 from ci.fuzz.targets import TARGETS, FuzzTarget
-from impl.errors import DiskFull, InvalidArgument
+from impl.base.errors import DiskFull, InvalidArgument
 
 pytestmark = pytest.mark.gate
 

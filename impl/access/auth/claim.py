@@ -13,8 +13,8 @@ import msgspec
 
 from impl.access.auth.payload import declared_payload
 from impl.access.auth.signing import ALGORITHM, SERVICE, TERMINATOR, Pairs, Scope
-from impl.memoize import memoize
-from impl.s3_errors import (
+from impl.base.memoize import memoize
+from impl.base.s3_errors import (
     AccessDenied,
     AuthorizationHeaderMalformed,
     AuthorizationQueryParametersError,

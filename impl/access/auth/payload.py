@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from impl.access.auth.signing import ChunkChain
-from impl.s3_errors import InvalidArgument, InvalidRequest, XAmzContentSHA256Mismatch
+from impl.base.s3_errors import InvalidArgument, InvalidRequest, XAmzContentSHA256Mismatch
 
 UNSIGNED: Final = "UNSIGNED-PAYLOAD"
 _SHA256: Final = re.compile(r"[0-9a-fA-F]{64}")

@@ -17,7 +17,7 @@ from urllib.parse import quote, unquote_to_bytes
 import msgspec
 
 from impl.access.credentials import Credential
-from impl.s3_errors import SignatureDoesNotMatch
+from impl.base.s3_errors import SignatureDoesNotMatch
 
 Pairs = list[tuple[str, str]]
 

@@ -13,7 +13,6 @@ import msgspec
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
 from impl.access.auth import version_2
 from impl.access.auth.claim import ONLY_SIGV4, SignedCredentials, header_claim, header_time, is_presigned, query_claim
 from impl.access.auth.payload import UNSIGNED, Payload, declared_payload, payload_of
@@ -34,8 +33,9 @@ from impl.access.credentials import ANONYMOUS, Credential, Identity, KeyRing
 from impl.access.denials import Denied
 from impl.access.iam.directory import Directory
 from impl.access.policy_conditions import Signature
-from impl.environment import Clock
-from impl.s3_errors import (
+from impl.base import metrics
+from impl.base.environment import Clock
+from impl.base.s3_errors import (
     AccessDenied,
     InvalidAccessKeyId,
     InvalidArgument,

@@ -13,7 +13,7 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from impl.s3_errors import AccessDenied, InvalidArgument
+from impl.base.s3_errors import AccessDenied, InvalidArgument
 
 ALGORITHM: Final = "AWS"
 SCHEME: Final = b"AWS "

@@ -15,8 +15,8 @@ from impl.access.iam.records import Role, User
 from impl.access.policy.parser import Text, or_deny_all
 from impl.access.policy.statements import ALLOW, Policy, Statement
 from impl.access.principal import Bindings, bound_name
-from impl.memoize import memoize
-from impl.s3_errors import MalformedPolicy
+from impl.base.memoize import memoize
+from impl.base.s3_errors import MalformedPolicy
 
 FindAccount = Callable[[str], Awaitable[Account | None]]
 """Returns the account with an id; None if the cluster has none."""

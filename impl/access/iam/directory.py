@@ -18,9 +18,9 @@ from impl.access.iam.store import START, AccountRegisters, AccountStore
 from impl.access.names import account_id
 from impl.access.policy import parse_identity
 from impl.access.principal import NOBODY
-from impl.environment import Clock, Random
+from impl.base.environment import Clock, Random
+from impl.base.s3_errors import ExpiredToken, InvalidAccessKeyId, InvalidToken
 from impl.keys.cluster_keys import ClusterKeys
-from impl.s3_errors import ExpiredToken, InvalidAccessKeyId, InvalidToken
 
 E = TypeVar("E", bound=Entity)
 

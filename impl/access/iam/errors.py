@@ -1,6 +1,6 @@
 """The errors of IAM and STS, with AWS's codes."""
 
-from impl.s3_errors import S3Error
+from impl.base.s3_errors import S3Error
 
 
 class DeleteConflict(S3Error, status=409):

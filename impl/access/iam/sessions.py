@@ -10,9 +10,9 @@ from typing import Final
 import msgspec
 
 from impl.access.iam.errors import PackedPolicyTooLarge
-from impl.errors import BadSeal, KeyUnavailable
+from impl.base.errors import BadSeal, KeyUnavailable
+from impl.base.s3_errors import InvalidToken
 from impl.keys.cluster_keys import ClusterKeys
-from impl.s3_errors import InvalidToken
 
 TOKEN_CHARS_MAX: Final = 4096
 

@@ -17,10 +17,10 @@ from impl.access.iam.account import Account, Changes
 from impl.access.iam.errors import InvalidInput, LimitExceeded
 from impl.access.iam.records import AnyRecord, Record
 from impl.access.names import account_id
-from impl.environment import Random
-from impl.errors import InternalError
+from impl.base.environment import Random
+from impl.base.errors import InternalError
+from impl.base.model import CONTROL_START, Head, Stored, WholeBody
 from impl.keys import cluster_keys
-from impl.model import CONTROL_START, Head, Stored, WholeBody
 from impl.protocol.operations import Condition
 
 START: Final = CONTROL_START + "iam/"

@@ -14,8 +14,8 @@ from impl.access.condition_keys import COPY_SOURCE, EXISTING_TAG, VARYING, Condi
 from impl.access.names import normalised
 from impl.access.policy.patterns import PATTERN_CHARS_MAX, expanded, literal, matches
 from impl.access.policy_conditions import Context
-from impl.memoize import memoize
-from impl.s3_errors import InvalidRequest, MalformedPolicy
+from impl.base.memoize import memoize
+from impl.base.s3_errors import InvalidRequest, MalformedPolicy
 
 T = TypeVar("T")
 

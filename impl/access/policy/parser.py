@@ -19,8 +19,8 @@ from impl.access.names import ON_BUCKETS, ON_OBJECTS, S3_ARN, normalised
 from impl.access.policy.conditions import condition, known_key
 from impl.access.policy.patterns import PATTERN_CHARS_MAX, keys_in, matches, searched_chars
 from impl.access.policy.statements import ALLOW, DENY, Pick, Policy, Principals, Statement, deny_all
-from impl.memoize import memoize
-from impl.s3_errors import MalformedPolicy
+from impl.base.memoize import memoize
+from impl.base.s3_errors import MalformedPolicy
 
 Text = TypeVar("Text", str, bytes)
 

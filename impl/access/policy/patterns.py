@@ -16,8 +16,8 @@ from functools import lru_cache
 from typing import Final
 
 from impl.access.policy_conditions import Context
-from impl.memoize import memoize
-from impl.s3_errors import InvalidRequest, MalformedPolicy
+from impl.base.memoize import memoize
+from impl.base.s3_errors import InvalidRequest, MalformedPolicy
 
 PATTERN_CHARS_MAX: Final = 2048
 

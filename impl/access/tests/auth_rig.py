@@ -12,7 +12,7 @@ from botocore.credentials import Credentials as BotocoreCredentials
 
 from impl.access.auth import Verified, Verifier
 from impl.access.credentials import Credential, Credentials, Identity, KeyRing
-from impl.environment import RealClock
+from impl.base.environment import RealClock
 
 KEY = "AKIAIOSFODNN7EXAMPLE"
 SECRET = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"

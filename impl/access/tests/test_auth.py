@@ -34,8 +34,8 @@ from impl.access.tests.auth_rig import (
     sign_in_header,
     verifier,
 )
-from impl.environment import RealClock
-from impl.s3_errors import (
+from impl.base.environment import RealClock
+from impl.base.s3_errors import (
     AccessDenied,
     AuthorizationHeaderMalformed,
     AuthorizationQueryParametersError,

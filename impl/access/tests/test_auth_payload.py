@@ -7,7 +7,7 @@ import pytest
 from impl.access.auth import PayloadKind
 from impl.access.auth.signing import Scope, signing_key
 from impl.access.tests.auth_rig import SECRET, Sent, presign, sign_in_header
-from impl.s3_errors import InvalidArgument, InvalidRequest, XAmzContentSHA256Mismatch
+from impl.base.s3_errors import InvalidArgument, InvalidRequest, XAmzContentSHA256Mismatch
 
 EMPTY_SHA256 = hashlib.sha256(b"").hexdigest()
 STREAMS = [kind for kind in PayloadKind if kind.chunked]

@@ -12,7 +12,7 @@ from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.names import ON_BUCKETS, ON_OBJECTS, OWNERS_ALWAYS, canonical_user_id
 from impl.access.policy.conditions import PolicyCondition
 from impl.access.policy_conditions import ConnectionProperties, Context, RequestProperties
-from impl.s3_errors import InvalidRequest
+from impl.base.s3_errors import InvalidRequest
 from impl.services.rules.bucket import Bucket, Documents
 
 ALICE = Identity("AKIAALICE", "alice")

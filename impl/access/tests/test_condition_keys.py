@@ -8,7 +8,7 @@ from impl.access.condition_keys import KEYS
 from impl.access.names import ON_BUCKETS, ON_OBJECTS
 from impl.access.policy import parse, parse_identity, parse_trust
 from impl.access.tests.policies import S3, Statement, allow, deny, document
-from impl.s3_errors import MalformedPolicy
+from impl.base.s3_errors import MalformedPolicy
 
 GET, PUT, SSE = "s3:GetObject", "s3:PutObject", "s3:x-amz-server-side-encryption"
 ACCOUNT = "111122223333"

@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from impl.access.credentials import ANONYMOUS, FILE_BYTES_MAX, Credentials, Identity, load
-from impl.errors import ConfigError
+from impl.base.errors import ConfigError
 
 SECRET = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"
 

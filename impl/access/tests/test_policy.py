@@ -15,7 +15,7 @@ from impl.access.names import resource_of
 from impl.access.policy import AccessRequest, Decision, parse
 from impl.access.policy.patterns import matches
 from impl.access.principal import NOBODY
-from impl.s3_errors import InvalidRequest, MalformedPolicy
+from impl.base.s3_errors import InvalidRequest, MalformedPolicy
 
 Json = dict[str, Any]
 

@@ -9,8 +9,8 @@ import pytest
 from impl.access.auth import AuthKind, Verified, Verifier
 from impl.access.tests.auth_rig import ALICE, KEY, Sent, at_once, verifier
 from impl.access.tests.test_auth_clients import CALLS, KEYS, Call, Wire, client, received
-from impl.environment import RealClock
-from impl.s3_errors import (
+from impl.base.environment import RealClock
+from impl.base.s3_errors import (
     AccessDenied,
     InvalidAccessKeyId,
     InvalidArgument,

@@ -32,7 +32,7 @@ from impl.api.admin.volumes import VolumesAdmin
 from impl.api.http.exchange import Operation, Request
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
-from impl.environment import Clock
+from impl.base.environment import Clock
 
 
 class IdentityQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

@@ -11,8 +11,8 @@ import msgspec
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import Relay
 from impl.api.http.exchange import ErrorBody, Request, Response
+from impl.base.environment import Clock
 from impl.cluster.secret import PROOF
-from impl.environment import Clock
 from impl.services.admin.audit_log import AuditEvent, AuditKind, AuditLog, AuditQuery, newest
 
 TEXT_CHARACTERS_MAX: Final = 1200

@@ -13,8 +13,8 @@ from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.relay import OfNode, Relay
 from impl.api.admin.reports import ClusterStatus, Moving, NodeReport, NodeStatus, count_slots, status_of
 from impl.api.http.exchange import UNKNOWN_LENGTH, Response
-from impl.environment import Clock
-from impl.model import ReplicaSet
+from impl.base.environment import Clock
+from impl.base.model import ReplicaSet
 from impl.node.interface import Node
 from impl.node.membership.calls import MoveProgress
 from impl.node.upgrades import Finalized, Upgrades

@@ -17,15 +17,15 @@ from impl.access.iam import store as accounts
 from impl.api.admin import limits
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
-from impl.environment import Random
-from impl.errors import BadSeal, Conflict, InvalidArgument, KeyUnavailable
+from impl.base.environment import Random
+from impl.base.errors import BadSeal, Conflict, InvalidArgument, KeyUnavailable
+from impl.base.model import BUCKETS_START, Attributes, Head, WholeBody
+from impl.base.s3_errors import AccessDenied
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
-from impl.model import BUCKETS_START, Attributes, Head, WholeBody
-from impl.node.interface import ObjectNode
 from impl.origin.definition import KEYS_START, Origin
+from impl.origin.interface import TieredNode
 from impl.protocol.operations import Condition
-from impl.s3_errors import AccessDenied
 from impl.services.buckets.origins import Attachments, require_unused
 from impl.services.buckets.service import write_bucket
 from impl.services.registers import live_head, walk, whole_body
@@ -66,7 +66,7 @@ class Import(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class ConfigurationAdmin:
     """Export and import."""
 
-    def __init__(self, node: ObjectNode, keys: ClusterKeys, attachments: Attachments, random: Random) -> None:
+    def __init__(self, node: TieredNode, keys: ClusterKeys, attachments: Attachments, random: Random) -> None:
         self._attachments = attachments
         self._node = node
         self._keys = keys

@@ -10,15 +10,15 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
-from impl.errors import AmberioError, KeyUnavailable, NeverWritten
+from impl.base.errors import AmberioError, KeyUnavailable, NeverWritten
+from impl.base.model import version_path
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
-from impl.model import version_path
-from impl.node.interface import ObjectNode
 from impl.node.membership.kinds import KindTotals, TotalsByKind
 from impl.node.membership.ledger import Durability, LedgerEntry, Survives, least_of, tally
 from impl.node.membership.moves import Moves
 from impl.node.versions.reading import versions_of
+from impl.origin.interface import TieredNode
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.rotation import sealed_in, walk_sealed
 from impl.services.encryption.service import Encryption
@@ -55,7 +55,7 @@ class DurabilityAdmin:
     """These operations at one node; `log` is None if it has no log tier."""
 
     def __init__(
-        self, node: ObjectNode, moves: Moves, log: "LogService | None", keys: ClusterKeys, encryption: Encryption
+        self, node: TieredNode, moves: Moves, log: "LogService | None", keys: ClusterKeys, encryption: Encryption
     ) -> None:
         self._node = node
         self._moves = moves

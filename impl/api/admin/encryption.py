@@ -6,8 +6,8 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
-from impl.environment import Clock
-from impl.errors import InvalidArgument, PeerError
+from impl.base.environment import Clock
+from impl.base.errors import InvalidArgument, PeerError
 from impl.keys.cluster_keys import KeyUse, State
 from impl.node.interface import Node
 from impl.services.encryption.rotation import Rotation

@@ -21,8 +21,8 @@ import msgspec
 
 from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, Right, json_response, read_body
-from impl.errors import InvalidArgument
-from impl.request_scope import reserve_decoded
+from impl.base.errors import InvalidArgument
+from impl.base.request_scope import reserve_decoded
 
 PREFIX: Final = "/_admin/v1"
 BODY_BYTES_MAX: Final = 32 * 1024 * 1024

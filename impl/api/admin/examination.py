@@ -8,7 +8,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
-from impl.background import Job
+from impl.base.background import Job
 
 Severity = Literal["ok", "skipped", "warning", "unchecked", "error"]
 

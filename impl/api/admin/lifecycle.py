@@ -6,7 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.api.admin.endpoints import endpoint
-from impl.s3_errors import NoSuchLifecycleConfiguration
+from impl.base.s3_errors import NoSuchLifecycleConfiguration
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.objects.versions import global_id_of, version_text

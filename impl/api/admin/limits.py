@@ -13,19 +13,19 @@ from typing import Annotated, Final
 import msgspec
 from prometheus_client import Metric
 
-from impl import metrics
 from impl.access.credentials import Identity
 from impl.access.iam.directory import Directory
 from impl.access.names import account_id
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
-from impl.background import Job
-from impl.environment import Clock
-from impl.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLarge
-from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
+from impl.base import metrics
+from impl.base.background import Job
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLarge
+from impl.base.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
+from impl.base.s3_errors import InvalidAccessKeyId
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import Condition
-from impl.s3_errors import InvalidAccessKeyId
 from impl.services.admin.rate_limits import RateLimit, RateLimiter
 
 REGISTER: Final = CONTROL_START + "rate-limits"

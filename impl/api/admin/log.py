@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 
 from impl.api.admin.endpoints import endpoint
-from impl.errors import InvalidArgument, NeverWritten
+from impl.base.errors import InvalidArgument, NeverWritten
+from impl.base.model import LOGS_START
 from impl.logtier.interface import DrillReport, LogStatus, Rehydrated, Restored
-from impl.model import LOGS_START
-from impl.node.interface import ObjectNode
 from impl.node.versions.flusher import Flusher
+from impl.origin.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION
 from impl.services.catalog.entries import dotted
 from impl.services.catalog.files import SCHEME
@@ -59,7 +59,7 @@ class LogAdmin:
     """The operations on the tier; `service` is None on a node without one."""
 
     def __init__(
-        self, node: ObjectNode, service: "LogService | None", catalog: Catalog, rotation: Rotation, flusher: Flusher
+        self, node: TieredNode, service: "LogService | None", catalog: Catalog, rotation: Rotation, flusher: Flusher
     ) -> None:
         self._node = node
         self._service = service

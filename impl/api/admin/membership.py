@@ -6,7 +6,7 @@ from contextlib import suppress
 import msgspec
 
 from impl.api.admin.endpoints import endpoint
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 from impl.node.membership.calls import MoveProgress
 from impl.node.membership.changes import ChangePlan, MembershipChange, PaceChange
 from impl.node.membership.moves import Moves

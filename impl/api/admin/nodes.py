@@ -6,18 +6,19 @@ from typing import Any, Protocol
 
 import msgspec
 
-from impl import metrics
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
 from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport, Verified
 from impl.api.internal.membership import Drainable
-from impl.background import Job
+from impl.base import metrics
+from impl.base.background import Job
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError, InvalidArgument
 from impl.config.settings import Settings
-from impl.environment import Clock
-from impl.errors import AmberioError, InvalidArgument
 from impl.host.release import release
 from impl.node.disks.rebalancer import Rebalancer
-from impl.node.interface import HealerOperations, Node
+from impl.node.interface import HealerOperations
+from impl.origin.interface import TieredNode
 from impl.protocol.upgrade import NEWEST
 
 
@@ -69,7 +70,7 @@ class NodesAdmin(Job):
 
     def __init__(
         self,
-        node: Node,
+        node: TieredNode,
         healer: HealerOperations,
         drainable: Drainable,
         rebalancer: Rebalancer,

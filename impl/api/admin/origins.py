@@ -9,10 +9,10 @@ from msgspec.structs import asdict, replace
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
-from impl.errors import InvalidArgument
-from impl.node.cache.calls import Key, NodeReport
-from impl.node.cache.clean import Cache
+from impl.base.errors import InvalidArgument
 from impl.origin.definition import AccessKey, Detachment, Location, Origin, OriginMode, origin_of
+from impl.origin.pages.calls import Key, NodeReport
+from impl.origin.service import CacheService
 from impl.services.buckets import warming
 from impl.services.buckets.origins import Attachments, NewCredentials
 from impl.services.buckets.service import Buckets
@@ -148,11 +148,11 @@ class Dropped(msgspec.Struct, frozen=True):
 class OriginsAdmin:
     """The operations on origins and the cache."""
 
-    def __init__(self, buckets: Buckets, attachments: Attachments, cache: Cache, transfers: Transfers) -> None:
+    def __init__(self, buckets: Buckets, attachments: Attachments, caches: CacheService, transfers: Transfers) -> None:
         self._transfers = transfers
         self._node = buckets.node
         self._attachments = attachments
-        self._cache = cache
+        self._caches = caches
 
     @endpoint("GET", "/origins", "ListOrigins")
     async def all(self) -> list[Attachment]:
@@ -196,7 +196,7 @@ class OriginsAdmin:
     async def status(self, params: StatusQuery) -> CacheStatus:
         """A bucket's origin, what is cached of it, and what that has saved."""
         _, origin = await self._attachments.get(params.bucket)
-        nodes, silent = await self._cache.reports(params.bucket, origin.id, probes=params.probe)
+        nodes, silent = await self._caches.reports(params.bucket, origin.id, probes=params.probe)
         traffic = [report.traffic for report in nodes.values()]
         reads, read_bytes = sum(each.reads for each in traffic), sum(each.read_bytes for each in traffic)
         saved_requests = max(reads - sum(each.fetches for each in traffic), 0)
@@ -224,7 +224,7 @@ class OriginsAdmin:
         except msgspec.DecodeError:
             raise InvalidArgument("cursor is not from an earlier step; leave it out to start again") from None
         if origin.is_shared:
-            step = await warming.warm(self._cache.shared(params.bucket, origin), params.prefix, position)
+            step = await warming.warm(self._caches.cache.shared(params.bucket, origin), params.prefix, position)
         else:
             step = await warming.warm_exclusive(self._node, params.bucket, origin, params.prefix, position)
         cursor = None if step.next is None else msgspec.json.encode(step.next).decode()
@@ -255,7 +255,7 @@ class OriginsAdmin:
 
     async def _drop(self, params: OfPrefix, *, with_pages: bool) -> Dropped:
         _, origin = await self._attachments.get(params.bucket)
-        return Dropped(*await self._cache.drop(Key(params.bucket, origin.id, params.prefix), with_pages=with_pages))
+        return Dropped(*await self._caches.drop(Key(params.bucket, origin.id, params.prefix), with_pages=with_pages))
 
 
 def _credentials_in(params: OriginSettings) -> NewCredentials | None:

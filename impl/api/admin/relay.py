@@ -13,7 +13,7 @@ from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.replica import PREFIX
-from impl.errors import AmberioError, InvalidArgument, NeverWritten, PeerError
+from impl.base.errors import AmberioError, InvalidArgument, NeverWritten, PeerError
 from impl.node.interface import Node
 
 RELAY: Final = PREFIX + "/admin"

@@ -7,8 +7,8 @@ from typing import Final, Literal
 import msgspec
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.model import DiskStatus, ReplicaSet
+from impl.base import metrics
+from impl.base.model import DiskStatus, ReplicaSet
 from impl.node.disks.rebalancer import Rebalancing
 from impl.protocol.membership import MemberState
 

@@ -8,13 +8,13 @@ from pathlib import Path
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
+from impl.base.environment import Clock
+from impl.base.errors import InternalError, InvalidArgument, NeverWritten, PeerError
 from impl.config.monitoring import TraceSettings
-from impl.environment import Clock
-from impl.errors import InternalError, InvalidArgument, NeverWritten, PeerError
 from impl.node.interface import Node
 from impl.services.admin.continuous import Kept, Position, Scope
-from impl.trace import Tracer
-from impl.trace_segments import Segment, delete_before, segments_of
+from impl.tracing.segments import Segment, delete_before, segments_of
+from impl.tracing.tracer import Tracer
 
 
 class Release(OfNode, frozen=True):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.http.exchange import Request
-from impl.errors import InvalidArgument, NeverWritten
+from impl.base.errors import InvalidArgument, NeverWritten
 from impl.services.catalog.entries import checked, dotted
 from impl.services.catalog.errors import AlreadyExists
 from impl.services.catalog.files import SCHEME

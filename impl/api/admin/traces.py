@@ -10,20 +10,20 @@ import msgspec
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode, Relay
 from impl.api.admin.segments import SegmentCalls
-from impl.background import BackgroundTask, Job, every
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.environment import Clock, Disk
+from impl.base.errors import AmberioError, NeverWritten, PeerError
 from impl.config.monitoring import TraceSettings
-from impl.environment import Clock, Disk
-from impl.errors import AmberioError, NeverWritten, PeerError
 from impl.node.interface import Node
 from impl.services.admin.continuous import ContinuousVerifier, Kept, Position
 from impl.services.admin.snapshot import Sizes, TraceName, read_piece
 from impl.services.admin.verification import REPORT, VerificationResult, verify
-from impl.trace import Tracer
-from impl.trace_segments import segments_of
+from impl.tracing.segments import segments_of
+from impl.tracing.tracer import Tracer
 
 CHECKED_BYTES_MAX: Final = 512 * 1024 * 1024
 """The most traces that a node checks itself: the checker takes memory and temporary space on its machine."""

@@ -15,11 +15,11 @@ import structlog
 from awscrt import checksums
 
 from impl.api.http.admission import Admission, network_of
-from impl.budget import Loan
-from impl.client import Client
+from impl.base.budget import Loan
+from impl.base.errors import AmberioError, ConfigError, Overloaded
+from impl.base.request_scope import DocumentBudget
+from impl.base.requester import Client
 from impl.config.schema import Address
-from impl.errors import AmberioError, ConfigError, Overloaded
-from impl.request_scope import DocumentBudget
 
 CONNECTIONS_MAX: Final = 512
 """Of each port, once they have logged in."""

@@ -9,8 +9,8 @@ import xxhash
 
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
-from impl.environment import Clock, Random
-from impl.errors import NoSuchRoute
+from impl.base.environment import Clock, Random
+from impl.base.errors import NoSuchRoute
 
 if TYPE_CHECKING:
     import jinja2

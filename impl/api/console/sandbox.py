@@ -9,7 +9,7 @@ import re
 from typing import Final
 
 from impl.api.http.exchange import Response
-from impl.memoize import memoize
+from impl.base.memoize import memoize
 
 SANDBOX: Final = (
     "Content-Security-Policy",

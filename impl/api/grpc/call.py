@@ -13,9 +13,9 @@ from impl.api.grpc.relay import Relay
 from impl.api.grpc.schema import Message, size_beside_data
 from impl.api.http.admission import InProgress, network_of
 from impl.api.http.frontend import Frontend
-from impl.client import Client
-from impl.errors import BodyCutShort, InvalidArgument, Overloaded, RequestTimeout
-from impl.request_scope import DocumentBudget, RequestScope
+from impl.base.errors import BodyCutShort, InvalidArgument, Overloaded, RequestTimeout
+from impl.base.request_scope import DocumentBudget, RequestScope
+from impl.base.requester import Client
 
 _REPORTED: Final = ("x-amz-", "x-amberio-", "retry-after")
 USER_METADATA: Final = "x-amz-meta-"

@@ -20,7 +20,7 @@ from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
 from impl.api.s3.wire.metadata import header_text
 from impl.api.s3.wire.names import check_key
-from impl.errors import BodyCutShort, InvalidArgument, TooLarge
+from impl.base.errors import BodyCutShort, InvalidArgument, TooLarge
 from impl.services.rules.bucket import check_bucket_name
 
 PIECE_BYTES_MAX: Final = 256 * 1024

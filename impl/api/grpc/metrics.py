@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sized
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
+from impl.base import metrics
 
 
 class GrpcMetrics(Collector):

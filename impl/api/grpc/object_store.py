@@ -17,8 +17,8 @@ from impl.api.grpc.statuses import Refused
 from impl.api.http.conditions import http_date_s
 from impl.api.http.headers import HEADER_NAME
 from impl.api.s3 import versions
-from impl.errors import InvalidArgument, TooLarge
-from impl.request_scope import reserve
+from impl.base.errors import InvalidArgument, TooLarge
+from impl.base.request_scope import reserve
 
 Method = Callable[[Call], Awaitable[None]]
 Fields = dict[str, Any]

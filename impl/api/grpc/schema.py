@@ -10,7 +10,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, timestamp_pb2  # no
 from google.protobuf.message_factory import GetMessageClass
 from grpc_tools import protoc
 
-from impl.errors import InternalError
+from impl.base.errors import InternalError
 
 PROTO: Final = Path(str(resources.files("impl.api.grpc") / "mems3.proto"))
 SERVICE: Final = "mems3.v1.ObjectStore"

@@ -21,10 +21,10 @@ from impl.api.http.connection import Http2Server
 from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
 from impl.api.s3.wire.error_responses import describe
-from impl.client import CLIENT, is_account
+from impl.base.errors import AmberioError
+from impl.base.request_scope import SCOPE, DocumentBudget
+from impl.base.requester import CLIENT, is_account
 from impl.config.apis import GrpcSettings
-from impl.errors import AmberioError
-from impl.request_scope import SCOPE, DocumentBudget
 
 STANDARD_CALLS_MAX: Final = 32
 """Health checks and reflection have their own request slots and memory, so that a busy node still answers them."""

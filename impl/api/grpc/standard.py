@@ -9,8 +9,8 @@ from grpc_reflection.v1alpha import reflection, reflection_pb2
 
 from impl.api.grpc.call import Call
 from impl.api.grpc.schema import SERVICE, Message
-from impl.environment import Clock
-from impl.errors import NeverWritten, Overloaded
+from impl.base.environment import Clock
+from impl.base.errors import NeverWritten, Overloaded
 
 HEALTH: Final = health_pb2.DESCRIPTOR.services_by_name["Health"]
 REFLECTION: Final = reflection_pb2.DESCRIPTOR.services_by_name["ServerReflection"]

@@ -28,7 +28,7 @@ from tornado.httputil import (
 from impl.api.http.connection import HEADERS_MAX, Connection, HttpServer
 from impl.api.http.headers import BODILESS, ParsedHeaders, head_bytes
 from impl.api.http.router import LENGTH_DIGITS_MAX
-from impl.errors import AmberioError, MalformedRequest
+from impl.base.errors import AmberioError, MalformedRequest
 
 FEED_BYTES: Final = 8 * 1024
 CHUNKED_FEED_BYTES: Final = 64 * 1024

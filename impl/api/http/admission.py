@@ -10,7 +10,7 @@ import ipaddress
 from collections.abc import Iterable, Iterator
 from typing import Final, Generic, Protocol, TypeVar
 
-from impl.client import Client
+from impl.base.requester import Client
 
 RESERVED_MAX: Final = 256
 """Connections beyond the limit, for vital requests."""

@@ -10,8 +10,8 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from impl.errors import AmberioError, InvalidArgument, InvalidPath, RangeNotSatisfiable
-from impl.model import PATH_BYTES_MAX, SYSTEM_START, PathError, normalise_path
+from impl.base.errors import AmberioError, InvalidArgument, InvalidPath, RangeNotSatisfiable
+from impl.base.model import PATH_BYTES_MAX, SYSTEM_START, PathError, normalise_path
 from impl.services.objects.versions import is_version_id
 
 WRITE_ID: Final = re.compile(r"[\x20-\x7e]{1,128}")

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
-from impl.errors import AmberioError, BodyCutShort, DigestMismatch, TooLarge
+from impl.base.errors import AmberioError, BodyCutShort, DigestMismatch, TooLarge
 
 HIGH_BYTES: Final = 1024 * 1024
 LOW_BYTES: Final = 256 * 1024

@@ -9,8 +9,8 @@ from email.utils import parsedate_to_datetime
 from typing import Final, Literal
 
 from impl.api.http.arguments import is_number
-from impl.errors import InvalidArgument
-from impl.model import Head
+from impl.base.errors import InvalidArgument
+from impl.base.model import Head
 from impl.protocol.operations import NO_CONDITION, Condition
 
 ETAG: Final = re.compile(r'(W/)?"([\x21\x23-\x7e\x80-\xff]*)"')

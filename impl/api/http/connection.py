@@ -11,8 +11,15 @@ from impl.api.http.admission import Pace, network_of
 from impl.api.http.exchange import Request, tls_version_of
 from impl.api.http.headers import STATUS_LINES, head_bytes
 from impl.api.http.router import ClientSocket, Exchange, Router
-from impl.client import Client
-from impl.errors import AmberioError, BodyCutShort, HeaderTooLarge, InvalidArgument, MalformedRequest, RequestTimeout
+from impl.base.errors import (
+    AmberioError,
+    BodyCutShort,
+    HeaderTooLarge,
+    InvalidArgument,
+    MalformedRequest,
+    RequestTimeout,
+)
+from impl.base.requester import Client
 
 HTTP2_METHOD: Final = b"PRI "
 """How every HTTP/2 connection begins (RFC 9113 section 3.4)."""

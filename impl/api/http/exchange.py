@@ -11,11 +11,11 @@ from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.denials import Denied
 from impl.access.policy_conditions import ConnectionProperties, Context, RequestProperties, Signature
 from impl.api.http.body import BodyStream
-from impl.client import ARRIVAL, CLIENT_REQUEST, Arrival, ClientRequest, is_account
-from impl.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
+from impl.base.errors import AmberioError, InternalError, MethodNotAllowed, TooLarge
+from impl.base.request_scope import reserve
+from impl.base.requester import ARRIVAL, CLIENT_REQUEST, Arrival, ClientRequest, is_account
 from impl.host.printable import printable, printable_json
 from impl.node.interface import Written
-from impl.request_scope import reserve
 from impl.services.outbox import Origin
 from impl.services.rules.bucket import Bucket
 from impl.services.rules.replication import Stamp

@@ -12,10 +12,10 @@ from impl.access.policy.conditions import address_of
 from impl.api.http.admission import Admission, Admitted, InProgress
 from impl.api.http.body import Unread
 from impl.api.http.exchange import Request
+from impl.base.environment import Clock
+from impl.base.errors import MalformedRequest
+from impl.base.request_scope import DocumentBudget
 from impl.config.limits import HttpLimits
-from impl.environment import Clock
-from impl.errors import MalformedRequest
-from impl.request_scope import DocumentBudget
 
 SWEEP_S: Final = 1.0
 

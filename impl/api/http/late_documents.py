@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from impl.access.auth import Verified
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request
-from impl.errors import Overloaded
+from impl.base.errors import Overloaded
 from impl.node.interface import Node
 from impl.services.rules import bucket as registers
 

@@ -18,8 +18,8 @@ from impl.api.http.connection import Connection, Http2Server
 from impl.api.http.frontend import SWEEP_S, Frontend
 from impl.api.http.router import Router
 from impl.api.http.tornado_server import tornado_server
-from impl.background import BackgroundTask, every
-from impl.errors import ConfigError
+from impl.base.background import BackgroundTask, every
+from impl.base.errors import ConfigError
 
 ServerName = Literal["httptools", "tornado"]
 SERVERS: Final = {"httptools": accelerator, "tornado": tornado_server}

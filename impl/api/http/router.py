@@ -30,8 +30,7 @@ from impl.api.http.exchange import METHODS, UNKNOWN_LENGTH, BodyPieces, Request,
 from impl.api.http.frontend import Frontend
 from impl.api.http.headers import BODILESS, STATUS_LINES, HeaderList, raw_headers, sendable
 from impl.api.http.routes import Route, RouteTable
-from impl.client import CLIENT, Client
-from impl.errors import (
+from impl.base.errors import (
     AmberioError,
     MalformedRequest,
     MethodNotAllowed,
@@ -41,8 +40,9 @@ from impl.errors import (
     RequestTimeout,
     TooLarge,
 )
-from impl.model import INLINE_BODY_BYTES_MAX
-from impl.request_scope import FREE_BYTES, SCOPE, RequestScope
+from impl.base.model import INLINE_BODY_BYTES_MAX
+from impl.base.request_scope import FREE_BYTES, SCOPE, RequestScope
+from impl.base.requester import CLIENT, Client
 
 HOST: Final = re.compile(rb"[A-Za-z0-9\-._~%!$&'()*+;=:\[\]]*")
 LENGTH_DIGITS_MAX: Final = 20

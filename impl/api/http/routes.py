@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from impl.api.http.exchange import METHODS, Operation, Request, Response
-from impl.errors import AmberioError, MethodNotAllowed, NoSuchRoute
+from impl.base.errors import AmberioError, MethodNotAllowed, NoSuchRoute
 
 
 class Route(msgspec.Struct, frozen=True):

@@ -17,7 +17,7 @@ from tornado.ioloop import IOLoop
 from tornado.iostream import IOStream, StreamClosedError
 
 from impl.api.http.connection import Connection, HttpServer
-from impl.errors import MalformedRequest
+from impl.base.errors import MalformedRequest
 
 BUFFER_BYTES: Final = 64 * 1024
 """The socket is not read while more than this waits for Tornado."""

@@ -22,10 +22,10 @@ from impl.api.iam.issuer_client import IssuerClient
 from impl.api.iam.operations import ACTIONS, check_not_narrowed, perform
 from impl.api.iam.wire import IamResult, Parameters, as_json, as_xml
 from impl.api.s3.wire import error_responses
-from impl.errors import AmberioError, Overloaded
-from impl.node.interface import ObjectNode
-from impl.request_scope import parsed
-from impl.s3_errors import AccessDenied, InvalidAccessKeyId, InvalidToken
+from impl.base.errors import AmberioError, Overloaded
+from impl.base.request_scope import parsed
+from impl.base.s3_errors import AccessDenied, InvalidAccessKeyId, InvalidToken
+from impl.origin.interface import TieredNode
 from impl.services.registers import PathQueues
 
 BODY_BYTES_MAX: Final = 256 * 1024
@@ -50,7 +50,7 @@ class IamApi:
     """IAM and STS on one node. `issuers` are the URLs that accounts may register as OpenID Connect providers."""
 
     def __init__(
-        self, node: ObjectNode, verifier: Verifier, issuers: tuple[str, ...], issuer_client: IssuerClient
+        self, node: TieredNode, verifier: Verifier, issuers: tuple[str, ...], issuer_client: IssuerClient
     ) -> None:
         assert verifier.directory is not None
         self._verifier = verifier

@@ -15,8 +15,8 @@ from impl.access.names import iam_arn
 from impl.access.policy import Policy, parse_identity
 from impl.access.policy_conditions import Context, RequestProperties, of_requested_tags, of_tags
 from impl.api.iam.wire import IamResult, Parameters
-from impl.environment import Random
-from impl.s3_errors import MalformedPolicy
+from impl.base.environment import Random
+from impl.base.s3_errors import MalformedPolicy
 
 E = TypeVar("E", bound=Entity)
 T = TypeVar("T")

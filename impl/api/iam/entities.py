@@ -15,7 +15,7 @@ from impl.api.iam import shapes
 from impl.api.iam.call import TAGS_MAX, E, IamCall, check_quota, check_size, items_of, keys_of_entity
 from impl.api.iam.keys import keys_of
 from impl.api.iam.wire import IamResult, date
-from impl.s3_errors import MalformedPolicy
+from impl.base.s3_errors import MalformedPolicy
 
 GROUPS_PER_USER_MAX: Final = 10
 TRUST_CHARS_MAX: Final = 4096

@@ -10,7 +10,7 @@ from impl.access.iam.records import AccessKey, Tenant, User
 from impl.api.iam import shapes
 from impl.api.iam.call import IamCall, check_quota, check_size
 from impl.api.iam.wire import IamResult
-from impl.errors import Overloaded
+from impl.base.errors import Overloaded
 
 KEYS_PER_USER_MAX: Final = 2
 LIMIT_CHARS_MAX: Final = 2048

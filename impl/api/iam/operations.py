@@ -22,7 +22,7 @@ from impl.api.iam.rights import (
     removed_tags,
 )
 from impl.api.iam.wire import IamResult
-from impl.s3_errors import AccessDenied
+from impl.base.s3_errors import AccessDenied
 
 
 class IamAction(NamedTuple):

@@ -36,8 +36,8 @@ from impl.api.iam.session_attributes import (
     SessionAttributes,
 )
 from impl.api.iam.wire import IamResult, date
-from impl.errors import BadSeal, KeyUnavailable
-from impl.s3_errors import AccessDenied
+from impl.base.errors import BadSeal, KeyUnavailable
+from impl.base.s3_errors import AccessDenied
 
 if TYPE_CHECKING:
     from impl.api.iam.web_identity import Issuers

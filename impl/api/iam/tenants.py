@@ -14,8 +14,8 @@ from impl.access.policy import Policy, or_deny_all, parse, parse_trust
 from impl.api.iam import keys
 from impl.api.iam.call import IamCall
 from impl.api.iam.wire import IamResult, date
-from impl.errors import Conflict
-from impl.node.interface import ObjectNode
+from impl.base.errors import Conflict
+from impl.origin.interface import TieredNode
 from impl.services.registers import walk
 from impl.services.rules import bucket as buckets
 from impl.services.stores import is_hidden, require_all_logs, walk_stores
@@ -24,7 +24,7 @@ from impl.services.stores import is_hidden, require_all_logs, walk_stores
 class Tenants:
     """The actions on tenants. Except in `list_all`, the account of a call is the tenant's."""
 
-    def __init__(self, node: ObjectNode, directory: Directory) -> None:
+    def __init__(self, node: TieredNode, directory: Directory) -> None:
         self._node = node
         self._directory = directory
 

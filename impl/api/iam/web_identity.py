@@ -18,8 +18,8 @@ from impl.access.policy_conditions import Context
 from impl.api.iam.call import provider_name
 from impl.api.iam.issuer_client import IssuerClient
 from impl.api.iam.session_attributes import SessionAttributes
+from impl.base.environment import Clock
 from impl.config.apis import is_secure
-from impl.environment import Clock
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
 """Only asymmetric ones: with HMAC, the issuer's public key would do as the secret."""

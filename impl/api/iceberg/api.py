@@ -16,8 +16,8 @@ from impl.api.iceberg.operations import commits, governance, loading, members, n
 from impl.api.iceberg.operations.call import IcebergCall, IcebergOperation
 from impl.api.native.guard import owners_expected
 from impl.api.native.inputs import OWNER_EXPECTED
-from impl.errors import AmberioError, NoSuchRoute
-from impl.request_scope import reserve_decoded
+from impl.base.errors import AmberioError, NoSuchRoute
+from impl.base.request_scope import reserve_decoded
 from impl.services.catalog.errors import NoSuchFile
 from impl.services.catalog.files import SCHEME
 from impl.services.catalog.policies import S3_ACTION

@@ -15,9 +15,9 @@ from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Request, Response, json_response
 from impl.api.iceberg.operations.delegation import LIFETIME_S, NO_STORE
 from impl.api.native.guard import check_body
-from impl.errors import BadSeal, KeyUnavailable
-from impl.request_scope import parsed
-from impl.s3_errors import S3Error
+from impl.base.errors import BadSeal, KeyUnavailable
+from impl.base.request_scope import parsed
+from impl.base.s3_errors import S3Error
 from impl.services.catalog.errors import NotAuthorized
 from impl.services.catalog.warehouse import Catalog
 

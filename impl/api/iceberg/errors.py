@@ -4,7 +4,7 @@ import msgspec
 
 from impl.access.denials import Denied
 from impl.api.http.exchange import Response, json_response
-from impl.errors import AmberioError, OutcomeUnknown
+from impl.base.errors import AmberioError, OutcomeUnknown
 from impl.services.catalog.errors import CatalogError, Forbidden
 
 

@@ -14,11 +14,11 @@ from typing import Final
 import msgspec
 
 from impl.api.http.exchange import Handler, Request, Response, error_response, read_body
-from impl.client import is_account
+from impl.base.environment import Clock, Random
+from impl.base.errors import DigestMismatch, Overloaded, Unauthorised
+from impl.base.model import PART_BYTES
+from impl.base.requester import is_account
 from impl.cluster.secret import CHALLENGE, PROOF, Secret
-from impl.environment import Clock, Random
-from impl.errors import DigestMismatch, Overloaded, Unauthorised
-from impl.model import PART_BYTES
 
 ACCOUNT: Final = "/nodes"
 """Under this name, other nodes have a share of their own in the budgets."""

@@ -15,7 +15,7 @@ from impl.api.http.exchange import Handler, Operation, Request, Response, json_r
 from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.replica import PREFIX
-from impl.errors import InvalidArgument
+from impl.base.errors import InvalidArgument
 from impl.protocol.membership import Membership
 
 CLUSTER: Final = PREFIX + "/cluster"

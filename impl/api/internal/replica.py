@@ -14,8 +14,8 @@ from impl.api.http.arguments import is_number
 from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.internal.authentication import NodesOnly
-from impl.errors import DigestMismatch, InvalidArgument, NeverWritten
-from impl.model import Ballot, Head, Register, head_digest, present, slot_of
+from impl.base.errors import DigestMismatch, InvalidArgument, NeverWritten
+from impl.base.model import Ballot, Head, Register, head_digest, present, slot_of
 from impl.node.interface import HealerOperations, ReplicaOperations
 
 PREFIX: Final = "/internal/v1"

@@ -11,12 +11,12 @@ import msgspec
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
 from impl.api.http.exchange import Handler, Operation, Request, Response, json_response
 from impl.api.http.routes import Route
+from impl.base import metrics
+from impl.base.environment import Clock
 from impl.config.monitoring import HEALTH
-from impl.environment import Clock
-from impl.node.interface import Node
+from impl.origin.interface import TieredNode
 
 LIVE: Final = "/_health"
 READY: Final = "/_ready"
@@ -85,7 +85,7 @@ class HealthApi(Collector):
         return Checked(name, status if problem else "healthy", problem or "", duration_ms)
 
 
-def checks_of(node: Node) -> Checks:
+def checks_of(node: TieredNode) -> Checks:
     """The checks of a running node. Anybody may see them, so they name no path, and not the archive."""
 
     def peers() -> str:

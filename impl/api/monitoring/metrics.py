@@ -17,13 +17,13 @@ from prometheus_client import CollectorRegistry, Metric
 from prometheus_client.exposition import generate_latest
 from prometheus_client.registry import Collector
 
-from impl import metrics
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.frontend import Frontend
 from impl.api.http.routes import Route
-from impl.background import BackgroundTask, Job, every
-from impl.environment import Clock
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.environment import Clock
 from impl.host.freed_memory import resident_bytes
 
 SLOW_S: Final = 1.0

@@ -22,7 +22,7 @@ from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.config.monitoring import HEALTH, METRICS, OpenTelemetrySettings
 from impl.protocol import events
-from impl.trace import ON_EVENT
+from impl.tracing.tracer import ON_EVENT
 
 EXPORT_S: Final = 2.0
 """How long an export may take, with its retries."""

@@ -22,7 +22,7 @@ from impl.api.http.exchange import (
 from impl.api.http.routes import Route
 from impl.api.native import inputs
 from impl.api.native.inputs import BLOBS, on_list, on_object, on_requested_path
-from impl.errors import (
+from impl.base.errors import (
     AmberioError,
     AttachmentConflict,
     Conflict,
@@ -35,11 +35,11 @@ from impl.errors import (
     RangeNotSatisfiable,
     WriteIdReused,
 )
-from impl.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head, WholeBody
+from impl.base.model import INLINE_BODY_BYTES_MAX, DiskStatus, Head, WholeBody
+from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.node.interface import BodySource, Written
 from impl.node.versions.reading import version_of
 from impl.protocol.operations import Condition
-from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.service import default_of

@@ -13,10 +13,10 @@ from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response
 from impl.api.http.routes import Route
 from impl.api.native.inputs import on_list, on_object
-from impl.errors import InvalidArgument, NeverWritten
-from impl.model import version_path
-from impl.node.interface import ArchiveOperations, ObjectNode, OriginRecord
+from impl.base.errors import InvalidArgument, NeverWritten
+from impl.base.model import version_path
 from impl.node.versions.reading import versions_of
+from impl.origin.interface import ArchiveOperations, OriginRecord, TieredNode
 from impl.services.registers import Page, visible_page
 
 PREFIX: Final = "/_/api/v1/archive"
@@ -92,7 +92,7 @@ class DecidedResponse(msgspec.Struct, frozen=True):
 class ArchiveApi:
     """The archive operations of one node."""
 
-    def __init__(self, node: ObjectNode, operations: ArchiveOperations) -> None:
+    def __init__(self, node: TieredNode, operations: ArchiveOperations) -> None:
         self._node = node
         self._operations = operations
 

@@ -20,10 +20,10 @@ from impl.api.http.exchange import Handler, Operation, Request, Response, Right,
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.native.inputs import BLOBS, OWNER_EXPECTED
+from impl.base.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
+from impl.base.s3_errors import AccessDenied, InvalidRequest
 from impl.config.apis import NativeSettings
 from impl.config.monitoring import HEALTH, METRICS, MonitoringSettings
-from impl.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
-from impl.s3_errors import AccessDenied, InvalidRequest
 from impl.services.buckets.service import Buckets
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket

@@ -14,7 +14,7 @@ from impl.access.names import action_on
 from impl.access.policy_conditions import Context
 from impl.api.http import arguments
 from impl.api.http.exchange import Request, Right, RightOf
-from impl.errors import InvalidArgument, NotYetBuilt
+from impl.base.errors import InvalidArgument, NotYetBuilt
 
 BLOBS: Final = "/_/api/v1/blobs/"
 _REVEALING: Final = frozenset({b"if-match", b"x-amberio-if-generation"})

@@ -14,7 +14,7 @@ from impl.access.names import account_id
 from impl.api.http import arguments
 from impl.api.http.exchange import Operation, Request, Response, json_response, read_body
 from impl.api.http.routes import Route
-from impl.errors import InvalidArgument
+from impl.base.errors import InvalidArgument
 from impl.services.buckets.service import Buckets
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket

@@ -21,7 +21,7 @@ from impl.api.s3.wire import acls, control, metadata
 from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, check_tags, tags_of_header
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import SMALL_BYTES_MAX, CreateBucketConfiguration, Tagging, TagResourceRequest
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     AccessDenied,
     InvalidArgument,
     InvalidBucketState,

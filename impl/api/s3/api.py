@@ -30,16 +30,16 @@ from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, forms, lock_headers
 from impl.api.s3.wire.error_responses import describe, error_xml
 from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
+from impl.base.errors import AmberioError, DiskFailed
+from impl.base.request_scope import LISTING_BYTES, reserve
+from impl.base.s3_errors import AccessDenied, S3Error
 from impl.config.apis import S3Settings
-from impl.errors import AmberioError, DiskFailed
-from impl.node.cache.clean import Cache
-from impl.request_scope import LISTING_BYTES, reserve
-from impl.s3_errors import AccessDenied, S3Error
+from impl.job_processes.pool import Workers
+from impl.origin.cache import Cache
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.access_logs import AccessLogs
 from impl.services.jobs.upload_metrics import UploadMeter
 from impl.services.rules.replication import ORIGINAL_HEADER, STAMP_HEADER
-from impl.workers.pool import Workers
 
 OTHERS: Final = ("/_", "/internal/", "/iceberg/v1/", "/delta-sharing/v1/")
 """The URL prefixes of the other APIs."""

@@ -7,15 +7,15 @@ from impl.api.http.conditions import http_date_s
 from impl.api.s3 import versions
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import metadata
+from impl.base.errors import KeyTooLong
+from impl.base.model import Attributes, Head
+from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OriginRefusal
 from impl.config.tiers import KEY_BYTES_MAX
-from impl.errors import KeyTooLong
-from impl.model import Attributes, Head
-from impl.node.cache.calls import Found
-from impl.node.cache.shared import SharedBucket
+from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin, has_dot_segment, is_reserved
-from impl.origin.requests import OriginRequest, parse
+from impl.origin.pages.calls import Found
+from impl.origin.shared.bucket import SharedBucket
 from impl.protocol.cache import Description
-from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OriginRefusal
 from impl.services.encryption.streams import Content
 from impl.services.objects.versions import NULL
 from impl.services.rules.bucket import Bucket, Tag, object_path

@@ -26,22 +26,23 @@ from impl.api.s3.wire.forms import FormUpload
 from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import S3Resource
 from impl.api.s3.wire.requests import Owner
+from impl.base.errors import AmberioError, OutcomeUnknown
+from impl.base.model import Applied, Head
+from impl.base.request_scope import parsed
+from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
 from impl.config.apis import S3Settings
-from impl.errors import AmberioError, OutcomeUnknown
-from impl.model import Applied, Head
-from impl.node.cache.clean import Cache
-from impl.node.interface import ObjectNode, ObjectWriter
+from impl.job_processes.pool import Workers
+from impl.node.interface import ObjectWriter
+from impl.origin.cache import Cache
+from impl.origin.interface import TieredNode
 from impl.protocol.operations import Condition
 from impl.protocol.write_ids import DERIVED_START
-from impl.request_scope import parsed
-from impl.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.envelope import DataKey
 from impl.services.jobs.upload_metrics import UploadMeter
 from impl.services.objects.versions import Found, Original, find_version
 from impl.services.rules.bucket import Bucket, object_path
 from impl.services.rules.replication import Stamp
-from impl.workers.pool import Workers
 
 XML_TYPE: Final = ("Content-Type", "application/xml")
 _CALL_CHARACTERS: Final = len(DERIVED_START) + 8
@@ -115,7 +116,7 @@ class S3Call(msgspec.Struct, frozen=True):
         return self.authorizer.bucket
 
     @property
-    def node(self) -> ObjectNode:
+    def node(self) -> TieredNode:
         """The node. Objects are read with `head` instead, and changed through `writer`."""
         return self.backend.buckets.node
 

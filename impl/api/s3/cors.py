@@ -10,8 +10,8 @@ from typing import Final
 
 from impl.api.http.exchange import HeaderPairs, Request, Response
 from impl.api.http.headers import HEADER_NAME
-from impl.errors import AmberioError
-from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML
+from impl.base.errors import AmberioError
+from impl.base.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML
 from impl.services.buckets.service import Buckets
 from impl.services.rules.bucket import CorsRule
 

@@ -16,7 +16,13 @@ import msgspec
 
 from impl.api.http.headers import HEADER_NAME
 from impl.api.s3.wire.metadata import header_text
-from impl.s3_errors import InvalidArgument, InvalidRequest, NotImplementedByS3, S3Error, UnresolvableGrantByEmailAddress
+from impl.base.s3_errors import (
+    InvalidArgument,
+    InvalidRequest,
+    NotImplementedByS3,
+    S3Error,
+    UnresolvableGrantByEmailAddress,
+)
 
 
 class InputPolicy(msgspec.Struct, frozen=True):

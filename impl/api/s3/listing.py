@@ -17,8 +17,8 @@ import msgspec
 
 from impl.api.http.arguments import is_number
 from impl.api.s3.wire.names import KEY_BYTES_MAX
+from impl.base.s3_errors import InvalidArgument
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.s3_errors import InvalidArgument
 
 ENTRIES_MAX: Final = 1000
 PAGE_ITEMS_MAX: Final = ENTRIES_MAX + 1

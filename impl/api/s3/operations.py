@@ -9,7 +9,6 @@ from typing import Final
 
 import msgspec
 
-from impl import s3_errors
 from impl.access.acl import PublicAccessBlockConfiguration
 from impl.api.http.exchange import Request, Response
 from impl.api.s3 import input_policy
@@ -23,7 +22,8 @@ from impl.api.s3.wire import control, requests, sse, xml
 from impl.api.s3.wire.control import ACCOUNT_ID
 from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import S3Resource
-from impl.s3_errors import MethodNotAllowed, NotImplementedByS3
+from impl.base import s3_errors
+from impl.base.s3_errors import MethodNotAllowed, NotImplementedByS3
 from impl.services.rules.access_logs import BucketLoggingStatus
 from impl.services.rules.lifecycle import LifecycleConfiguration
 from impl.services.rules.object_lock import LegalHold, ObjectLockConfiguration, Retention

@@ -13,7 +13,7 @@ from impl.access.condition_keys import COPY_SOURCE, FROM_UPLOAD, KEYS
 from impl.access.policy_conditions import CREATES_OBJECT, Context, of_requested_tags
 from impl.api.s3.wire import metadata
 from impl.api.s3.wire.names import copy_source
-from impl.model import Attributes
+from impl.base.model import Attributes
 from impl.services.rules.bucket import Tag
 
 UPLOAD_ATTRIBUTE: Final = "upload-conditions"

@@ -15,9 +15,9 @@ from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.object.objects import PUT_BYTES_MAX
 from impl.api.s3.wire import lock_headers, metadata, sse, xml
 from impl.api.s3.wire.requests import CompleteMultipartUpload, CompletePart, Tagging
+from impl.base.errors import AmberioError, TargetUnavailable
+from impl.base.model import Head, part_sizes, stays_in_bucket
 from impl.config.apis import TargetSettings
-from impl.errors import AmberioError, TargetUnavailable
-from impl.model import Head, part_sizes, stays_in_bucket
 from impl.protocol.retention import ObjectLock
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.streams import Content

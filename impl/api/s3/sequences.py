@@ -5,9 +5,9 @@ from typing import Final
 from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs, Request
 from impl.api.s3.call import S3Call
+from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
 from impl.logtier.interface import VIEWPOINT, Viewpoint
-from impl.node.interface import ObjectNode
-from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
+from impl.origin.interface import TieredNode
 from impl.services.rules.bucket import creation_id_of, path_of
 
 SEQ: Final = "x-amberio-seq"
@@ -42,7 +42,7 @@ class Viewing:
         view.only_reads, view.at = False, None  # for tasks that the request has started, and that outlive it
 
 
-async def go_back(call: S3Call, operation: str, node: ObjectNode) -> None:
+async def go_back(call: S3Call, operation: str, node: TieredNode) -> None:
     """Let an admitted call read at the number in its header AT, if the bucket was the same one then.
 
     Raises InvalidRequest, InvalidArgument, AccessDenied, NoSuchBucket.

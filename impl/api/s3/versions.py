@@ -8,9 +8,9 @@ from typing import Final
 
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import http_time
-from impl.model import NULL_VERSION, Head
+from impl.base.model import NULL_VERSION, Head
+from impl.base.s3_errors import InvalidArgument, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.node.interface import Written
-from impl.s3_errors import InvalidArgument, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.services.objects.versions import NULL, Found, id_of, is_version_id
 from impl.services.rules.bucket import Bucket
 

@@ -11,8 +11,8 @@ from urllib.parse import quote
 from impl.api.http.exchange import Handler, Request, Response
 from impl.api.s3.wire import error_responses
 from impl.api.s3.wire.names import bucket_of_host, decode_path, host_name
-from impl.errors import AmberioError
-from impl.s3_errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
+from impl.base.errors import AmberioError
+from impl.base.s3_errors import AccessDenied, MethodNotAllowed, NoSuchKey, NoSuchWebsiteConfiguration
 from impl.services.buckets.service import Buckets
 from impl.services.rules.bucket import check_bucket_name
 from impl.services.rules.website import PageUrl, WebsiteConfiguration

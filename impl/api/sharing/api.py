@@ -19,9 +19,9 @@ from impl.api.http.arguments import matched
 from impl.api.http.conditions import byte_range
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.api.sharing.queries import CAPABILITIES, Query, Question, SharedFiles, SharingJob
-from impl.errors import AmberioError, BadSeal, KeyUnavailable, NeverWritten, NoSuchRoute, RangeNotSatisfiable
-from impl.request_scope import reserve_decoded
-from impl.s3_errors import AccessDenied
+from impl.base.errors import AmberioError, BadSeal, KeyUnavailable, NeverWritten, NoSuchRoute, RangeNotSatisfiable
+from impl.base.request_scope import reserve_decoded
+from impl.base.s3_errors import AccessDenied
 from impl.services.catalog.errors import CatalogError, Forbidden
 from impl.services.catalog.formats.tables import Json, refusing
 from impl.services.sharing.registry import Recipient, Registry, Share, SharedTable, Token, digest_of

@@ -9,6 +9,7 @@ from typing import Annotated, Final
 import msgspec
 
 from impl.api.http.exchange import Response
+from impl.job_processes.child import blocking
 from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.files import Files, JobFiles
 from impl.services.catalog.formats.file_io import BucketIO
@@ -18,7 +19,6 @@ from impl.services.catalog.formats.tables import Json, decode
 from impl.services.sharing import hints
 from impl.services.sharing.delta_log import DeltaLog, FileAction, History
 from impl.services.sharing.iceberg_log import IcebergLog
-from impl.workers.child import blocking
 
 CAPABILITIES: Final = "delta-sharing-capabilities"
 VERSIONS_MAX: Final = 1000

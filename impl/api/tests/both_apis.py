@@ -10,8 +10,8 @@ from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, respond_to
 from impl.api.http.routes import RouteTable
 from impl.api.tests.double import NodeDouble
+from impl.base.environment import RealClock
 from impl.config.apis import NativeSettings
-from impl.environment import RealClock
 from impl.server.tests.rig import services_over
 
 ACCOUNTS = ("alice", "bob", "carol")

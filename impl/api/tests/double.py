@@ -4,12 +4,12 @@ import asyncio
 import hashlib
 import itertools
 from collections.abc import AsyncIterator, Mapping, Sequence
+from typing import Self
 
 import msgspec
 
-from impl.config.limits import ADVANCED_DEFAULTS
-from impl.errors import AmberioError
-from impl.model import (
+from impl.base.errors import AmberioError
+from impl.base.model import (
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
     UNPROMISED,
@@ -23,6 +23,8 @@ from impl.model import (
     Stored,
     slot_of,
 )
+from impl.base.summary import summary_of
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.node.coordinator import locks
 from impl.node.interface import BodySource, Listing, MemberStatus, ObjectListing, Written
 from impl.protocol.change import apply, is_attempt_of
@@ -31,7 +33,6 @@ from impl.protocol.operations import Amend, Condition, Delete, Mark, Put, Write
 from impl.protocol.placement import Site
 from impl.protocol.retention import Clearance, QuorumTime
 from impl.protocol.upgrade import Feature
-from impl.summary import summary_of
 
 NOW_MS = 1_700_000_000_000
 PIECE_BYTES = 64 * 1024
@@ -72,7 +73,7 @@ class NodeDouble:
     def is_logged(self, path: str) -> bool:
         return False
 
-    def stores(self) -> Sequence["NodeDouble"]:
+    def stores(self) -> Sequence[Self]:
         return (self,)
 
     def is_importing(self) -> bool:

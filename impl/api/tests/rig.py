@@ -20,9 +20,9 @@ from impl.api.http.routes import Route
 from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, frontend_metrics, metrics_route
 from impl.api.native.api import HEALTH, NativeApi
 from impl.api.tests.double import NodeDouble
+from impl.base.environment import RealClock
+from impl.base.request_scope import DocumentBudget
 from impl.config.limits import HttpLimits
-from impl.environment import RealClock
-from impl.request_scope import DocumentBudget
 from impl.server.tests.rig import services_over
 from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time
 

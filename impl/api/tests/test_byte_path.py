@@ -18,10 +18,10 @@ from impl.api.http.body import BodyStream
 from impl.api.s3.wire import checksums
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Declared
+from impl.base.environment import RealDisk
+from impl.base.errors import ChecksumMismatch
+from impl.base.model import Head, ReplicaSet
 from impl.config.limits import AdvancedSettings
-from impl.environment import RealDisk
-from impl.errors import ChecksumMismatch
-from impl.model import Head, ReplicaSet
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
 from impl.storage.layout import DiskLayout

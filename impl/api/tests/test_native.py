@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, run
-from impl.errors import DiskFull, NoQuorum, OutcomeUnknown, Overloaded
-from impl.model import INLINE_BODY_BYTES_MAX, PathError, normalise_path
+from impl.base.errors import DiskFull, NoQuorum, OutcomeUnknown, Overloaded
+from impl.base.model import INLINE_BODY_BYTES_MAX, PathError, normalise_path
 
 pytestmark = both_servers
 

@@ -7,8 +7,8 @@ import pytest
 
 from impl.api.http.exchange import Request, Response
 from impl.api.internal.authentication import GOOD_S, NodesOnly
+from impl.base.environment import RealClock, RealRandom
 from impl.cluster.secret import CHALLENGE, Secret
-from impl.environment import RealClock, RealRandom
 
 SECRET = Secret("0123456789abcdef")
 TARGET = "/internal/v1/drain"

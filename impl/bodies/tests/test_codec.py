@@ -7,10 +7,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.base.errors import ChecksumMismatch
+from impl.base.model import Code, PartRef
 from impl.bodies import codec, shard
 from impl.bodies.backends import BACKENDS
-from impl.errors import ChecksumMismatch
-from impl.model import Code, PartRef
 from impl.protocol.striping import is_decodable, sources
 from impl.storage.parts import sha256
 

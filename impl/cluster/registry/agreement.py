@@ -6,6 +6,7 @@ the record never changes.
 
 import msgspec
 
+from impl.base.errors import ConfigError, RegistryUnavailable
 from impl.cluster.registry.embedded import (
     Cluster,
     ClusterFile,
@@ -18,7 +19,6 @@ from impl.cluster.registry.embedded import (
     understood,
 )
 from impl.config.cluster import RegistrySettings
-from impl.errors import ConfigError, RegistryUnavailable
 
 
 class AgreedCluster(msgspec.Struct, frozen=True):

@@ -9,7 +9,7 @@ from typing import Final, Protocol
 
 import msgspec
 
-from impl.errors import ConfigError
+from impl.base.errors import ConfigError
 from impl.protocol.membership import Membership, founded
 from impl.protocol.placement import Site, Table, place
 

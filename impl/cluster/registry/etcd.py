@@ -5,9 +5,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from urllib.parse import urlsplit
 
+from impl.base.errors import ConfigError, RegistryUnavailable
 from impl.config.cluster import RegistrySettings
-from impl.errors import ConfigError, RegistryUnavailable
-from impl.etcd import EtcdClient, EtcdDenied, EtcdError, TransactionResult, get, has_value, put
+from impl.etcd.client import EtcdClient, EtcdDenied, EtcdError, TransactionResult, get, has_value, put
 
 
 class EtcdRegistry:

@@ -13,8 +13,8 @@ from typing import Final
 
 import structlog
 
-from impl.environment import make_directory_durably
-from impl.errors import ConfigError
+from impl.base.environment import make_directory_durably
+from impl.base.errors import ConfigError
 
 NAME: Final = "cluster.json"
 

@@ -7,8 +7,8 @@ from urllib.parse import urlsplit
 
 import redis
 
+from impl.base.errors import ConfigError, RegistryUnavailable
 from impl.config.cluster import RegistrySettings
-from impl.errors import ConfigError, RegistryUnavailable
 
 PORT: Final = 6379
 

@@ -5,6 +5,9 @@ from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequen
 from contextlib import asynccontextmanager
 from unittest.mock import Mock
 
+from impl.base.environment import Clock, Network, RealNetwork, RealRandom
+from impl.base.errors import AmberioError, DigestMismatch, NeverWritten
+from impl.base.model import NO_BALLOT, AcceptedPage, Ballot, Rows
 from impl.cluster import wire
 from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint
@@ -14,9 +17,6 @@ from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
 from impl.cluster.serving import PeerServer
 from impl.cluster.wire import Scan, Sender
-from impl.environment import Clock, Network, RealNetwork, RealRandom
-from impl.errors import AmberioError, DigestMismatch, NeverWritten
-from impl.model import NO_BALLOT, AcceptedPage, Ballot, Rows
 from impl.protocol.messages import Archived, Failure, Read, Refused, Reply, Request, State
 from impl.storage.parts import sha256
 from impl.tests.waiting import LoopClock, until

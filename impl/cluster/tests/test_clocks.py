@@ -4,9 +4,9 @@ from collections.abc import Mapping
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
+from impl.base.environment import RealClock
 from impl.cluster.clocks import Clocks
-from impl.environment import RealClock
 from impl.tests.moved import assert_moved
 
 DAY_S = 86_400.0

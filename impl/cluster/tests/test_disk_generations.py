@@ -6,11 +6,11 @@ from contextlib import asynccontextmanager
 
 import pytest
 
+from impl.base.errors import AmberioError, PeerError
 from impl.cluster import endpoint
 from impl.cluster.peers import Peers
 from impl.cluster.tests.rig import KnownDouble, Responder, is_up, peers_of, read
 from impl.cluster.wire import FrameKind
-from impl.errors import AmberioError, PeerError
 from impl.protocol.messages import Reply
 from impl.tests.waiting import run_in_idle_time, until
 

@@ -10,14 +10,14 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from impl.base.errors import PeerError
+from impl.base.model import NO_BALLOT
 from impl.cluster import channel as channel_module
 from impl.cluster import listener, wire
 from impl.cluster import peers as peers_module
 from impl.cluster.peers import Peers
 from impl.cluster.tests.rig import Responder, is_up, peers_of, read
 from impl.cluster.wire import FrameKind, Seal, frame, record
-from impl.errors import PeerError
-from impl.model import NO_BALLOT
 from impl.protocol.messages import State
 from impl.storage.parts import sha256
 from impl.tests.waiting import run_in_idle_time, until

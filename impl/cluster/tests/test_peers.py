@@ -10,6 +10,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.base.environment import RealRandom
+from impl.base.errors import AmberioError, NeverWritten, Overloaded, PeerError
+from impl.base.model import Register, Rows
 from impl.cluster import channel as channel_module
 from impl.cluster import peers as peers_module
 from impl.cluster.handshake import Dialling, Hello, NodeIdentity, Seals
@@ -28,9 +31,6 @@ from impl.cluster.tests.rig import (
 )
 from impl.cluster.wire import FrameKind, Scan, record
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.environment import RealRandom
-from impl.errors import AmberioError, NeverWritten, Overloaded, PeerError
-from impl.model import Register, Rows
 from impl.protocol.messages import Reply, State
 from impl.tests.waiting import WAIT_S, LoopClock, run_in_idle_time, until
 

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.base.errors import Unauthorised
 from impl.cluster.secret import CHALLENGE, DIGEST, PROOF, Secret
-from impl.errors import Unauthorised
 
 SECRET = Secret("0123456789abcdef")
 TARGET = "/internal/v1/slots/3/heads/a%20b?x=1"

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.base.environment import RealClock
+from impl.base.model import ReplicaSet
 from impl.cluster.liveness import Liveness
 from impl.cluster.watermarks import RISE_EVERY_S, WatermarkPacer, Watermarks, rolled_back_disks
 from impl.cluster.wire import Sender
-from impl.environment import RealClock
-from impl.model import ReplicaSet
 from impl.protocol.rejoining import may_count
 
 

@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from impl.base.model import PART_BYTES
 from impl.cluster import wire
 from impl.cluster.wire import (
     HEADER,
@@ -20,7 +21,6 @@ from impl.cluster.wire import (
     record,
     records,
 )
-from impl.model import PART_BYTES
 
 KEY = bytes(32)
 WITH_PART = (FrameKind.PUT_PART, FrameKind.PART_FOLLOWS)

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
+from impl.base.errors import ConfigError
+from impl.base.model import Code
 from impl.bodies.codec import check_codes
 from impl.config.file import settings_of
 from impl.config.settings import Settings
-from impl.errors import ConfigError
-from impl.model import Code
 
 
 def settings(bodies: object, nodes: int = 6, **more: object) -> Settings:

@@ -12,6 +12,7 @@ import msgspec
 import pytest
 import yaml
 
+from impl.base.errors import ConfigError
 from impl.bodies.backends import BACKENDS
 from impl.cluster.registry.embedded import Wanted, open_cluster
 from impl.cluster.registry.file import DirectoryFile
@@ -21,7 +22,6 @@ from impl.config.cluster import RegistrySettings
 from impl.config.file import load
 from impl.config.limits import Limits
 from impl.config.settings import Settings
-from impl.errors import ConfigError
 from impl.protocol.placement import Site
 from impl.storage import engines
 

@@ -2,9 +2,9 @@
 
 import pytest
 
+from impl.base.errors import ConfigError
 from impl.config.file import settings_of
 from impl.config.tiers import LogSettings
-from impl.errors import ConfigError
 
 NODES = [{"node_id": name, "bind_addr": f"{name}:1", "disks": [{"path": "/d"}]} for name in ("n1", "n2")]
 BASE = {

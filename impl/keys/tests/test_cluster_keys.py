@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.tests.double import NodeDouble
+from impl.base.errors import BadSeal, KeyUnavailable
 from impl.config.storage import DEFAULT_KEY
-from impl.errors import BadSeal, KeyUnavailable
 from impl.keys.tests.rig import keys_of
 
 KEYS = keys_of(NodeDouble()).keys

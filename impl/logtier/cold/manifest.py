@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 from awscrt.checksums import crc32c
 
-from impl.errors import ArchiveCorrupted
+from impl.base.errors import ArchiveCorrupted
 
 KEY: Final = "manifest"
 FORMAT: Final = 1

@@ -7,13 +7,13 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
-from impl.archive.interface import Archive
-from impl.errors import ArchiveCorrupted, HistoryExpired, LogGap, NotInArchive, NotReady
+from impl.base.errors import ArchiveCorrupted, HistoryExpired, LogGap, NotInArchive, NotReady
 from impl.logtier.cold import manifest as manifests
 from impl.logtier.cold.manifest import LogManifest, SortedRun
 from impl.logtier.cold.runs import Block, RunIndex, index_of, rows_of, size_of
+from impl.origin.bucket.interface import Archive
 from impl.storage.log.engine import LogRow
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 READ_AHEAD_BYTES_MAX: Final = 4 * 1024 * 1024
 CACHE_BYTES: Final = 32 * 1024 * 1024

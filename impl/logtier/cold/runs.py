@@ -14,7 +14,7 @@ import xxhash
 import zstandard
 from awscrt.checksums import crc32c
 
-from impl.errors import ArchiveCorrupted
+from impl.base.errors import ArchiveCorrupted
 from impl.storage.log.engine import LogRow
 
 FORMAT: Final = 1

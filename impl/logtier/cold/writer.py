@@ -10,13 +10,13 @@ from contextlib import contextmanager
 
 from msgspec.structs import replace
 
-from impl.errors import NotReady
+from impl.base.errors import NotReady
 from impl.logtier.cold import manifest as manifests
 from impl.logtier.cold.manifest import LogManifest, SortedRun
 from impl.logtier.cold.reader import ColdTier, traced
 from impl.logtier.cold.runs import Builder
 from impl.storage.log.engine import LogRow
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 
 class Deposed(NotReady):

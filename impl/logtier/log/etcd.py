@@ -21,11 +21,11 @@ import structlog
 from awscrt.checksums import crc32c
 from msgspec.structs import replace
 
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError, LogGap, LogUnavailable, OutcomeUnknown
 from impl.config.schema import KIB
 from impl.config.tiers import LogEtcdSettings
-from impl.environment import Clock
-from impl.errors import AmberioError, LogGap, LogUnavailable, OutcomeUnknown
-from impl.etcd import EtcdClient, EtcdError, EtcdFull, KeyValue, Message, delete, get, has_value, put
+from impl.etcd.client import EtcdClient, EtcdError, EtcdFull, KeyValue, Message, delete, get, has_value, put
 from impl.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks
 
 FORMAT: Final = 1

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from impl.environment import Clock
-from impl.errors import LogUnavailable, OutcomeUnknown
+from impl.base.environment import Clock
+from impl.base.errors import LogUnavailable, OutcomeUnknown
 from impl.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks
 from impl.storage.log.files import Corrupt, LogFiles
 from impl.storage.log.wal import Wal

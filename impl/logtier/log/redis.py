@@ -10,7 +10,7 @@ from typing import Any, Final
 import redis
 import redis.asyncio
 
-from impl.errors import LogUnavailable, OutcomeUnknown
+from impl.base.errors import LogUnavailable, OutcomeUnknown
 from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
 
 _PRELUDE: Final = """

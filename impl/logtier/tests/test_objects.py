@@ -6,13 +6,13 @@ from typing import Any, cast
 
 import pytest
 
+from impl.base.errors import RequestTimeout
+from impl.base.model import Head, head_of
 from impl.config.tiers import LogSettings
-from impl.errors import RequestTimeout
 from impl.logtier import heads
 from impl.logtier.objects import LogObjects
 from impl.logtier.restoring import in_head, outcome_of
 from impl.logtier.tier import LogTier, Scanned
-from impl.model import Head, head_of
 from impl.protocol.retention import ObjectLock, with_lock
 from impl.storage.log.engine import LogRow
 

@@ -14,10 +14,10 @@ from collections.abc import Iterable, Iterator
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
+from impl.base import metrics
+from impl.base.errors import Overloaded
 from impl.cluster.peers import Peers
 from impl.config.limits import AdvancedSettings
-from impl.errors import Overloaded
 from impl.protocol.proposer import Lease
 
 

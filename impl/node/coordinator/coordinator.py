@@ -12,7 +12,7 @@ from typing import TypeVar
 
 import msgspec
 
-from impl.errors import (
+from impl.base.errors import (
     AmberioError,
     ChecksumMismatch,
     DiskFailed,
@@ -26,7 +26,7 @@ from impl.errors import (
     RegisterLost,
     VersionNotLoaded,
 )
-from impl.model import JOURNALS_START, NO_BALLOT, SYSTEM_START, Ballot, Head, Register, ReplicaSet
+from impl.base.model import JOURNALS_START, NO_BALLOT, SYSTEM_START, Ballot, Head, Register, ReplicaSet
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptMetrics, AttemptQueues, Leases, QuorumWait
 from impl.node.replica import records

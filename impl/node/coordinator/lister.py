@@ -6,7 +6,7 @@ shows every write acknowledged before it began. A page is traced as it was answe
 A node that holds every slot reads the heads from its own disk, and asks the others only for ballots: one ballot has one
 head. A digest of the page would be shorter, but one concurrent write would invalidate it for all paths.
 Instead, the ballots stay packed as the engine read them, and are decoded only if their bytes differ (`objects`).
-For S3's lists, summaries stand in for the heads, at every node (impl/summary.py).
+For S3's lists, summaries stand in for the heads, at every node (impl/base/summary.py).
 
 In a larger cluster, no two nodes have the same rows. Each sends a line of summary and ballot for each object, and equal
 lines are counted without being decoded. Only the paths that lack a quorum of equal lines are merged one by one.
@@ -29,18 +29,18 @@ from typing import Final
 
 import msgspec
 
+from impl.base.errors import AmberioError, NoQuorum
+from impl.base.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
+from impl.base.summary import Summary, summary_of
 from impl.cluster import wire
-from impl.errors import AmberioError, NoQuorum
-from impl.model import SYSTEM_START, Ballot, Head, Register, ReplicaSet, Rows, present
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
 from impl.node.interface import Listing, ObjectListing
 from impl.node.replica.replica import refuse_if_behind, respond_to_scan
 from impl.protocol.messages import State
 from impl.protocol.proposer import read_tally
-from impl.storage.cache import content_bytes
 from impl.storage.listing import decode_lines, registers_of, summaries, summary_lines, unpacked
-from impl.summary import Summary, summary_of
+from impl.storage.register_cache import content_bytes
 
 _SYSTEM_END = SYSTEM_START + "\U0010ffff"
 """Above all system paths, and below all other paths that are above one of them."""

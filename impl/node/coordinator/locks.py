@@ -2,7 +2,7 @@
 
 from datetime import UTC, datetime
 
-from impl.errors import AmberioError, Locked, NoQuorum
+from impl.base.errors import AmberioError, Locked, NoQuorum
 from impl.protocol import events
 from impl.protocol.change import Result, named_version
 from impl.protocol.operations import Amend, Delete, Rewrite, Write

@@ -12,11 +12,11 @@ from typing import Final
 
 import msgspec
 
-from impl.background import Job
+from impl.base.background import Job
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError
+from impl.base.model import Head
 from impl.config.limits import AdvancedSettings
-from impl.environment import Clock
-from impl.errors import AmberioError
-from impl.model import Head
 from impl.node.coordinator.reader import ChosenHead
 from impl.protocol.messages import LEASE_S
 

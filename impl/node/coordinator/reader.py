@@ -9,8 +9,8 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import AmberioError
-from impl.model import Ballot, Head, ReplicaSet, inline_limit_bytes, present
+from impl.base.errors import AmberioError
+from impl.base.model import Ballot, Head, ReplicaSet, inline_limit_bytes, present
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import QuorumWait
 from impl.node.coordinator.coordinator import Coordinator

@@ -6,7 +6,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from impl.errors import AmberioError, NotReady
+from impl.base.errors import AmberioError, NotReady
 from impl.node.context import NodeContext
 from impl.node.disks.handover import Spend
 from impl.storage.layout import SLOTS

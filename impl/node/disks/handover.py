@@ -13,14 +13,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, DiskFull, NotReady
-from impl.model import Register
+from impl.base.errors import AmberioError, DiskFull, NotReady
+from impl.base.model import Register
 from impl.node.context import NodeContext
 from impl.protocol.acceptor import raised_floors
 from impl.protocol.disks import Handover, handed_over
-from impl.storage.cache import content_bytes
 from impl.storage.disks import DataDisk, listed_in
 from impl.storage.engine import BACKFILLED, PROMISED, Batch, CorruptRow, CorruptRows, DiskState, Put, View
+from impl.storage.register_cache import content_bytes
 
 ROUNDS_MAX: Final = 8
 """How often the rows that have changed are copied before the pause, if there are many."""

@@ -16,10 +16,10 @@ from typing import Any, Final
 import structlog
 from msgspec.structs import replace
 
-from impl.background import Job
+from impl.base.background import Job
+from impl.base.errors import AmberioError, ConfigError, DiskConflict, InvalidArgument, NeverWritten
 from impl.config.cluster import DISKS_MAX, DiskSettings
 from impl.config.settings import Settings
-from impl.errors import AmberioError, ConfigError, DiskConflict, InvalidArgument, NeverWritten
 from impl.node.context import NodeContext
 from impl.node.disks.rebalancer import Rebalancer
 from impl.node.membership.rejoiner import Rejoiner

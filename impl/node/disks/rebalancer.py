@@ -15,9 +15,9 @@ import structlog
 from msgspec.structs import replace
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
-from impl.errors import AmberioError, NotReady
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import AmberioError, NotReady
 from impl.node.context import NodeContext
 from impl.node.disks.bodies import FileMover
 from impl.node.disks.handover import RowMover
@@ -56,7 +56,7 @@ class Rebalancing(msgspec.Struct, frozen=True):
 class Rebalancer(Job):
     """The work on one node's disks. Hold `changing` to add a disk to the table, or to change the state of one."""
 
-    def __init__(self, context: NodeContext) -> None:
+    def __init__(self, context: NodeContext, relocations: Sequence[Relocate]) -> None:
         self._context = context
         self._store = context.store
         self._directories = context.directories
@@ -65,7 +65,7 @@ class Rebalancer(Job):
         self._rows = RowMover(context, self._spend)
         self._files = FileMover(context, self._spend)
         self.changing = asyncio.Lock()
-        self.relocations: list[Relocate] = [self._relocate_cache]
+        self._relocations = relocations
         """For what a node keeps on its first disk only. Each is called when the disks in service have changed."""
         self._relocated: list[DataDirectory] = []
         self._log_disk = context.first_directory if context.settings.log.backend != "none" else None
@@ -238,13 +238,9 @@ class Rebalancer(Job):
             self._probing.start()
         first, serving = self._context.first_directory, list(self._directories.serving.values())
         if [first, *serving] != self._relocated:
-            for relocate in self.relocations:
+            for relocate in self._relocations:
                 await relocate(first.path, [each.path for each in serving if each is not first])
             self._relocated = [first, *serving]
-
-    async def _relocate_cache(self, first: Path, others: Sequence[Path]) -> None:
-        if self._context.settings.cache.directory is None:
-            await self._context.cache_store.move_to(first, self._context.environment.disk_at(first))
 
     # -- copies of databases
 

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from impl.model import PartRef
+from impl.base.model import PartRef
 from impl.protocol.stripe_events import Task
 from impl.protocol.striping import Copy
 

@@ -8,10 +8,10 @@ import asyncio
 from collections.abc import Collection, Coroutine, Iterable
 from typing import Any, Final
 
+from impl.base.errors import AmberioError, ChecksumMismatch, NeverWritten, NoQuorum
+from impl.base.model import PartRef
 from impl.bodies import shard
 from impl.bodies.shard import Shard
-from impl.errors import AmberioError, ChecksumMismatch, NeverWritten, NoQuorum
-from impl.model import PartRef
 from impl.node.erasure.calls import FindShards, FoundShards, StripeQuery
 from impl.node.erasure.holders import Holders
 from impl.protocol.striping import Copy, sources

@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
+from impl.base import metrics
+from impl.base.errors import ChecksumMismatch, DigestMismatch, DiskFailed, InternalError, NeverWritten
+from impl.base.model import PartRef
 from impl.bodies import shard
-from impl.errors import ChecksumMismatch, DigestMismatch, DiskFailed, InternalError, NeverWritten
-from impl.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure.calls import FoundShards, ShardListing, StripeQuery
 from impl.protocol import stripe_events as events

@@ -6,11 +6,11 @@ from typing import Final, TypeVar, cast
 
 import msgspec
 
+from impl.base.errors import AmberioError, ChecksumMismatch, PeerError
+from impl.base.model import PartRef
 from impl.bodies import shard
 from impl.bodies.shard import Shard
 from impl.cluster import wire
-from impl.errors import AmberioError, ChecksumMismatch, PeerError
-from impl.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure import calls
 from impl.node.erasure.calls import FindShards, FoundShards, ShardCall, StripeQuery

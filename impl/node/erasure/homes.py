@@ -3,9 +3,9 @@
 from collections.abc import Callable
 from typing import NamedTuple
 
+from impl.base.model import Code
 from impl.cluster.endpoint import Epochs
 from impl.config.storage import BodySettings
-from impl.model import Code
 from impl.protocol.placement import Site, homes
 from impl.protocol.striping import is_durable
 

@@ -12,9 +12,9 @@ from typing import Final
 
 import structlog
 
+from impl.base.errors import AmberioError, ChecksumMismatch, NotReady
+from impl.base.model import UPLOAD_PARTS_START, PartRef
 from impl.bodies import shard
-from impl.errors import AmberioError, ChecksumMismatch, NotReady
-from impl.model import UPLOAD_PARTS_START, PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure.calls import FindShards, FoundShards, StripeQuery
 from impl.node.erasure.gathering import HEDGE_S

@@ -10,10 +10,10 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 
+from impl.base.errors import AmberioError, ArchiveCorrupted, ArchiveError, ChecksumMismatch, NoQuorum, NotInArchive
+from impl.base.model import PartRef
 from impl.bodies import codec, shard
 from impl.bodies.shard import Shard
-from impl.errors import AmberioError, ArchiveCorrupted, ArchiveError, ChecksumMismatch, NoQuorum, NotInArchive
-from impl.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure.gathering import HEDGE_S, Gathering
 from impl.node.erasure.holder import StripeTotals, causes, shape, traced

@@ -39,10 +39,10 @@ from typing import Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
-from impl.errors import AmberioError
-from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head, PartRef, replicated
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError
+from impl.base.model import UPLOAD_PARTS_START, UPLOADS_START, Head, PartRef, replicated
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.node.parts.uploads import Uploads
@@ -85,42 +85,15 @@ async def of_uploads(lister: Lister, digests: set[str]) -> set[str]:
 EndUploads = Callable[[], Awaitable[None]]
 
 
-class GarbageCollector(Job):
-    """Reduces the parts on one node's disk to those that its heads refer to.
+class CollectionSchedule:
+    """Says when unused parts and shards are looked for, and for how long they must have been unused."""
 
-    If this node has registers of uploads, a pass begins with `end_uploads`. It deletes those of uploads that are over,
-    so that they refer to nothing any more.
-    """
-
-    def __init__(
-        self, context: NodeContext, uploads: Uploads, lister: Lister, *, grace_s: float, end_uploads: EndUploads
-    ) -> None:
-        self._advanced = context.settings.advanced
-        self._free_space = context.free_space
-        self._every_s = context.settings.healing.parts_every_s
-        self._groups = context.topology.groups
-        self._locate = context.topology.locate
-        self._slots = context.topology.stored_slots
-        self._store = context.store
-        self._parts = context.parts
-        self._lister = lister
-        self._evicts = context.settings.archive.is_cache
-        self._uploads = uploads
+    def __init__(self, context: NodeContext, grace_s: float) -> None:
         self._clock = context.clock
+        self._free_space = context.free_space
+        self._parts = context.parts
+        self._every_s = context.settings.healing.parts_every_s
         self._usual_grace_s = grace_s
-        self._end_uploads = end_uploads
-        self._passes = 0
-        self._missing = 0
-        self._fetched = 0
-        self._unreadable: set[int] = set()
-        self.tasks = (BackgroundTask("parts", self.run_pass, self.until_due, waits_first=True),)
-
-    def collect(self) -> Iterator[Metric]:
-        """The metrics of the garbage collector, for Prometheus. The part store counts the parts that were deleted."""
-        yield metrics.GC_PASSES.of(self._passes)
-        yield metrics.GC_MISSING.of(self._missing)
-        yield metrics.GC_FETCHED.of(self._fetched)
-        yield metrics.GC_SLOTS_UNREADABLE.of(len(self._unreadable))
 
     @property
     def grace_s(self) -> float:
@@ -140,6 +113,42 @@ class GarbageCollector(Job):
             if self._is_full:
                 return
         await self._clock.sleep(left_s)
+
+
+class GarbageCollector(Job):
+    """Reduces the parts on one node's disk to those that its heads refer to.
+
+    If this node has registers of uploads, a pass begins with `end_uploads`. It deletes those of uploads that are over,
+    so that they refer to nothing any more.
+    """
+
+    def __init__(
+        self, context: NodeContext, uploads: Uploads, lister: Lister, *, grace_s: float, end_uploads: EndUploads
+    ) -> None:
+        self._advanced = context.settings.advanced
+        self._groups = context.topology.groups
+        self._locate = context.topology.locate
+        self._slots = context.topology.stored_slots
+        self._store = context.store
+        self._parts = context.parts
+        self._lister = lister
+        self._evicts = context.settings.archive.is_cache
+        self._uploads = uploads
+        self._clock = context.clock
+        self.schedule = CollectionSchedule(context, grace_s)
+        self._end_uploads = end_uploads
+        self._passes = 0
+        self._missing = 0
+        self._fetched = 0
+        self._unreadable: set[int] = set()
+        self.tasks = (BackgroundTask("parts", self.run_pass, self.schedule.until_due, waits_first=True),)
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of the garbage collector, for Prometheus. The part store counts the parts that were deleted."""
+        yield metrics.GC_PASSES.of(self._passes)
+        yield metrics.GC_MISSING.of(self._missing)
+        yield metrics.GC_FETCHED.of(self._fetched)
+        yield metrics.GC_SLOTS_UNREADABLE.of(len(self._unreadable))
 
     async def run_pass(self) -> None:
         """Check every part of this node once. Raises NoQuorum, PeerError, InternalError."""
@@ -180,7 +189,11 @@ class GarbageCollector(Job):
         now_s = self._clock.monotonic_s()
         # Sorted, as only this many are remembered: the order of a set would make two runs of one seed differ.
         since_s = self._parts.uses.seen(present - unused, sorted(unused), now_s)
-        over = [part for part in grace_is_over(since_s, now_s, self.grace_s) if self._store.disks.is_serving(part[0])]
+        over = [
+            part
+            for part in grace_is_over(since_s, now_s, self.schedule.grace_s)
+            if self._store.disks.is_serving(part[0])
+        ]
         if over:
             await self._discard(over)
         for slot in sorted({slot for slot, _ in missing}):
@@ -213,7 +226,7 @@ class GarbageCollector(Job):
         for slot, digest in unused:
             if digest in uploading:
                 self._parts.uses.used((slot, digest))
-            elif self._clock.monotonic_s() - began_s <= self.grace_s / 2:
+            elif self._clock.monotonic_s() - began_s <= self.schedule.grace_s / 2:
                 count += await self._parts.discard(slot, digest)
         if count:
             log.info("collected unreferenced parts", parts=count)

@@ -13,10 +13,10 @@ from typing import Literal
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
-from impl.errors import AmberioError, InvalidArgument, NotReady, PeerError, RegisterLost
-from impl.model import Ballot
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import AmberioError, InvalidArgument, NotReady, PeerError, RegisterLost
+from impl.base.model import Ballot
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.interface import HealResult

@@ -12,10 +12,10 @@ from typing import Any, Final
 
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import Job
-from impl.errors import AmberioError
-from impl.model import Ballot
+from impl.base import metrics
+from impl.base.background import Job
+from impl.base.errors import AmberioError
+from impl.base.model import Ballot
 from impl.node.context import NodeContext
 from impl.node.interface import HealResult
 from impl.node.maintenance.healer import Healer

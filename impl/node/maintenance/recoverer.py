@@ -11,9 +11,9 @@ from typing import Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
-from impl.errors import AmberioError, ChecksumMismatch
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError, ChecksumMismatch
 from impl.node.context import NodeContext
 
 AGAIN_S: Final = 1.0

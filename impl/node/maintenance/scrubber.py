@@ -17,10 +17,10 @@ import msgspec
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
-from impl.errors import AmberioError, ChecksumMismatch, InternalError
-from impl.model import PartRef
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import AmberioError, ChecksumMismatch, InternalError
+from impl.base.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import Uploads
 from impl.storage.sqlite.pages import PAGE_BYTES

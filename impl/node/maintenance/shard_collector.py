@@ -9,9 +9,9 @@ repaired, or is refused (names.py). Nothing is collected while the membership ch
 import asyncio
 from collections.abc import Callable, Sequence
 
+from impl.base.errors import AmberioError
+from impl.base.model import BODY_SLOT, attribute
 from impl.bodies import shard
-from impl.errors import AmberioError
-from impl.model import BODY_SLOT, attribute
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.node.erasure.calls import DenyStripes, FindShards, FoundShards, RetireShard, StripeQuery

@@ -11,8 +11,8 @@ from typing import Final
 
 import structlog
 
-from impl.errors import AmberioError, ChecksumMismatch
-from impl.model import UPLOAD_PARTS_START, Code, Head, PartRef
+from impl.base.errors import AmberioError, ChecksumMismatch
+from impl.base.model import UPLOAD_PARTS_START, Code, Head, PartRef
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.erasure.holder import StripeTotals

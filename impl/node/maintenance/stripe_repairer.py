@@ -13,11 +13,11 @@ from typing import Final
 
 import structlog
 
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError
+from impl.base.model import PartRef
 from impl.bodies import shard
 from impl.cluster.liveness import Liveness
-from impl.environment import Clock
-from impl.errors import AmberioError
-from impl.model import PartRef
 from impl.node.context import NodeContext
 from impl.node.erasure.calls import ListShards, RepairReport, RetireShard, ShardListing, StripeQuery
 from impl.node.erasure.gathering import Gathering

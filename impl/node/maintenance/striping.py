@@ -11,12 +11,12 @@ from typing import Final
 import msgspec
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import DigestMismatch, NotReady
+from impl.base.model import Head
 from impl.bodies import shard
 from impl.cluster import wire
-from impl.errors import DigestMismatch, NotReady
-from impl.model import Head
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
@@ -27,7 +27,7 @@ from impl.node.erasure.holders import Holders
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.names import StripePinning
 from impl.node.erasure.stripes import Stripes
-from impl.node.maintenance.garbage_collector import GarbageCollector
+from impl.node.maintenance.garbage_collector import CollectionSchedule
 from impl.node.maintenance.scrubber import Scrubber
 from impl.node.maintenance.shard_collector import Garbage, ShardCollector
 from impl.node.maintenance.stripe_converter import Converter
@@ -87,7 +87,7 @@ class Striping(Job):
         coordinator: Coordinator,
         lister: Lister,
         uploads: Uploads,
-        gc: GarbageCollector,
+        gc: CollectionSchedule,
     ) -> None:
         clock, every_s = context.clock, context.settings.healing.parts_every_s
         holders, homes, totals = store.holders, store.homes, store.totals

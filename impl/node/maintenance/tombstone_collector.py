@@ -14,10 +14,10 @@ import msgspec
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
-from impl.errors import AmberioError
-from impl.model import Ballot, Register
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import AmberioError
+from impl.base.model import Ballot, Register
 from impl.node.context import NodeContext
 from impl.node.replica.replica import Replica
 from impl.protocol.garbage import is_forgettable, may_collect, on_collect

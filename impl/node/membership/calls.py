@@ -6,10 +6,10 @@ from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
+from impl.base.errors import AmberioError, PeerError
+from impl.base.model import Ballot, PartRef, Register
 from impl.cluster import wire
 from impl.cluster.peers import Peers
-from impl.errors import AmberioError, PeerError
-from impl.model import Ballot, PartRef, Register
 from impl.protocol.messages import State
 
 RESPONSE_S: Final = 10.0

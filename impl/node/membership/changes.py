@@ -8,9 +8,9 @@ import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
+from impl.base.errors import InvalidArgument, MembershipConflict, Overloaded
 from impl.config.cluster import NODE_ID, NODES_MAX
 from impl.config.settings import Settings
-from impl.errors import InvalidArgument, MembershipConflict, Overloaded
 from impl.node.membership.calls import GetProgress, GetUsage, MoveCalls, MoveProgress
 from impl.node.membership.register import MembershipRegister
 from impl.node.node import Node

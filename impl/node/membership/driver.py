@@ -8,7 +8,7 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, NotReady
+from impl.base.errors import AmberioError, NotReady
 from impl.node.context import NodeContext
 from impl.node.maintenance.striping import Striping
 from impl.node.membership.calls import GetProgress, MoveCalls, MoveProgress

@@ -7,9 +7,9 @@ from functools import partial
 
 from msgspec.structs import replace
 
+from impl.base.errors import AmberioError, ChecksumMismatch, InternalError, NotReady, RegisterLost
+from impl.base.model import BODY_SLOT, UPLOAD_PARTS_START, Register, attribute, replicated
 from impl.cluster import wire
-from impl.errors import AmberioError, ChecksumMismatch, InternalError, NotReady, RegisterLost
-from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Register, attribute, replicated
 from impl.node.context import NodeContext
 from impl.node.membership import calls
 from impl.node.membership.calls import MoveProgress, RowCopies, RowCopy

@@ -4,7 +4,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from impl.model import SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, VOLUMES_START, object_of
+from impl.base.model import SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, VOLUMES_START, object_of
 
 DataKind = Literal["objects", "shards", "archive", "uploads", "volumes", "system", "log", "keys"]
 KINDS: Final[dict[DataKind, str]] = {

@@ -22,11 +22,9 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from impl.archive.interface import PAGE_MAX
+from impl.base.errors import AmberioError, ChecksumMismatch, NoQuorum
+from impl.base.model import PartRef, ReplicaSet, replicated, slot_of
 from impl.bodies.shard import code_of
-from impl.errors import AmberioError, ChecksumMismatch, NoQuorum
-from impl.model import PartRef, ReplicaSet, replicated, slot_of
-from impl.node.cache.tiering import Tiering
 from impl.node.context import NodeContext
 from impl.node.erasure.calls import LocateShards
 from impl.node.erasure.holders import copies_in
@@ -43,7 +41,8 @@ from impl.node.membership.calls import (
 )
 from impl.node.membership.kinds import KINDS, DataKind, KindTotals, TotalsByKind, kind_of
 from impl.node.membership.throttle import Throttle
-from impl.node.node import Node, RequestHandlers
+from impl.node.register_store import RequestHandlers
+from impl.node.store import ExternalCopies
 from impl.protocol import striping
 from impl.protocol.disks import copies_for
 from impl.protocol.upgrade import Feature
@@ -148,13 +147,10 @@ class Ledger:
         calls: MoveCalls,
         throttle: Throttle,
         stripes: Striping,
-        *,
-        node: Node,
-        tiering: Tiering | None,
+        external: ExternalCopies,
     ) -> None:
         self._context = context
-        self._node = node
-        self._tiering = tiering
+        self._external = external
         self._epochs = context.epochs
         self._requests = requests
         self._calls = calls
@@ -190,14 +186,9 @@ class Ledger:
             found.ended_ms = self._clock.now_ms()
 
     async def _import_all(self, totals: KindTotals) -> None:
-        """Objects that are only at an origin are verified through their registers, which a list makes."""
-        if (tiering := self._tiering) is None or not (tiering.resolver.attached or tiering.discovery.state != "off"):
-            return
-        after = None
+        """Objects that are only at an origin are verified through their registers."""
         try:
-            while page := await tiering.overlay.page("", PAGE_MAX, after, False, False, False):
-                if (after := page.next_after) is None:
-                    return
+            await self._external.import_all()
         except AmberioError as error:
             totals.add(is_unchecked=True, note=f"the objects that are only at an origin: {error}")
 
@@ -307,7 +298,7 @@ class Ledger:
             whole += await self._holding([node], entry.slot, copies[node].evictable)
         if repairs and whole and archive is not None and archive.state == "damaged":
             with suppress(AmberioError):  # it is reported as it was
-                archive = await self._in_archive(entry.path, await self._node.rearchive(entry.path))
+                archive = await self._in_archive(entry.path, await self._external.replace_copy(entry.path))
         if archive is not None:
             entry = replace(entry, archive=replace(archive, is_needed=not whole))
             if archive.state == "verified":
@@ -321,7 +312,7 @@ class Ledger:
         This is the normal state after the tags of an evicted object have changed, until the change is shipped.
         """
         try:
-            if self._tiering is None or not await self._tiering.has_amended_body(entry.path):
+            if not await self._external.has_amended_body(entry.path):
                 return entry
         except AmberioError as error:
             return replace(entry, archive=InArchive("unchecked", str(error), is_needed=not entry.verified))
@@ -333,9 +324,9 @@ class Ledger:
         )
 
     async def _in_archive(self, path: str, generation: int) -> InArchive | None:
-        """None if there is no origin, or the path has been changed meanwhile."""
+        """None if the path has been changed meanwhile."""
         try:
-            if self._tiering is None or not await self._tiering.verify(path, generation):
+            if not await self._external.verify(path, generation):
                 return None
         except AmberioError as error:
             return InArchive("damaged" if isinstance(error, ChecksumMismatch) else "unchecked", str(error))
@@ -377,7 +368,7 @@ class Ledger:
             head = (await self._requests.reader.chosen_again(path)).head
         if head is None:
             return
-        source = None if self._tiering is None else self._tiering.source(path, head)
+        source = self._external.source(path, head)
         for ref in (ref for version in head.versions for ref in version.parts if is_wanted(ref)):
             with suppress(AmberioError):  # a part that is lost must not keep the others from being repaired
                 await self._requests.uploads.spread_again(*self._locate(path), ref, source)

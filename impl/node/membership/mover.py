@@ -8,8 +8,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
-from impl.errors import AmberioError, NotReady
-from impl.model import UNPROMISED, Register
+from impl.base.errors import AmberioError, NotReady
+from impl.base.model import UNPROMISED, Register
 from impl.node.context import NodeContext
 from impl.node.membership.calls import MoveProgress, outcomes
 from impl.node.membership.register import MembershipRegister

@@ -11,9 +11,8 @@ from typing import Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
-from impl.node.cache.tiering import Tiering
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
 from impl.node.context import NodeContext
 from impl.node.maintenance.striping import Striping
 from impl.node.membership.calls import GetLoad, MoveCalls, MoveProgress
@@ -24,8 +23,10 @@ from impl.node.membership.mover import Mover
 from impl.node.membership.register import MembershipRegister
 from impl.node.membership.throttle import Throttle
 from impl.node.membership.transfer import Copier, SlotTransfer
-from impl.node.node import Node, RequestHandlers
+from impl.node.node import Node
+from impl.node.register_store import RequestHandlers
 from impl.node.replica.part_pinning import PartPinning
+from impl.node.store import ExternalCopies
 from impl.node.topology import addresses
 from impl.protocol import events
 from impl.protocol.membership import Membership
@@ -45,7 +46,7 @@ class Moves(Job):
         requests: RequestHandlers,
         pinning: PartPinning,
         striping: Striping,
-        tiering: Tiering | None,
+        external: ExternalCopies,
         calls: MoveCalls,
         progress: MoveProgress,
     ) -> None:
@@ -57,7 +58,7 @@ class Moves(Job):
         self.changes = Changes(node, context.settings, self.register, calls)
         self.progress = progress
         self._throttle = throttle = Throttle(self.epochs, context.clock, self._highest_load)
-        self.ledger = Ledger(context, requests, calls, throttle, striping, node=node, tiering=tiering)
+        self.ledger = Ledger(context, requests, calls, throttle, striping, external)
         copier = Copier(context, pinning, calls)
         new_transfer = partial(SlotTransfer, context, requests.coordinator, copier, calls, throttle, progress)
         self._mover = mover = Mover(context, self.register, new_transfer, progress)

@@ -4,10 +4,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from impl.base.errors import NotReady
+from impl.base.model import SYSTEM_START
 from impl.cluster import wire
 from impl.cluster.endpoint import Epochs
-from impl.errors import NotReady
-from impl.model import SYSTEM_START
 from impl.node.context import NodeContext
 from impl.node.membership.calls import MoveCalls, ReadRows, States
 from impl.node.node import Node

@@ -19,16 +19,16 @@ from typing import Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import AmberioError, NotReady
+from impl.base.model import NO_BALLOT, UNPROMISED, PartRef, Register, vacant
 from impl.cluster import wire
-from impl.errors import AmberioError, NotReady
-from impl.model import NO_BALLOT, UNPROMISED, PartRef, Register, vacant
 from impl.node.context import NodeContext
 from impl.node.maintenance.garbage_collector import of_uploads
 from impl.node.membership.calls import ListParts, MoveCalls
 from impl.node.membership.register import Unfinished
-from impl.node.node import RequestHandlers
+from impl.node.register_store import RequestHandlers
 from impl.node.topology import Topology
 from impl.protocol import events
 from impl.protocol.acceptor import raised_floor

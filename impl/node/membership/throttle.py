@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from typing import Final
 
+from impl.base.environment import Clock
 from impl.cluster.endpoint import Epochs
-from impl.environment import Clock
 
 BURST_S: Final = 0.05
 POLL_S: Final = 0.5

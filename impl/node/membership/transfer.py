@@ -17,8 +17,8 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
-from impl.errors import NeverWritten, NotReady, PeerError
-from impl.model import UNPROMISED, Head, Register
+from impl.base.errors import NeverWritten, NotReady, PeerError
+from impl.base.model import UNPROMISED, Head, Register
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.membership.calls import (

@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
 
+from impl.base.errors import AmberioError, DiskFull, NoQuorum, PeerError
+from impl.base.model import ReplicaSet
 from impl.config.limits import AdvancedSettings
-from impl.errors import AmberioError, DiskFull, NoQuorum, PeerError
-from impl.model import ReplicaSet
 
 Send = Callable[[str, int, str, Sequence[bytes]], Awaitable[None]]
 """Stores a part on a replica: node, slot, digest, chunks. Raises AmberioError."""

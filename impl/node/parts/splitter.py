@@ -10,9 +10,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 from typing import Final
 
-from impl.budget import Budget, Loan
+from impl.base.budget import Budget, Loan
+from impl.base.model import Code, PartRef, Stored
 from impl.config.limits import AdvancedSettings
-from impl.model import Code, PartRef, Stored
 from impl.node.limits import PARTS_IN_FLIGHT_MAX
 from impl.storage.parts import sha256
 

@@ -4,8 +4,8 @@ Where the configuration says so, a part is stored as a stripe of shards instead 
 
 Memory is bounded, whatever the size and number of objects. An upload holds the part that is being filled and up to
 PARTS_IN_FLIGHT_MAX more, a download the part that is being sent and the next one. All together have a limit, which they
-share fairly (`impl/budget.py`). A download sends pieces that are objects of their own, never views of a part: a slow
-client would keep all of that in memory.
+share fairly (`impl/base/budget.py`). A download sends pieces that are objects of their own, never views of a part: a
+slow client would keep all of that in memory.
 """
 
 import asyncio
@@ -16,8 +16,8 @@ from functools import partial
 from itertools import pairwise
 from typing import Final, Protocol
 
-from impl.budget import TIMEOUT_S, Budget
-from impl.errors import (
+from impl.base.budget import TIMEOUT_S, Budget
+from impl.base.errors import (
     AmberioError,
     ArchiveCorrupted,
     ArchiveError,
@@ -29,7 +29,7 @@ from impl.errors import (
     ReplacedMeanwhile,
     TooLarge,
 )
-from impl.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, Stored
+from impl.base.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, Stored
 from impl.node.context import NodeContext
 from impl.node.interface import BodySource, HashedSource
 from impl.node.limits import USUAL_MEMORY, MemoryLimits

@@ -10,9 +10,9 @@ import asyncio
 from collections.abc import Sequence
 from typing import Final
 
-from impl.background import BackgroundTask, Job, every
-from impl.errors import AmberioError
-from impl.model import Ballot
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import AmberioError
+from impl.base.model import Ballot
 from impl.node.context import NodeContext
 
 EVERY_S: Final = 1.0

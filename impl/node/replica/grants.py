@@ -10,12 +10,12 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from typing import Final
 
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError
 from impl.config.limits import AdvancedSettings
-from impl.environment import Clock
-from impl.errors import AmberioError
 from impl.protocol import events
 from impl.protocol.messages import GRANT_MS
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 ASK_AGAIN_S: Final = 0.05
 

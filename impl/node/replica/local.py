@@ -2,9 +2,9 @@
 
 from collections.abc import AsyncIterator, Sequence
 
+from impl.base.errors import NeverWritten
+from impl.base.model import Head, Register
 from impl.config.limits import AdvancedSettings
-from impl.errors import NeverWritten
-from impl.model import Head, Register
 from impl.storage.digests import Slotlet
 from impl.storage.parts import PartStore
 from impl.storage.store import Store

@@ -34,8 +34,25 @@ from typing import Final
 
 import structlog
 
-from impl.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, DiskFull, NotInArchive, NotReady, RegisterLost
-from impl.model import NULL_VERSION, UNPROMISED, UPLOAD_PARTS_START, VERSIONS_START, Head, PartRef, Register, replicated
+from impl.base.errors import (
+    AmberioError,
+    ArchiveCorrupted,
+    ChecksumMismatch,
+    DiskFull,
+    NotInArchive,
+    NotReady,
+    RegisterLost,
+)
+from impl.base.model import (
+    NULL_VERSION,
+    UNPROMISED,
+    UPLOAD_PARTS_START,
+    VERSIONS_START,
+    Head,
+    PartRef,
+    Register,
+    replicated,
+)
 from impl.node.context import NodeContext
 from impl.node.erasure.names import StripePinning
 from impl.node.parts.uploads import Source, Uploads

@@ -8,7 +8,7 @@ with its record, and a replica that missed the notice asks for it.
 from collections.abc import Iterable
 from functools import partial
 
-from impl.model import Register
+from impl.base.model import Register
 from impl.node.context import NodeContext
 from impl.protocol.messages import Read, State
 from impl.protocol.tiering import on_confirm, on_quarantine

@@ -12,10 +12,10 @@ from functools import partial
 import msgspec
 import structlog
 
-from impl.background import Job
+from impl.base.background import Job
+from impl.base.errors import AmberioError, DiskFull, NeverWritten, NotReady, Overloaded, as_ours
+from impl.base.model import AcceptedPage, Ballot, Head, Register, Rows, slot_of
 from impl.cluster import wire
-from impl.errors import AmberioError, DiskFull, NeverWritten, NotReady, Overloaded, as_ours
-from impl.model import AcceptedPage, Ballot, Head, Register, Rows, slot_of
 from impl.node.context import NodeContext
 from impl.node.replica.grants import Grants
 from impl.node.replica.part_pinning import RECHECKS, PartPinning, names_parts
@@ -40,7 +40,7 @@ from impl.storage.digests import digest_of
 from impl.storage.listing import ballots_of, without_body
 from impl.storage.queries import Queries
 from impl.storage.steps import Committed
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 log = structlog.get_logger(__name__)
 Respond = Callable[[Reply], None]

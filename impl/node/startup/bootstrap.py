@@ -24,6 +24,8 @@ from typing import Final
 
 import structlog
 
+from impl.base.environment import Clock, Network, Random
+from impl.base.errors import ConfigError, PeerError
 from impl.cluster.disk_generations import DiskGenerations
 from impl.cluster.endpoint import Endpoint, Epochs
 from impl.cluster.handshake import NodeIdentity
@@ -35,8 +37,6 @@ from impl.cluster.version import ClusterVersion, Unrecorded
 from impl.cluster.watermarks import Watermarks, rolled_back_disks
 from impl.cluster.wire import DiskGeneration, Sender
 from impl.config.settings import Settings
-from impl.environment import Clock, Network, Random
-from impl.errors import ConfigError, PeerError
 from impl.node.startup.settings_record import Presenting, SettingsRecord
 from impl.node.topology import Topology, addresses, topology_of
 from impl.protocol.membership import Membership

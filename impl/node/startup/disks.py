@@ -7,9 +7,9 @@ from pathlib import Path
 
 import structlog
 
+from impl.base.environment import Disk
+from impl.base.errors import AmberioError, ConfigError, InternalError
 from impl.config.cluster import NodeSettings
-from impl.environment import Disk
-from impl.errors import AmberioError, ConfigError, InternalError
 from impl.protocol.disks import DiskRecord, DiskTable, with_replacement
 from impl.storage.disks import DataDisk, DiskSet, StoreOptions
 from impl.storage.multidisk.databases import Databases

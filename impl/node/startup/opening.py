@@ -10,13 +10,13 @@ from typing import Final
 
 import structlog
 
+from impl.base.environment import Disk
+from impl.base.errors import ConfigError, Damaged
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.registry.embedded import Cluster
 from impl.config.agreed import agreed_values
 from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
-from impl.environment import Disk
-from impl.errors import ConfigError, Damaged
 from impl.node.context import NodeContext
 from impl.node.environment import NodeEnvironment
 from impl.node.rounds import Rounds
@@ -34,7 +34,7 @@ from impl.storage.multidisk.directories import DataDirectory, Directories
 from impl.storage.multidisk.discovery import FoundDisks, find_disks
 from impl.storage.reserve import FreeSpace
 from impl.storage.store import Store
-from impl.trace import FileTrace, NoTrace, Tracer, complete
+from impl.tracing.tracer import FileTrace, NoTrace, Tracer, complete
 
 QUICK_COMPARE_S: Final = 0.1
 COMPARE_S: Final = 1.0

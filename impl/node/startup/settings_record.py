@@ -17,10 +17,10 @@ from pathlib import Path
 import msgspec
 import structlog
 
+from impl.base.environment import Disk
+from impl.base.errors import ConfigError, PeerError
 from impl.cluster.handshake import differences
 from impl.cluster.peers import Peers
-from impl.environment import Disk
-from impl.errors import ConfigError, PeerError
 from impl.storage.layout import AGREED_SETTINGS
 
 log = structlog.get_logger(__name__)

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import cast
 from unittest.mock import AsyncMock
 
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError
+from impl.base.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.cluster.peers import OnReply
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.environment import Clock
-from impl.errors import AmberioError
-from impl.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica

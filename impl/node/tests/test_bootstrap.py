@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
+from impl.base.errors import ConfigError
+from impl.base.model import ReplicaSet
 from impl.cluster.handshake import NodeIdentity
-from impl.errors import ConfigError
-from impl.model import ReplicaSet
 from impl.node.startup.bootstrap import begin_disk_generation, begin_first_disk_generation
 from impl.node.topology import Topology
 from impl.storage.disk_labels import ConfiguredDisk

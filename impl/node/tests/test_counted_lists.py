@@ -10,10 +10,11 @@ from unittest import mock
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from impl.base.errors import NotReady
+from impl.base.model import Head, ReplicaSet, Rows
+from impl.base.summary import abridged_head
 from impl.cluster import wire
 from impl.cluster.handshake import NodeIdentity
-from impl.errors import NotReady
-from impl.model import Head, ReplicaSet, Rows
 from impl.node.coordinator.lister import Lister, summarised
 from impl.node.replica.replica import respond_to_scan
 from impl.node.tests.rig import context_of
@@ -23,8 +24,7 @@ from impl.protocol.placement import Site, place
 from impl.storage import listing
 from impl.storage.store import Store
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
-from impl.summary import abridged_head
-from impl.trace import NoTrace
+from impl.tracing.tracer import NoTrace
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 GROUPS = [ReplicaSet(holders, 2) for holders in place([Site(node, node) for node in NODES], 3, 32)]

@@ -8,8 +8,8 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.errors import ArchiveCorrupted, ChecksumMismatch, NotReady
-from impl.model import NO_BALLOT, NULL_VERSION, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet
+from impl.base.errors import ArchiveCorrupted, ChecksumMismatch, NotReady
+from impl.base.model import NO_BALLOT, NULL_VERSION, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet
 from impl.node.parts.uploads import Source
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.tests.rig import context_of, seen_by

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from impl.errors import AmberioError
-from impl.model import Ballot
+from impl.base.errors import AmberioError
+from impl.base.model import Ballot
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.replica.replica import Replica

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.errors import DiskFull
+from impl.base.errors import DiskFull
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.tests.coordinating import Others, run
 from impl.protocol.messages import Failure

@@ -8,11 +8,11 @@ import asyncio
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from impl.base.environment import RealClock
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.environment import RealClock
 from impl.node.replica.grants import Grants
 from impl.protocol.messages import LEASE_S
-from impl.trace import NoTrace
+from impl.tracing.tracer import NoTrace
 
 NODES = ("n1", "n2", "n3")
 Step = tuple[float, str, str | None]

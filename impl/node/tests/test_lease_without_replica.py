@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from impl.errors import AmberioError, PeerError
-from impl.model import NO_BALLOT, Ballot, ReplicaSet
+from impl.base.errors import AmberioError, PeerError
+from impl.base.model import NO_BALLOT, Ballot, ReplicaSet
 from impl.node.tests.coordinating import GROUP, coordinating
 from impl.protocol.messages import Accept, Prepare, Read, Reply, State
 from impl.protocol.operations import READ

@@ -8,10 +8,10 @@ from typing import Any
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from impl.base.errors import NotReady
+from impl.base.model import Ballot, Head, Register, ReplicaSet, Rows, slot_of
 from impl.cluster.handshake import NodeIdentity
 from impl.cluster.wire import Scan
-from impl.errors import NotReady
-from impl.model import Ballot, Head, Register, ReplicaSet, Rows, slot_of
 from impl.node.coordinator.lister import Lister
 from impl.node.tests.rig import context_of, seen_by
 from impl.node.topology import Topology

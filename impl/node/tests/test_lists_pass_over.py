@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.base.errors import PeerError
+from impl.base.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, Rows
 from impl.cluster.peers import Peers
 from impl.cluster.wire import Scan
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.errors import PeerError
-from impl.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, Rows
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.replica.deletions import DeletionAgreement

@@ -12,9 +12,9 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
+from impl.base.errors import NotReady
+from impl.base.model import Head, ReplicaSet, Rows
 from impl.cluster.wire import Scan
-from impl.errors import NotReady
-from impl.model import Head, ReplicaSet, Rows
 from impl.node.coordinator.lister import Lister, summarised
 from impl.node.interface import Listing, ObjectListing
 from impl.node.replica.replica import respond_to_scan
@@ -25,7 +25,7 @@ from impl.storage.store import Store
 from impl.storage.tests.engines import ENGINES, scratch, serving, slot
 from impl.storage.tests.rig import accepting, preparing
 from impl.storage.tests.test_conformance_pages import deleting
-from impl.trace import NoTrace
+from impl.tracing.tracer import NoTrace
 
 STEPS = {"put": accepting, "delete": deleting, "promise": preparing}
 writes = st.tuples(

@@ -11,9 +11,9 @@ from unittest.mock import Mock, patch
 
 import msgspec
 
-from impl.environment import RealClock, RealDisk
-from impl.errors import ChecksumMismatch, DiskFull
-from impl.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version
+from impl.base.environment import RealClock, RealDisk
+from impl.base.errors import ChecksumMismatch, DiskFull
+from impl.base.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version
 from impl.node.parts.uploads import Source, Uploads
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica

@@ -15,19 +15,19 @@ from unittest.mock import AsyncMock, Mock
 import msgspec
 import pytest
 
-from impl import metrics
-from impl.archive.interface import ArchiveEntry
-from impl.archive.tests.rig import Clock
+from impl.base import metrics
+from impl.base.errors import AmberioError, NeverWritten
+from impl.base.model import NO_BALLOT, PART_BYTES, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.errors import AmberioError, NeverWritten
-from impl.model import NO_BALLOT, PART_BYTES, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet, slot_of
-from impl.node.cache.eviction.confirmation import NOT_HELD, Confirmed
-from impl.node.cache.eviction.parts import BACKOFF_S_MAX, PartEvictor
 from impl.node.coordinator.lister import Lister
 from impl.node.maintenance.garbage_collector import GarbageCollector
 from impl.node.maintenance.scrubber import Scrubber
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
+from impl.origin.bucket.interface import ArchiveEntry
+from impl.origin.bucket.tests.rig import Clock
+from impl.origin.exclusive.eviction.confirmation import NOT_HELD, Confirmed
+from impl.origin.exclusive.eviction.parts import BACKOFF_S_MAX, PartEvictor
 from impl.protocol.acceptor import Step, on_accept
 from impl.protocol.messages import Accept
 from impl.protocol.tiering import may_evict

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from impl.environment import RealClock
-from impl.errors import NoQuorum
+from impl.base.environment import RealClock
+from impl.base.errors import NoQuorum
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.tests.coordinating import Others, run
 from impl.protocol.operations import READ

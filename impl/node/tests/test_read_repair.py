@@ -3,9 +3,9 @@
 import asyncio
 from unittest.mock import Mock
 
-from impl import metrics
+from impl.base import metrics
+from impl.base.model import Ballot
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.model import Ballot
 from impl.node.maintenance.read_repair import ReadRepair
 from impl.node.tests.rig import context_of
 from impl.tests.moved import assert_moved, moved

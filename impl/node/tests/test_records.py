@@ -6,12 +6,12 @@ from pathlib import Path
 from typing import Any, Final
 from unittest.mock import AsyncMock, Mock
 
+from impl.base.errors import PeerError
+from impl.base.model import Ballot, Quarantine, ReplicaSet
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.errors import PeerError
-from impl.model import Ballot, Quarantine, ReplicaSet
-from impl.node.cache.write_back import REPORT_S, WriteBackScheduler
 from impl.node.replica.records import OriginRecords, take_over
 from impl.node.tests.rig import context_of, seen_by
+from impl.origin.exclusive.write_back import REPORT_S, WriteBackScheduler
 from impl.protocol.messages import Read, State
 from impl.storage.store import Store
 from impl.storage.tests.rig import accepting, head, opened

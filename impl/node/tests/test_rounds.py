@@ -5,8 +5,8 @@ import asyncio
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from impl.base.model import NO_BALLOT, Ballot
 from impl.config.limits import AdvancedSettings
-from impl.model import NO_BALLOT, Ballot
 from impl.node.rounds import Rounds
 
 

@@ -6,8 +6,8 @@ from typing import cast
 
 import pytest
 
-from impl.errors import OutcomeUnknown, PeerError
-from impl.model import RECENT_WRITES_MAX, Ballot, Head, ReplicaSet
+from impl.base.errors import OutcomeUnknown, PeerError
+from impl.base.model import RECENT_WRITES_MAX, Ballot, Head, ReplicaSet
 from impl.node.tests.coordinating import coordinating
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.budget import Budget, Loan
-from impl.client import CLIENT, Client
+from impl.base.budget import Budget, Loan
+from impl.base.errors import Overloaded
+from impl.base.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
+from impl.base.requester import CLIENT, Client
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.errors import Overloaded
-from impl.model import PART_BYTES, Head, PartRef, ReplicaSet, Stored
 from impl.node.limits import MemoryLimits, Timing
 from impl.node.parts.uploads import LentPart, Uploads
 from impl.node.tests.rig import context_of, seen_by

@@ -7,6 +7,9 @@ from typing import Any, cast
 
 import pytest
 
+from impl.base.environment import RealClock
+from impl.base.errors import DiskFull, NeverWritten, NoQuorum, PeerError
+from impl.base.model import Code, PartRef, ReplicaSet
 from impl.bodies import shard
 from impl.bodies.shard import Shard
 from impl.cluster.endpoint import Epochs
@@ -14,9 +17,6 @@ from impl.cluster.liveness import Liveness
 from impl.cluster.wire import Sender
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.storage import BodySettings
-from impl.environment import RealClock
-from impl.errors import DiskFull, NeverWritten, NoQuorum, PeerError
-from impl.model import Code, PartRef, ReplicaSet
 from impl.node.erasure import gathering
 from impl.node.erasure.calls import FindShards, FoundShards, ShardCall, ShardListing, StripeQuery
 from impl.node.erasure.holder import StripeTotals

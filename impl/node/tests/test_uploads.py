@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 
-from impl.errors import (
+from impl.base.errors import (
     AmberioError,
     ChecksumMismatch,
     DiskFull,
@@ -16,7 +16,7 @@ from impl.errors import (
     NoQuorum,
     ReplacedMeanwhile,
 )
-from impl.model import Head, PartRef, ReplicaSet, Version
+from impl.base.model import Head, PartRef, ReplicaSet, Version
 from impl.node.parts.uploads import Uploads, unless_replaced
 from impl.node.tests.rig import context_of, seen_by
 from impl.storage.parts import sha256

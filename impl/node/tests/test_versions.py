@@ -10,11 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
+from impl.base.errors import NoQuorum, OutcomeUnknown
+from impl.base.model import NULL_VERSION, VERSION_ID_MAX, VERSIONS_START, WHOLE_OBJECT, Head, Version, present, vacant
 from impl.config.limits import AdvancedSettings
-from impl.errors import NoQuorum, OutcomeUnknown
-from impl.model import NULL_VERSION, VERSION_ID_MAX, VERSIONS_START, WHOLE_OBJECT, Head, Version, present, vacant
 from impl.node.interface import Listing, Node
-from impl.node.versions.flusher import Confirm, Flusher
+from impl.node.store import Confirm
+from impl.node.versions.flusher import Flusher
 from impl.node.versions.reading import head_with, load_for, register_of, resuming_position, versions_of
 from impl.protocol.change import Result, apply, lacks_version
 from impl.protocol.operations import Amend, Change, Delete, Mark, Put, Write

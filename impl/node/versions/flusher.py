@@ -7,14 +7,15 @@ the same slot has the version's register.
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, Protocol
 
 import structlog
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, ChecksumMismatch, Overloaded
-from impl.model import Head, Pending, version_path
-from impl.node.interface import Node
+from impl.base.errors import AmberioError, ChecksumMismatch, Overloaded
+from impl.base.model import Head, Pending, version_path
+from impl.config.limits import AdvancedSettings
+from impl.node.store import Confirm
 from impl.protocol import versions
 from impl.protocol.change import Result
 from impl.protocol.operations import Amend, Change, Condition, Delete, Mark, Put, Release, Write
@@ -25,7 +26,6 @@ ROUNDS_MAX: Final = 4
 WRITES_MAX: Final = 8
 """How often one register is tried while other nodes flush it, too."""
 
-Confirm = Callable[[], Awaitable[None]]
 Propose = Callable[[str, Change, Confirm | None], Awaitable[Result]]
 """Makes a change. If its register may have been forgotten, `Confirm` is called at a time since which it was not."""
 
@@ -36,10 +36,18 @@ class _NotPending(Exception):
     """Another flush has finished this entry, or a later write has replaced it."""
 
 
+class HeadReader(Protocol):
+    """The part of a node with which a flusher reads registers."""
+
+    @property
+    def advanced(self) -> AdvancedSettings: ...
+    async def head(self, path: str) -> Head | None: ...
+
+
 class Flusher:
     """Flushes for one node."""
 
-    def __init__(self, node: Node, propose: Propose) -> None:
+    def __init__(self, node: HeadReader, propose: Propose) -> None:
         self.node = node
         self._propose = propose
         self._advanced = node.advanced

@@ -9,8 +9,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
-from impl.model import NULL_VERSION, VERSION_ID_MAX, Head, Version, version_id_of, version_path, versions_prefix
+from impl.base.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
+from impl.base.model import NULL_VERSION, VERSION_ID_MAX, Head, Version, version_id_of, version_path, versions_prefix
 from impl.node.interface import Node, ObjectWriter
 from impl.protocol.change import removes_current, resolved, target_of
 from impl.protocol.operations import Write

@@ -10,8 +10,8 @@ from typing import Final, Literal, get_args
 
 import msgspec
 
-from impl.errors import PeerError
-from impl.model import UNPROMISED, Ballot, Head, Register, ReplicaSet
+from impl.base.errors import PeerError
+from impl.base.model import UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.protocol.acceptor import on_accept, on_claim, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Failure, Prepare, Read, Refusal, Reply, Request, State

@@ -8,7 +8,7 @@ from typing import Literal
 
 import msgspec
 
-from impl.model import NO_BALLOT, NULL_VERSION, RECENT_WRITES_MAX, Applied, Ballot, Head
+from impl.base.model import NO_BALLOT, NULL_VERSION, RECENT_WRITES_MAX, Applied, Ballot, Head
 from impl.protocol.change import Result
 from impl.protocol.events import Outcome
 from impl.protocol.operations import Change, Delete, Mark, Put, Write

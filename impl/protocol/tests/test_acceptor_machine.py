@@ -8,7 +8,7 @@ import msgspec
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.protocol.acceptor import Step, is_unpromised, known, on_accept, on_adopt, on_claim, on_prepare, on_read
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, Read, State

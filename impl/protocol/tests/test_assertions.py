@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.model import Ballot, Register
+from impl.base.model import Ballot, Register
 from impl.protocol import acceptor, change
 from impl.protocol.messages import State
 from impl.protocol.operations import Put

@@ -4,7 +4,7 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.model import NULL_VERSION, RECENT_WRITES_MAX, Head
+from impl.base.model import NULL_VERSION, RECENT_WRITES_MAX, Head
 from impl.protocol.change import apply, holds
 from impl.protocol.operations import Amend, Condition, Delete, Mark, Put, Write
 

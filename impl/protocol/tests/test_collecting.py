@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, present, vacant
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet, present, vacant
 from impl.protocol.acceptor import is_unpromised, on_accept, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.garbage import is_forgettable, may_collect, may_have_accepted, needs_no_tombstone, on_collect

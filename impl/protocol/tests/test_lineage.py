@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from impl.model import Head
+from impl.base.model import Head
 from impl.protocol.change import apply
 from impl.protocol.lineage import DELETE, FORMER_MAX, earlier_operations, is_first, lineage_of, only_creates
 from impl.protocol.operations import Admit, Amend, Change, Delete, Evict, Forget, Import, Put, with_terms

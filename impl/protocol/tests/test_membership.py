@@ -7,8 +7,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from impl.errors import AmberioError
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Register, ReplicaSet, joint
+from impl.base.errors import AmberioError
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Register, ReplicaSet, joint
 from impl.protocol.membership import Member, Membership, advanced, agreed_on, finished, founded, goal, on_copy, wanting
 from impl.protocol.messages import State
 from impl.protocol.placement import Site, place

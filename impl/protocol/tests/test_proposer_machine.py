@@ -18,7 +18,7 @@ from hypothesis.stateful import (
     rule,
 )
 
-from impl.model import RECENT_WRITES_MAX, ReplicaSet
+from impl.base.model import RECENT_WRITES_MAX, ReplicaSet
 from impl.protocol.operations import READ, Change, Condition, Delete, Mark, Put, Write
 from impl.protocol.tests.coordinating import FATES, Cluster, Fate, Message
 from impl.protocol.tests.decided import Decided

@@ -1,6 +1,6 @@
 """How a quorum read evaluates the reports that it receives."""
 
-from impl.model import Ballot, ReplicaSet
+from impl.base.model import Ballot, ReplicaSet
 from impl.protocol.messages import State
 from impl.protocol.proposer import ReadTally
 

@@ -10,7 +10,7 @@ import random
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, ReplicaSet
 from impl.protocol.acceptor import on_accept, on_claim, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State

@@ -5,7 +5,7 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, vacant
+from impl.base.model import NO_BALLOT, Ballot, Head, Register, ReplicaSet, vacant
 from impl.protocol.messages import State
 from impl.protocol.rejoining import enough_others, may_decide, on_rejoin
 

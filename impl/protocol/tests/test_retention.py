@@ -4,7 +4,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from impl.model import Head
+from impl.base.model import Head
 from impl.protocol.change import apply
 from impl.protocol.operations import Amend, Delete, Mark, Put, Write
 from impl.protocol.retention import Clearance, ObjectLock, lock_of, quorum_time, with_lock

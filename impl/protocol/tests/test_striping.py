@@ -6,7 +6,7 @@ from itertools import combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.model import Code, Head, PartRef
+from impl.base.model import Code, Head, PartRef
 from impl.protocol.change import apply
 from impl.protocol.operations import Put, Recode
 from impl.protocol.placement import Site, homes

@@ -2,7 +2,7 @@
 
 import pytest
 
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Register, ReplicaSet
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Register, ReplicaSet
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept, Failure, Refusal, Reply
 from impl.protocol.proposer import Tally

@@ -4,7 +4,7 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.model import NO_BALLOT, Ballot, Head, Lineage, Register
+from impl.base.model import NO_BALLOT, Ballot, Head, Lineage, Register
 from impl.protocol.change import apply
 from impl.protocol.operations import Import, Put
 from impl.protocol.tiering import (

@@ -4,8 +4,8 @@ from functools import cache
 
 import pytest
 
-from impl.errors import OutcomeUnknown
-from impl.model import RECENT_WRITES_MAX, Head, vacant
+from impl.base.errors import OutcomeUnknown
+from impl.base.model import RECENT_WRITES_MAX, Head, vacant
 from impl.protocol.change import apply
 from impl.protocol.operations import Put
 from impl.protocol.write_ids import FINGERPRINT_BYTES, FINGERPRINTS_MIN, Attempt, check_attempt

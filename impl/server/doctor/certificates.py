@@ -8,10 +8,10 @@ from datetime import UTC, datetime
 from typing import Final
 
 from impl.api.admin.examination import Finding
+from impl.base.errors import ConfigError
 from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
 from impl.config.tls import TlsContext, TlsSettings, peer_context, server_context, shake_hands, tested_peer_contexts
-from impl.errors import ConfigError
 from impl.server.doctor.findings import Check
 
 CERTIFICATES: Final = Check("certificates")

@@ -13,6 +13,8 @@ from msgspec.structs import replace
 
 from impl.access.keys_file import read as read_keys
 from impl.api.admin.examination import Finding
+from impl.base.environment import RealDisk
+from impl.base.errors import AmberioError, ConfigError
 from impl.bodies.codec import check_codes
 from impl.cluster.registry.agreement import registry_of
 from impl.cluster.registry.embedded import record_of, understood
@@ -21,12 +23,11 @@ from impl.config.file import load
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tls import peer_context
-from impl.environment import RealDisk
-from impl.errors import AmberioError, ConfigError
 from impl.node.runtime import NodeRuntime
 from impl.node.topology import addresses
+from impl.origin.client.transport import Transport, TransportError
+from impl.origin.connections import Origins
 from impl.origin.definition import Origin, origin_of
-from impl.origin.transport import Transport, TransportError
 from impl.server.configuration import wanted_cluster
 from impl.server.doctor import machine, origins
 from impl.server.doctor.certificates import CERTIFICATES, check_certificates
@@ -71,7 +72,11 @@ async def before_start(file: Path, node: str | None) -> tuple[str, list[Finding]
 
 
 async def while_running(
-    runtime: NodeRuntime, reloaded: Settings, reread: Callable[[], Settings] | None, expiries_s: Mapping[str, float]
+    runtime: NodeRuntime,
+    origins_in_use: Origins,
+    reloaded: Settings,
+    reread: Callable[[], Settings] | None,
+    expiries_s: Mapping[str, float],
 ) -> list[Finding]:
     """The findings of this process. `expiries_s` are those of the certificates that it uses.
 
@@ -86,7 +91,7 @@ async def while_running(
         CONFIGURATION.in_thread("the file", partial(_check_configuration, reread or (lambda: settings), node.node_id)),
         *_of_any_node(settings, node.node_id, disks, expiries_s),
         _check_peers(settings, node.node_id, node.cluster_id, dialled, context.peers.unreachable()),
-        _check_buckets(runtime),
+        _check_buckets(runtime, origins_in_use),
     )
 
 
@@ -164,13 +169,13 @@ async def _check_peers(
     return list(chain(*await asyncio.gather(*map(check, dialled, dialled.values()))))
 
 
-async def _check_buckets(runtime: NodeRuntime) -> list[Finding]:
+async def _check_buckets(runtime: NodeRuntime, origins_in_use: Origins) -> list[Finding]:
     """The origins of all buckets, with this node's credentials and network."""
     turn = asyncio.Semaphore(ORIGINS_CONCURRENCY)
 
     async def test(name: str, origin: Origin, transport: Transport) -> list[Finding]:
         try:
-            key = await runtime.cache.origins.credentials(origin)
+            key = await origins_in_use.credentials(origin)
         except AmberioError as error:
             return list(ORIGINS.of_error(f"{name}: {error}", "set its credentials again"))
         return await origins.check_origin(name, origin, key, transport)
@@ -189,7 +194,7 @@ async def _check_buckets(runtime: NodeRuntime) -> list[Finding]:
 
 async def _with_transport(check: Callable[[Transport], Checking]) -> Sequence[Finding]:
     def open_transport() -> Transport:
-        from impl.origin.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
+        from impl.origin.client.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
 
         return HttpTransport()
 

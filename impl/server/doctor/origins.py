@@ -11,24 +11,24 @@ from typing import Final
 from msgspec.structs import replace
 
 from impl.api.admin.examination import Finding
-from impl.archive.opening import open_archive
-from impl.archive.tree import check_root
+from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.errors import AmberioError, OriginUnavailable, OutcomeUnknown
+from impl.base.s3_errors import OriginRefusal
 from impl.cluster.registry.embedded import ExternalRegistry, Wanted, understood
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
-from impl.environment import RealClock, RealDisk, RealRandom
-from impl.errors import AmberioError, OriginUnavailable, OutcomeUnknown
 from impl.logtier.cold.reader import ColdTier
 from impl.logtier.opening import open_log
-from impl.origin.client import OriginClient, OriginLink
+from impl.origin.bucket.opening import open_archive
+from impl.origin.bucket.tree import check_root
+from impl.origin.client.client import OriginClient, OriginLink
+from impl.origin.client.probe import probe
+from impl.origin.client.requests import OriginRequest, signed
+from impl.origin.client.transport import Transport, TransportError
 from impl.origin.definition import AccessKey, Location, Origin
-from impl.origin.probe import probe
-from impl.origin.requests import OriginRequest, signed
-from impl.origin.transport import Transport, TransportError
-from impl.s3_errors import OriginRefusal
 from impl.server.doctor.findings import Check, compare_clock
 from impl.server.doctor.machine import check_directory
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 ORIGINS: Final = Check("origins")
 REGISTRY: Final = Check("registry")

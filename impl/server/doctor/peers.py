@@ -9,14 +9,14 @@ import time
 from typing import Final
 
 from impl.api.admin.examination import Finding
+from impl.base.environment import RealNetwork
+from impl.base.errors import PeerError
 from impl.cluster.channel import Dialled
 from impl.cluster.handshake import NONCE_CHARS, Dialling, Hello, LinkRefused
 from impl.cluster.secret import Secret
 from impl.config.agreed import agreed_values
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.environment import RealNetwork
-from impl.errors import PeerError
 from impl.server.doctor.findings import CLOCKS, Check, compare_clock
 
 PEERS: Final = Check("peers")

@@ -14,5 +14,5 @@ with the same code as the node, over a stand-in for `ObjectNode`. Every other re
     messages.py   the calls, and two counters in shared memory
     channel.py    calls and streams over one socket
 
-These are not the processes of impl/workers, each of which runs one job at a time under a memory limit.
+These are not the processes of impl/job_processes, each of which runs one job at a time under a memory limit.
 """

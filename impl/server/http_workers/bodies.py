@@ -13,11 +13,11 @@ from typing import NoReturn, cast
 
 from msgspec.structs import replace
 
-from impl.budget import Budget
+from impl.base.budget import Budget
+from impl.base.environment import RealDisk
+from impl.base.errors import ChecksumMismatch
+from impl.base.model import Head, PartRef
 from impl.config.settings import Settings
-from impl.environment import RealDisk
-from impl.errors import ChecksumMismatch
-from impl.model import Head, PartRef
 from impl.node.parts.uploads import MID_STREAM_WAIT_S, LentPart, overlapping, split
 from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Piece

@@ -16,8 +16,8 @@ from typing import Final, cast
 
 import structlog
 
-from impl.errors import AmberioError, BodyCutShort, InternalError
-from impl.workers.frames import pickled
+from impl.base.errors import AmberioError, BodyCutShort, InternalError
+from impl.job_processes.frames import pickled
 
 Piece = bytes | memoryview
 Serve = Callable[["Call", Piece], Awaitable[Piece]]
@@ -116,7 +116,7 @@ class Call:
         self._send(Kind.PIECE, piece)
 
     def note_miss(self) -> None:
-        """The callee has to wait for an origin (`impl.client.note_miss`). Its next frame tells the caller."""
+        """The callee has to wait for an origin (`impl.base.requester.note_miss`). Its next frame tells the caller."""
         self.has_missed = True
 
     def fail(self, error: AmberioError) -> None:

@@ -6,9 +6,9 @@ from typing import Final, TypeVar
 
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, Response
-from impl.client import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, note_miss
-from impl.errors import AmberioError
-from impl.request_scope import SCOPE, RequestScope
+from impl.base.errors import AmberioError
+from impl.base.request_scope import SCOPE, RequestScope
+from impl.base.requester import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, note_miss
 from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Call, Channel, Piece
 from impl.server.http_workers.messages import Caller, ResponseHead, ToNode, decoder, encode

@@ -13,13 +13,13 @@ import msgspec
 from impl.access.credentials import Credentials
 from impl.api.http.exchange import HeaderPairs
 from impl.api.http.listener import ServerName
+from impl.base.model import Attributes, Head, Stored
 from impl.config.settings import Settings
 from impl.host.anonymous_files import anonymous_file
 from impl.keys.master import MasterKeys
-from impl.model import Attributes, Head, Stored
-from impl.node.cache.calls import Found, Wanted
-from impl.origin.client import Traffic
+from impl.origin.client.client import Traffic
 from impl.origin.definition import Origin
+from impl.origin.pages.calls import Found, Wanted
 from impl.protocol.operations import Condition
 from impl.server.http_workers.channel import Piece
 from impl.services.admin.audit_log import AuditEvent
@@ -61,7 +61,7 @@ class Message(msgspec.Struct, frozen=True, array_like=True, tag=True):
 
 
 class Caller(msgspec.Struct, frozen=True, array_like=True):
-    """The request that a call is made for: what impl/client.py has of it."""
+    """The request that a call is made for: what impl/base/requester.py has of it."""
 
     address: str
     account: str

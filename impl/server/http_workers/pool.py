@@ -19,14 +19,14 @@ from typing import Any, Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
 from impl.api.http.connection import HTTP2_METHOD
 from impl.api.http.listener import DRAIN_POLL_S
 from impl.api.http.router import Router
 from impl.api.s3.api import OTHERS
-from impl.background import BackgroundTask, Job, every
-from impl.environment import Clock
-from impl.errors import AmberioError
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError
 from impl.server import logging as logs
 from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Channel
@@ -261,7 +261,7 @@ class HttpWorkers(Job):
             worker.is_responsive, worker.silent_periods = True, 0
             logs.remember(report.log)
             for bucket, traffic in report.traffic.items():
-                self._server.runtime.cache.traffic(bucket).add(traffic)
+                self._server.origins.cache.traffic(bucket).add(traffic)
 
     async def _drain(self, worker: _Process, drain_s: float) -> int:
         try:

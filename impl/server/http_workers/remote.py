@@ -11,12 +11,13 @@ from typing import Final, NoReturn, cast
 
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import lock_headers, sse
-from impl.environment import Clock
-from impl.model import NULL_VERSION, Attributes, Head, Stored
-from impl.node.cache.calls import Found, Wanted
+from impl.base.environment import Clock
+from impl.base.model import NULL_VERSION, Attributes, Head, Stored
+from impl.job_processes.frames import pickled
 from impl.node.interface import ObjectListing, Written
-from impl.origin.client import Traffic
+from impl.origin.client.client import Traffic
 from impl.origin.definition import Origin
+from impl.origin.pages.calls import Found, Wanted
 from impl.protocol.messages import LEASED
 from impl.protocol.operations import Condition
 from impl.server.http_workers import messages
@@ -26,7 +27,6 @@ from impl.server.http_workers.link import NodeLink
 from impl.server.http_workers.messages import RELEASES, Configuration, ToNode
 from impl.services.admin.audit_log import AuditEvent
 from impl.services.rules.bucket import Bucket
-from impl.workers.frames import pickled
 
 READS: Final = ("GetObject", "HeadObject")
 WRITES: Final = ("PutObject", "DeleteObject")

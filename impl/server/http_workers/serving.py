@@ -9,17 +9,17 @@ from typing import Final, cast
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, Response, respond_to
 from impl.api.http.router import Router
-from impl.client import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, Client, ClientRequest
-from impl.errors import AmberioError, Overloaded
-from impl.model import SYSTEM_START
+from impl.base.errors import AmberioError, Overloaded
+from impl.base.model import SYSTEM_START
+from impl.base.request_scope import request_scope
+from impl.base.requester import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, Client, ClientRequest
+from impl.job_processes.frames import pickled
 from impl.node.interface import Written
-from impl.request_scope import request_scope
 from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Call, NodeNeeded, Piece
 from impl.server.http_workers.messages import RELEASES, Caller, Configuration, ResponseHead, ToNode, decoder, encode
 from impl.server.server import Server
 from impl.storage.engines import ENGINES
-from impl.workers.frames import pickled
 
 SUBLEASE_S: Final = 0.25
 """The longest that a worker keeps a leased head, so that its use has the node renew the lease in time."""
@@ -32,7 +32,7 @@ class WorkerCalls:
         self, server: Server, router: Router, counters: memoryview, configuration: Callable[[], Configuration]
     ) -> None:
         self._server = server
-        self._node = server.runtime.node
+        self._node = server.node
         self._router = router
         self._counters = counters
         self._configuration = configuration
@@ -55,7 +55,7 @@ class WorkerCalls:
         return result if isinstance(result, bytes) else encode(result)
 
     async def _execute(self, call: Call, message: ToNode) -> object:
-        node, cache = self._node, self._server.runtime.cache
+        node, cache = self._node, self._server.origins.cache
         match message:
             case messages.ReadHead():
                 return await node.head(message.path)

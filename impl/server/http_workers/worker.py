@@ -11,13 +11,12 @@ import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from math import ceil
-from typing import Any, Final, cast
+from typing import Any, Final, NoReturn, cast
 
 import structlog
 from msgspec.structs import replace
 from prometheus_client import Metric
 
-from impl import metrics
 from impl.access.auth.verifier import Verifier
 from impl.access.credentials import Identity, KeyRing
 from impl.access.iam.directory import Directory
@@ -33,18 +32,19 @@ from impl.api.http.routes import Route
 from impl.api.monitoring.metrics import HttpMetrics, ProcessMetrics, frontend_metrics
 from impl.api.monitoring.paths import MONITORING
 from impl.api.s3.api import S3Api
-from impl.background import BackgroundTask
+from impl.base import metrics
+from impl.base.background import BackgroundTask
+from impl.base.environment import RealClock, RealRandom
+from impl.base.errors import OutcomeUnknown
+from impl.base.request_scope import DocumentBudget
 from impl.config.limits import HttpLimits
 from impl.config.tls import Certificate, empty_server_context
-from impl.environment import RealClock, RealRandom
-from impl.errors import OutcomeUnknown
 from impl.host.anonymous_files import anonymous_file
 from impl.host.event_loop import run, tune_garbage_collector
 from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
-from impl.origin.client import Traffic
-from impl.request_scope import DocumentBudget
+from impl.origin.client.client import Traffic
 from impl.server import logging as logs
 from impl.server.http_workers import messages, remote
 from impl.server.http_workers.bodies import Bodies
@@ -53,6 +53,7 @@ from impl.server.http_workers.link import NodeLink
 from impl.server.http_workers.messages import RELOADS, Configuration, Report, ToWorker, counters_in, decoder, encode
 from impl.server.http_workers.totals import samples_of
 from impl.services.admin.rate_limits import RateLimiter
+from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.service import Buckets
 from impl.services.encryption.service import Encryption
 from impl.services.objects.quotas import Quotas
@@ -150,6 +151,7 @@ class HttpWorker:
             encryption=Encryption(node, keys, random, None if vault is None else Vault(vault)),
             writers=Writers(node, s3.rules),
             quotas=Quotas(node, clock),
+            guard=BucketGuard(node, _in_node),
         )
         return S3Api(
             buckets,
@@ -244,7 +246,7 @@ def _share_of(limits: HttpLimits, workers: int) -> HttpLimits:
     return replace(limits, **{name: ceil(getattr(limits, name) / workers) for name in _DIVIDED})
 
 
-async def _in_node(request: Request) -> Response:
+async def _in_node(_: object) -> NoReturn:
     raise NodeNeeded
 
 

@@ -7,11 +7,13 @@ import msgspec
 
 from impl.access.credentials import Credentials, KeyRing
 from impl.api.iam.issuer_client import fetch_from_issuer
-from impl.environment import Clock, RealClock, RealRandom
-from impl.node.interface import ObjectNode
+from impl.base.environment import Clock, RealClock, RealRandom
+from impl.job_processes.pool import WorkerPool
+from impl.keys.cluster_keys import ClusterKeys
 from impl.node.tests.rig import SETTINGS
-from impl.server.services import Services
-from impl.workers.pool import WorkerPool
+from impl.origin.interface import TieredNode
+from impl.server.services import Services, master_keys
+from impl.services.recovery.guards import NoCheckpoint
 
 WORKERS = WorkerPool(4, 512 * 2**20, timeout_s=240)
 """Shared by all tests, as a worker takes seconds to import pyiceberg."""
@@ -19,13 +21,16 @@ atexit.register(WORKERS.terminate)
 
 
 def services_over(
-    node: ObjectNode, keys: Credentials | None = None, clock: Clock | None = None, **sections: object
+    node: TieredNode, keys: Credentials | None = None, clock: Clock | None = None, **sections: object
 ) -> Services:
     """The services with these access keys, and with default settings except for these `sections`."""
+    settings = msgspec.structs.replace(SETTINGS, **sections)
     return Services(
         node,
         Mock(spec=()),  # no bucket has an origin
-        msgspec.structs.replace(SETTINGS, **sections),
+        settings,
+        keys=ClusterKeys(node, master_keys(settings)),
+        guards=NoCheckpoint(),
         clock=clock or RealClock(),
         random=RealRandom(),
         access_keys=KeyRing(keys),

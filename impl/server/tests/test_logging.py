@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from impl.api.http.exchange import error_response, json_response
 from impl.api.s3.wire.text import xml_text
+from impl.base.errors import NeverWritten
 from impl.cli.program import warn
-from impl.errors import NeverWritten
 from impl.host.printable import printable, printable_json
 
 HOSTILE = "a\x1b[2Jb\rc\x9b31md\u202ee\x00f\x7f\ng"

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from impl.base.errors import ConfigError
 from impl.config.cluster import Replication
-from impl.errors import ConfigError
 from impl.server.quickstart import QuickstartOptions, greeting, outlook, prepare
 
 

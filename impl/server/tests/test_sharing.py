@@ -5,9 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
+from impl.base.errors import ConfigError
 from impl.cluster.registry.embedded import Wanted, record_of, understood
 from impl.config.file import settings_of
-from impl.errors import ConfigError
 from impl.protocol.placement import Site
 from impl.server.configuration import SECRET_VARIABLE, share, with_data
 

@@ -20,10 +20,10 @@ import msgspec
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
-from impl.environment import Clock, make_directory_durably
-from impl.errors import DiskFailed
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.environment import Clock, make_directory_durably
+from impl.base.errors import DiskFailed
 
 AuditKind = Literal["change", "denial", "object"]
 Result = TypeVar("Result")

@@ -20,11 +20,11 @@ from typing import Final, Protocol
 import msgspec
 import structlog
 
-from impl.environment import Clock, Disk
-from impl.errors import NotReady
+from impl.base.environment import Clock, Disk
+from impl.base.errors import NotReady
 from impl.services.admin.snapshot import Sizes, TraceSource
 from impl.services.admin.verification import CHECKPOINT, REPORT, RESUME, VerificationResult, verify_piece
-from impl.trace_segments import Segment
+from impl.tracing.segments import Segment
 
 FAILURES_MAX: Final = 3
 """After so many passes without a verdict, the traces themselves may be the reason, and are given up."""

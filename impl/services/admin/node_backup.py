@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import BinaryIO, Final
 from zipfile import BadZipFile, ZipFile
 
+from impl.base.environment import RealDisk
+from impl.base.errors import ConfigError
 from impl.config.cluster import NodeSettings
-from impl.environment import RealDisk
-from impl.errors import ConfigError
 from impl.storage.engines import ENGINES
 from impl.storage.layout import CACHE_START, LOCK, STRIPING, DirectoryLock
 from impl.storage.multidisk.discovery import find_disks, with_disks_in_use

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import msgspec
 
-from impl.errors import RateLimited
+from impl.base.errors import RateLimited
 
 Rate = Annotated[float, msgspec.Meta(gt=0, le=1e15)]
 

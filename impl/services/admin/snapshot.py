@@ -15,7 +15,7 @@ from typing import Annotated, Final, Protocol
 
 import msgspec
 
-from impl.errors import NeverWritten, NotReady, TooLarge
+from impl.base.errors import NeverWritten, NotReady, TooLarge
 
 TraceName = Annotated[str, msgspec.Meta(pattern=r"^[A-Za-z0-9_-]+\.[0-9]+\.ndjson$")]
 Sizes = dict[TraceName, int]

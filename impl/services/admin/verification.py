@@ -14,7 +14,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from impl.errors import AmberioError, InternalError, NotYetBuilt, TooLarge
+from impl.base.errors import AmberioError, InternalError, NotYetBuilt, TooLarge
 from impl.services.admin.snapshot import Line, TraceSource, decode_line, take_snapshot
 from impl.storage.records import INCARNATIONS
 

@@ -28,11 +28,12 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import AmberioError, Conflict, OutcomeUnknown
-from impl.model import NULL_VERSION, Head, Stored
-from impl.node.interface import ObjectNode, WriteResult, Written
+from impl.base.errors import AmberioError, Conflict, OutcomeUnknown
+from impl.base.model import NULL_VERSION, Head, Stored
+from impl.base.s3_errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
+from impl.node.interface import WriteResult, Written
+from impl.origin.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION, Condition
-from impl.s3_errors import BucketAlreadyExists, BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.services.rules.bucket import Bucket, creation_id_of, object_path, of_head, path_of
 
 DELETING: Final = "deleting"
@@ -47,9 +48,9 @@ _NEVER: Final = Condition("etag_is", "no bucket has this")
 class BucketGuard:
     """Creates and deletes buckets, and confirms writes into them."""
 
-    def __init__(self, node: ObjectNode) -> None:
+    def __init__(self, node: TieredNode, before_creation: Callable[[str], Awaitable[None]]) -> None:
         self._node = node
-        self.before_creation: Callable[[str], Awaitable[None]] | None = None
+        self._before_creation = before_creation
         """Returns once no recovery would bring back what was deleted under a name. Raises AmberioError."""
 
     async def create_empty(self, name: str, write: Callable[[Condition], Awaitable[Written]]) -> Written:
@@ -65,8 +66,7 @@ class BucketGuard:
                 found = Condition("generation_is", generation=head.generation if head else 0)
                 await self._node.mark(path_of(name), condition=found, write_id=None, versioned=False)
             elif await self.is_empty(name):
-                if self.before_creation is not None:
-                    await self.before_creation(name)
+                await self._before_creation(name)
                 written = await write(Condition("generation_is", generation=head.generation))
                 if written.outcome != "refused":
                     return written

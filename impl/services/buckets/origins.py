@@ -11,18 +11,25 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, AttachmentConflict, Fenced, InvalidArgument, OriginUnavailable, OutcomeUnknown
+from impl.base.errors import (
+    AmberioError,
+    AttachmentConflict,
+    Fenced,
+    InvalidArgument,
+    OriginUnavailable,
+    OutcomeUnknown,
+)
+from impl.base.model import Head, Stored
+from impl.base.s3_errors import BucketNotEmpty, OriginRefusal
 from impl.keys.cluster_keys import ClusterKeys
-from impl.model import Head, Stored
-from impl.node.cache.calls import Key
-from impl.node.cache.clean import Cache
-from impl.node.cache.transfer.transferrer import Transferrer
 from impl.node.interface import ObjectNode, Written
-from impl.origin.client import OriginLink
+from impl.origin.client.client import OriginLink
+from impl.origin.client.probe import probe, region_of
 from impl.origin.definition import SEALED_KEY, AccessKey, Detachment, Location, Origin, StoredKey, origin_of
-from impl.origin.probe import probe, region_of
+from impl.origin.exclusive.transfer.transferrer import Transferrer
+from impl.origin.pages.calls import Key
+from impl.origin.service import CacheService
 from impl.protocol.operations import NO_CONDITION, Condition
-from impl.s3_errors import BucketNotEmpty, OriginRefusal
 from impl.services.buckets.service import Buckets, check_origin, write_bucket
 from impl.services.registers import walk
 from impl.services.rules.bucket import START, Bucket, check_bucket_name, of_head, path_of
@@ -35,11 +42,11 @@ log = structlog.get_logger(__name__)
 class Attachments:
     """All methods raise AttachmentConflict if the bucket is not in a state for them."""
 
-    def __init__(self, buckets: Buckets, cache: Cache, keys: ClusterKeys, transferrer: Transferrer) -> None:
+    def __init__(self, buckets: Buckets, caches: CacheService, keys: ClusterKeys, transferrer: Transferrer) -> None:
         self._transferrer = transferrer
         self._buckets = buckets
         self._node = buckets.node
-        self._cache = cache
+        self._caches = caches
         self._keys = keys
 
     async def get(self, name: str) -> tuple[Bucket, Origin]:
@@ -133,11 +140,11 @@ class Attachments:
         """A node that reports on an origin notices it and its transfer; any other does so within a minute."""
         if not origin.is_shared:
             with suppress(AmberioError):
-                await self._cache.reports(name, origin.id)
+                await self._caches.reports(name, origin.id)
 
     async def _tested(self, origin: Origin, credentials: NewCredentials | None) -> Origin:
         """The origin with what it supports, and with these credentials, which are stored."""
-        origins, link = self._cache.origins, OriginLink(self._buckets.clock)
+        origins, link = self._caches.cache.origins, OriginLink(self._buckets.clock)
         if isinstance(credentials, AccessKey):
             origin = replace(origin, credentials=StoredKey(credentials.access_key_id, self._buckets.random.token()))
         elif credentials is not None:
@@ -199,7 +206,7 @@ class Attachments:
                 await self._delete_key(former)
             if all(former.id != each.id for each in kept):
                 with suppress(AmberioError):  # nothing reads them any more, and eviction removes them
-                    await self._cache.drop(Key(bucket.name, former.id, ""), with_pages=True)
+                    await self._caches.drop(Key(bucket.name, former.id, ""), with_pages=True)
 
     async def claim(self, name: str, origin: Origin) -> None:
         """Set the fence of an origin that a bucket is about to write to. Raises ArchiveError."""

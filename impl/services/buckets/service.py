@@ -7,17 +7,18 @@ from typing import Final
 import msgspec
 
 from impl.access.iam.directory import Directory
-from impl.environment import Clock, Random
-from impl.errors import AttachmentConflict, NeverWritten, Overloaded
-from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
-from impl.node.interface import ObjectNode, Written
-from impl.protocol.operations import Condition
-from impl.s3_errors import (
+from impl.base.environment import Clock, Random
+from impl.base.errors import AttachmentConflict, NeverWritten, Overloaded
+from impl.base.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
+from impl.base.s3_errors import (
     InvalidBucketName,
     InvalidBucketState,
     NoSuchBucket,
     OperationAborted,
 )
+from impl.node.interface import ObjectNode, Written
+from impl.origin.interface import TieredNode
+from impl.protocol.operations import Condition
 from impl.services.buckets.guard import BucketGuard
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.service import Encryption
@@ -39,7 +40,7 @@ class Buckets:
 
     def __init__(
         self,
-        node: ObjectNode,
+        node: TieredNode,
         clock: Clock,
         random: Random,
         region: str,
@@ -48,6 +49,7 @@ class Buckets:
         encryption: Encryption,
         writers: Writers,
         quotas: Quotas,
+        guard: BucketGuard,
     ) -> None:
         self.node = node
         self.clock = clock
@@ -57,7 +59,7 @@ class Buckets:
         self.encryption = encryption
         self.writers = writers
         self.quotas = quotas
-        self.guard = BucketGuard(node)
+        self.guard = guard
         self.uploads = UploadRegisters(node)
         self.changes = PathQueues()
 

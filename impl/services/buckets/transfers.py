@@ -16,13 +16,15 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.background import BackgroundTask, Job, every
-from impl.environment import Clock
-from impl.errors import AmberioError, NoQuorum, NotReady
-from impl.model import BUCKETS_START, SYSTEM_START
-from impl.node.cache.transfer.transferrer import STALE_OBJECTS, STALE_RECORDS, Step, Transferrer
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError, NoQuorum, NotReady
+from impl.base.model import BUCKETS_START, SYSTEM_START
 from impl.node.interface import ObjectNode
 from impl.origin.definition import Origin, origin_of
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.transfer.transferrer import STALE_OBJECTS, STALE_RECORDS, Step, Transferrer
+from impl.origin.interface import RoutedNode
 from impl.protocol.operations import NO_CONDITION
 from impl.services.buckets.origins import Attachments
 from impl.services.registers import is_ours, live_head, walk
@@ -58,20 +60,51 @@ class TransferProgress(msgspec.Struct, frozen=True):
         return [*filter(None, (self.trouble,)), *(f"{path}: {why}" for path, why in self.failed.items())]
 
 
+class TransferStatus:
+    """Reads how far the transfers have come."""
+
+    def __init__(self, node: ObjectNode, resolver: Resolver) -> None:
+        self._node = node
+        self._resolver = resolver
+
+    async def progress(self, name: str) -> TransferProgress | None:
+        """The progress of a bucket's transfer; None if none is due. Raises NoQuorum."""
+        goal = _goal_of(origin_of(await self._node.head(BUCKETS_START + name))) if name else self._default_goal()
+        if name and not goal:
+            return None
+        head = await live_head(self._node, PROGRESS_START + name)
+        if head is None or head.body is None:
+            return TransferProgress(goal) if goal else None
+        found = msgspec.json.decode(head.body, type=TransferProgress)
+        return TransferProgress(goal) if found.goal != goal else None if found.is_done else found
+
+    def _default_goal(self) -> str:
+        if (tier := self._resolver.default) is None:
+            return ""
+        return f"{tier.id} {crc32(msgspec.json.encode((tier.settings.mode, tier.settings.rules))):08x}"
+
+
 class Transfers(Job):
     """A task for each transfer that is due, so that one origin does not delay another. `request_s` outlasts a write."""
 
     def __init__(
-        self, node: ObjectNode, attachments: Attachments, transferrer: Transferrer, clock: Clock, request_s: float
+        self,
+        node: RoutedNode,
+        attachments: Attachments,
+        transferrer: Transferrer,
+        clock: Clock,
+        request_s: float,
+        before_end: Callable[[str], Awaitable[None]],
     ) -> None:
         self._node = node
         self._attachments = attachments
         self.transferrer = transferrer
         self._resolver = transferrer.resolver
+        self.progress = TransferStatus(node, self._resolver).progress
         self._clock = clock
         self._request_s = request_s
         self._running: dict[str, BackgroundTask] = {}
-        self.before_end: Callable[[str], Awaitable[None]] | None = None
+        self._before_end = before_end
         """Returns once the checkpoint of the cluster's state does without the origin that a bucket is leaving."""
         self._search_at_s = 0.0
         self._default: TransferProgress | None = None
@@ -86,17 +119,6 @@ class Transfers(Job):
         """What keeps the default origin from having all objects, for the health of the cluster."""
         reasons = self._default.obstacles if self._default else []
         return [f"objects from before the section `archive` was changed are not in place: {why}" for why in reasons[:1]]
-
-    async def progress(self, name: str) -> TransferProgress | None:
-        """The progress of a bucket's transfer; None if none is due. Raises NoQuorum."""
-        goal = _goal_of(origin_of(await self._node.head(BUCKETS_START + name))) if name else self._default_goal()
-        if name and not goal:
-            return None
-        head = await live_head(self._node, PROGRESS_START + name)
-        if head is None or head.body is None:
-            return TransferProgress(goal) if goal else None
-        found = msgspec.json.decode(head.body, type=TransferProgress)
-        return TransferProgress(goal) if found.goal != goal else None if found.is_done else found
 
     async def run_pass(self) -> None:
         """Start the transfers that are due and this node's, and stop the others."""
@@ -143,8 +165,8 @@ class Transfers(Job):
         before = progress if progress.after else TransferProgress()
         try:
             step = await self._step(name, progress)
-            if name and self.before_end is not None and step.next_after is None and not (before.failed or step.failed):
-                await self.before_end(name)
+            if name and step.next_after is None and not (before.failed or step.failed):
+                await self._before_end(name)
         except AmberioError as error:
             return replace(progress, trouble=str(error)[:REASON_CHARS_MAX])
         failed = {
@@ -166,11 +188,6 @@ class Transfers(Job):
         if step.next_after is None and self._resolver.default and progress.goal.endswith(("fetch", "leave")):
             return replace(step, next_after=STALE_OBJECTS)
         return step
-
-    def _default_goal(self) -> str:
-        if (tier := self._resolver.default) is None:
-            return ""
-        return f"{tier.id} {crc32(msgspec.json.encode((tier.settings.mode, tier.settings.rules))):08x}"
 
 
 def _goal_of(origin: Origin | None) -> str:

@@ -6,13 +6,13 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.errors import AmberioError, ReplacedMeanwhile
-from impl.node.cache.calls import Wanted
-from impl.node.cache.shared import SharedBucket
+from impl.base.errors import AmberioError, ReplacedMeanwhile
+from impl.base.s3_errors import OriginRefusal
 from impl.node.interface import ObjectNode
+from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import Origin
-from impl.origin.requests import OriginRequest, parse
-from impl.s3_errors import OriginRefusal
+from impl.origin.pages.calls import Wanted
+from impl.origin.shared.bucket import SharedBucket
 
 STEP_OBJECTS: Final = 64
 STEP_BLOCKS: Final = 16

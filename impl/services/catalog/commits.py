@@ -15,7 +15,7 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 from impl.services.catalog.entries import CatalogEntry, dotted
 from impl.services.catalog.errors import AlreadyExists, Forbidden, NoSuchFile, NoSuchNamespace
 from impl.services.catalog.files import Files, JobFiles

@@ -8,7 +8,7 @@ import msgspec
 
 from impl.access.iam.sessions import IamSession
 from impl.access.principal import Bindings
-from impl.model import Attributes
+from impl.base.model import Attributes
 from impl.services.catalog.errors import CatalogError
 
 SEPARATOR: Final = "\x1f"

@@ -2,7 +2,7 @@
 
 from typing import ClassVar
 
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 
 
 class CatalogError(AmberioError):

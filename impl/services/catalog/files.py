@@ -9,10 +9,10 @@ from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from impl.access.credentials import Identity
-from impl.errors import AmberioError
-from impl.model import PART_BYTES, PATH_BYTES_MAX, Head
+from impl.base.errors import AmberioError
+from impl.base.model import PART_BYTES, PATH_BYTES_MAX, Head
+from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.protocol.operations import NO_CONDITION
-from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.buckets.service import Buckets
 from impl.services.catalog.entries import is_within
 from impl.services.catalog.errors import CatalogError, Forbidden, NoSuchFile

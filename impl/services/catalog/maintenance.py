@@ -9,11 +9,11 @@ from msgspec.structs import replace
 
 from impl.access.credentials import ANONYMOUS
 from impl.access.policy_conditions import BACKGROUND, RequestProperties
-from impl.client import is_account
-from impl.errors import AmberioError
-from impl.model import Head, attribute
+from impl.base.errors import AmberioError
+from impl.base.model import Head, attribute
+from impl.base.request_scope import DocumentBudget, request_scope
+from impl.base.requester import is_account
 from impl.protocol.operations import Condition
-from impl.request_scope import DocumentBudget, request_scope
 from impl.services.catalog.entries import CatalogEntry, MaintenanceSchedule
 from impl.services.catalog.errors import NoSuchWarehouse
 from impl.services.catalog.resources import Resource

@@ -10,7 +10,7 @@ from impl.access.iam.bindings import bound
 from impl.access.policy import Policy
 from impl.access.policy.parser import parse_attached
 from impl.access.principal import Bindings
-from impl.memoize import memoize
+from impl.base.memoize import memoize
 from impl.services.catalog.entries import CatalogEntry, Name, dotted, slashed
 
 ARN: Final = "arn:aws:iceberg:::"

@@ -13,12 +13,12 @@ from typing import Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from impl.environment import Clock, Random
-from impl.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
-from impl.model import SYSTEM_START, Attributes, Head, WholeBody, attribute
+from impl.base.environment import Clock, Random
+from impl.base.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
+from impl.base.model import SYSTEM_START, Attributes, Head, WholeBody, attribute
+from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import Condition
-from impl.request_scope import LISTING_BYTES, reserve
 from impl.services.catalog.errors import CatalogError, CommitFailed
 from impl.services.registers import PathQueues, live_head, walk, whole_body
 

@@ -14,13 +14,14 @@ from typing import Final, TypeVar
 from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
-from impl import metrics
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import ANONYMOUS, Identity
 from impl.access.iam.sessions import IamSession
 from impl.access.policy_conditions import RequestProperties
-from impl.errors import AmberioError
-from impl.s3_errors import InvalidAccessKeyId
+from impl.base import metrics
+from impl.base.errors import AmberioError
+from impl.base.s3_errors import InvalidAccessKeyId
+from impl.job_processes.pool import Workers
 from impl.services.buckets.service import Buckets
 from impl.services.catalog.entries import CatalogEntry, Name, decoded, encoded
 from impl.services.catalog.errors import Forbidden, NoSuchWarehouse
@@ -28,7 +29,6 @@ from impl.services.catalog.files import SCHEME, Files, JobFiles
 from impl.services.catalog.store import START, TransactionalStore
 from impl.services.registers import PathQueues
 from impl.services.rules.bucket import Bucket
-from impl.workers.pool import Workers
 
 TABLES_MAX: Final = 200
 """Only the tables that were changed last have series of their own."""

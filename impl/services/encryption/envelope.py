@@ -10,8 +10,8 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, AESSIV
 
-from impl.errors import BadEnvelope, BadSeal
-from impl.model import ENVELOPE, STORED_BYTES, Attributes
+from impl.base.errors import BadEnvelope, BadSeal
+from impl.base.model import ENVELOPE, STORED_BYTES, Attributes
 from impl.services.encryption.frames import SegmentRun, stored_bytes
 
 Mode = Literal["AES256", "aws:kms", "customer"]

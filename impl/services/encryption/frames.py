@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from impl.errors import BadSeal
+from impl.base.errors import BadSeal
 
 FRAME_BYTES: Final = 64 * 1024
 NONCE_BYTES: Final = 12

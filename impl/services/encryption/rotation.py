@@ -18,10 +18,10 @@ import structlog
 from msgspec.structs import replace
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
-from impl.environment import Clock
-from impl.errors import (
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.environment import Clock
+from impl.base.errors import (
     AmberioError,
     BadSeal,
     Conflict,
@@ -32,9 +32,7 @@ from impl.errors import (
     NotReady,
     NotShipped,
 )
-from impl.keys.cluster_keys import Canary, ClusterKeys, KeyUse, State
-from impl.keys.master import MasterKeys, key_ids_in
-from impl.model import (
+from impl.base.model import (
     CONTROL_START,
     ENVELOPE,
     SYSTEM_START,
@@ -43,8 +41,10 @@ from impl.model import (
     Version,
     version_path,
 )
-from impl.node.interface import ObjectNode
+from impl.keys.cluster_keys import Canary, ClusterKeys, KeyUse, State
+from impl.keys.master import MasterKeys, key_ids_in
 from impl.node.versions.reading import versions_of
+from impl.origin.interface import TieredNode
 from impl.protocol.operations import Condition
 from impl.protocol.versions import has_history
 from impl.services.encryption.envelope import envelope_of
@@ -77,20 +77,28 @@ class _Pass:
     """
 
     key_ids: Collection[str]
-    left: dict[tuple[ObjectNode, str], str | None]
-    failed: dict[tuple[ObjectNode, str], str] = field(default_factory=dict)
+    left: dict[tuple[TieredNode, str], str | None]
+    failed: dict[tuple[TieredNode, str], str] = field(default_factory=dict)
     has_overflowed: bool = False
 
 
 class Rotation(Job):
     """`task` reads the canary at the start, after a reload, and on request. `grace_s` outlasts any write."""
 
-    def __init__(self, node: ObjectNode, keys: ClusterKeys, clock: Clock, grace_s: float, outboxes: Outboxes) -> None:
+    def __init__(
+        self,
+        node: TieredNode,
+        keys: ClusterKeys,
+        clock: Clock,
+        grace_s: float,
+        outboxes: Outboxes,
+        before_retiring: Callable[[Collection[str]], Awaitable[None]],
+    ) -> None:
         self._outboxes = outboxes
         self.keys = keys
         self.tasks = (BackgroundTask("master keys", self.run_pass, self._wait, waits_first=False),)
         self.resealed = 0
-        self.before_retiring: Callable[[Collection[str]], Awaitable[None]] | None = None
+        self._before_retiring = before_retiring
         """Returns once the checkpoint of the cluster's state does without these keys."""
         self._node = node
         self._clock = clock
@@ -229,14 +237,13 @@ class Rotation(Job):
             lines.append("more paths have failed; the node's log names them (`not resealed`)")
         if not lines:
             await self._node.await_log_shipped()
-            if self.before_retiring is not None:
-                await self.before_retiring(key_ids)
+            await self._before_retiring(key_ids)
             now_ms = self._node.quorum_time().latest_ms
             await self.keys.change_canary(lambda canary: _moved(canary, key_ids, "retired", now_ms))
             log.info("master keys retired", key_ids=", ".join(key_ids))
         return lines
 
-    async def _reseal_page(self, work: _Pass, store: ObjectNode, prefix: str) -> None:
+    async def _reseal_page(self, work: _Pass, store: TieredNode, prefix: str) -> None:
         page = await store.list(prefix, store.advanced.job_page_rows, work.left[store, prefix], True, with_older=True)
         for path, head in page.items:
             # under any key: the archive's copy of a head that is resealed already may not be
@@ -246,7 +253,7 @@ class Rotation(Job):
         if page.next_after is None:
             del work.left[store, prefix]
 
-    async def _try_path(self, work: _Pass, store: ObjectNode, path: str) -> None:
+    async def _try_path(self, work: _Pass, store: TieredNode, path: str) -> None:
         """Reseal a path, or note why that failed. Raises the error instead if it would affect all other paths, too."""
         try:
             await self._reseal_path(store, path, work.key_ids)
@@ -261,7 +268,7 @@ class Rotation(Job):
         else:
             work.failed.pop((store, path), None)
 
-    async def _reseal_path(self, store: ObjectNode, path: str, key_ids: Collection[str]) -> None:
+    async def _reseal_path(self, store: TieredNode, path: str, key_ids: Collection[str]) -> None:
         if (head := await store.head(path)) is None:
             return
         async for version in versions_of(store, path, head):
@@ -274,13 +281,13 @@ class Rotation(Job):
                 await self._renew_archived(store, version_path(path, version.id), key_ids)
         await self._renew_archived(store, path, key_ids)
 
-    async def _renew_archived(self, store: ObjectNode, path: str, key_ids: Collection[str]) -> None:
+    async def _renew_archived(self, store: TieredNode, path: str, key_ids: Collection[str]) -> None:
         if await _is_needed_by_archive(store, path, key_ids):
             await store.rearchive(path)
             if await _is_needed_by_archive(store, path, key_ids):
                 raise Conflict("its copy in the archive still needs the key; write the object again, or delete it")
 
-    async def _reseal(self, store: ObjectNode, path: str, version_id: int, key_ids: Collection[str]) -> None:
+    async def _reseal(self, store: TieredNode, path: str, version_id: int, key_ids: Collection[str]) -> None:
         async def edit(attributes: Attributes) -> Attributes | None:
             try:
                 resealed = await self._resealed(key_ids, path, attributes)
@@ -297,7 +304,7 @@ class Rotation(Job):
         return tuple((name, new.get(name, value)) for name, value in attributes)
 
 
-async def _is_needed_by_archive(store: ObjectNode, path: str, key_ids: Collection[str]) -> bool:
+async def _is_needed_by_archive(store: TieredNode, path: str, key_ids: Collection[str]) -> bool:
     return not key_ids_in(ENVELOPE, await store.archived_envelope(path)).isdisjoint(key_ids)
 
 
@@ -316,7 +323,7 @@ def sealed_in(path: str, attributes: Attributes) -> Attributes:
     return tuple(pair for pair in attributes if pair[0] == ENVELOPE or (is_control and key_ids_in(*pair)))
 
 
-async def walk_sealed(node: ObjectNode) -> AsyncIterator[tuple[str, str, str]]:
+async def walk_sealed(node: TieredNode) -> AsyncIterator[tuple[str, str, str]]:
     """The path, name and value of each such attribute, of all versions in all stores. Raises what a list does."""
     for prefix in PREFIXES:
         async for store, path, head in walk_stores(node, prefix):

@@ -9,15 +9,15 @@ from typing import Final
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 from msgspec.structs import replace
 
+from impl.base.environment import Random
+from impl.base.errors import KeyUnavailable, NoSuchMasterKey
+from impl.base.model import Attributes, Head, Stored
+from impl.base.s3_errors import AccessDenied, InvalidRequest
 from impl.config.storage import DEFAULT_KEY, KEY_NAME
-from impl.environment import Random
-from impl.errors import KeyUnavailable, NoSuchMasterKey
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import SEALED
 from impl.keys.vault import Vault
-from impl.model import Attributes, Head, Stored
 from impl.node.interface import BodySource, ObjectNode, StoreBody
-from impl.s3_errors import AccessDenied, InvalidRequest
 from impl.services.encryption.envelope import DataKey, Envelope, Method, envelope_of
 from impl.services.encryption.frames import runs_of
 from impl.services.encryption.streams import Content, Encrypting

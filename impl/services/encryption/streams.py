@@ -4,8 +4,8 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from typing import NamedTuple, Protocol, cast
 
-from impl.errors import BadSeal
-from impl.model import Head
+from impl.base.errors import BadSeal
+from impl.base.model import Head
 from impl.node.interface import BodySource
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import DataKey

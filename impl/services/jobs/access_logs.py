@@ -14,16 +14,16 @@ from typing import Final, NamedTuple
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
 from impl.access.acl import LOG_SERVICE
 from impl.access.authorizer import Authorizer
 from impl.access.credentials import Identity
 from impl.access.names import resource_of
 from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.access.principal import of_service
-from impl.background import CLOSE_S, BackgroundTask, Job
-from impl.errors import AmberioError
-from impl.s3_errors import AccessDenied
+from impl.base import metrics
+from impl.base.background import CLOSE_S, BackgroundTask, Job
+from impl.base.errors import AmberioError
+from impl.base.s3_errors import AccessDenied
 from impl.services.buckets.service import Buckets
 from impl.services.outbox import Origin
 from impl.services.rules.access_logs import LoggingEnabled

@@ -7,8 +7,8 @@ from urllib.parse import quote_plus
 
 import msgspec
 
+from impl.base.model import NULL_VERSION
 from impl.config.apis import TargetSettings
-from impl.model import NULL_VERSION
 from impl.services.objects.versions import version_text
 from impl.services.outbox import Delivery, OutboxEntry
 

@@ -10,9 +10,9 @@ from functools import cache, cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from impl.base.environment import RealDisk
+from impl.base.errors import TargetUnavailable
 from impl.config.apis import TargetSettings
-from impl.environment import RealDisk
-from impl.errors import TargetUnavailable
 from impl.services.jobs.delivery import Body, Reply
 
 if TYPE_CHECKING:

@@ -13,9 +13,9 @@ from typing import Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
-from impl.errors import AmberioError, TargetUnavailable
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError, TargetUnavailable
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.delivery import DeliveryClient, message
 from impl.services.jobs.replicator import RemoteOf, Replicator

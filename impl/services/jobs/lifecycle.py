@@ -15,12 +15,13 @@ from typing import Final
 import structlog
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
-from impl.errors import AmberioError
-from impl.model import SYSTEM_START, Attributes, Head, Stored, attribute, with_attribute
-from impl.node.interface import Listing, ObjectNode, Written
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError
+from impl.base.model import SYSTEM_START, Attributes, Head, Stored, attribute, with_attribute
+from impl.node.interface import Listing, Written
 from impl.node.versions.reading import version_of, versions_of
+from impl.origin.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.protocol.retention import Clearance, lock_of, may_remove
 from impl.protocol.tiering import EVICT_AFTER
@@ -46,7 +47,7 @@ CURSORS: Final = SYSTEM_START + "l/"
 log = structlog.get_logger(__name__)
 
 
-def can_transition(node: ObjectNode, bucket: Bucket) -> bool:
+def can_transition(node: TieredNode, bucket: Bucket) -> bool:
     """May the bodies of a bucket be at an exclusive origin alone?"""
     if (origin := bucket.origin) is not None:
         return not (origin.is_shared or origin.is_detaching)

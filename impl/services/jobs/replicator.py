@@ -7,9 +7,9 @@ from typing import Final, Protocol
 
 import structlog
 
+from impl.base.errors import AmberioError
+from impl.base.model import STATE_START, Attributes, Head, attribute, with_attribute
 from impl.config.apis import TargetSettings
-from impl.errors import AmberioError
-from impl.model import STATE_START, Attributes, Head, attribute, with_attribute
 from impl.node.interface import ObjectNode
 from impl.node.versions.reading import version_of, versions_of
 from impl.protocol.retention import ObjectLock, lock_of

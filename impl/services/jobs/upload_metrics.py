@@ -11,11 +11,11 @@ from typing import Final
 
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job
-from impl.environment import Clock
-from impl.errors import AmberioError
-from impl.model import UPLOADS_START
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError
+from impl.base.model import UPLOADS_START
 from impl.node.interface import ObjectNode, ReplicaOperations
 from impl.services.registers import is_ours
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from impl.model import attribute
+from impl.base.model import attribute
 from impl.protocol.events import Operation
 from impl.services.encryption.envelope import envelope_of
 from impl.services.outbox import Delivery, Origin

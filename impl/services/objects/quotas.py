@@ -15,9 +15,9 @@ from typing import Any, Final
 
 import msgspec
 
-from impl.environment import Clock
-from impl.errors import AmberioError, QuotaExceeded
-from impl.model import NULL_VERSION, UPLOAD_PARTS_START, UPLOADS_START, Applied
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError, QuotaExceeded
+from impl.base.model import NULL_VERSION, UPLOAD_PARTS_START, UPLOADS_START, Applied
 from impl.node.interface import BodySource, Node
 from impl.node.versions.reading import head_with, versions_of
 from impl.services.objects.spool import spooled

@@ -15,8 +15,8 @@ from zlib import crc32
 
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-from impl.errors import DiskFailed, DiskFull
-from impl.model import INLINE_BODY_BYTES_MAX
+from impl.base.errors import DiskFailed, DiskFull
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.node.interface import BodySource
 
 PIECE_BYTES: Final = 256 * 1024

@@ -19,9 +19,9 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Final
 
-from impl.errors import AmberioError
-from impl.model import UPLOAD_PARTS_START, UPLOADS_START, Head
-from impl.node.interface import ObjectNode
+from impl.base.errors import AmberioError
+from impl.base.model import UPLOAD_PARTS_START, UPLOADS_START, Head
+from impl.origin.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION
 from impl.services.registers import is_ours, walk
 from impl.services.rules.bucket import Bucket, creation_id_of, path_of
@@ -59,7 +59,7 @@ def start_of(bucket: Bucket) -> str:
 class UploadRegisters:
     """Reads and deletes the registers of uploads and parts."""
 
-    def __init__(self, node: ObjectNode) -> None:
+    def __init__(self, node: TieredNode) -> None:
         self._node = node
 
     async def find(self, bucket: Bucket, key: str, upload_id: str) -> Head | None:

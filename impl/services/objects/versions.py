@@ -18,8 +18,8 @@ import xxhash
 from msgspec.structs import replace
 from ulid import ULID
 
-from impl.errors import AmberioError, OutcomeUnknown
-from impl.model import (
+from impl.base.errors import AmberioError, OutcomeUnknown
+from impl.base.model import (
     NULL_VERSION,
     ORIGINAL_MS,
     STATE_START,

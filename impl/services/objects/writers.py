@@ -10,9 +10,8 @@ from typing import Final, NotRequired, TypedDict, Unpack
 
 from msgspec.structs import replace
 
-from impl.config.apis import RuleSettings
-from impl.errors import AmberioError, AttachmentConflict, Locked, NoQuorum, OutcomeUnknown, Overloaded
-from impl.model import (
+from impl.base.errors import AmberioError, AttachmentConflict, Locked, NoQuorum, OutcomeUnknown, Overloaded
+from impl.base.model import (
     NULL_VERSION,
     WHOLE_OBJECT,
     Applied,
@@ -23,6 +22,8 @@ from impl.model import (
     attribute,
     with_attribute,
 )
+from impl.base.s3_errors import InvalidArgument, NoSuchVersion, PreconditionFailed
+from impl.config.apis import RuleSettings
 from impl.node.interface import BodySource, ObjectNode, ObjectWriter, Written
 from impl.node.versions.reading import versions_of
 from impl.protocol.change import named_version, recorded, resolved
@@ -30,7 +31,6 @@ from impl.protocol.events import Operation
 from impl.protocol.operations import NO_CONDITION, Condition, Delete, Write
 from impl.protocol.retention import ObjectLock, lock_of, with_lock
 from impl.protocol.upgrade import Feature
-from impl.s3_errors import InvalidArgument, NoSuchVersion, PreconditionFailed
 from impl.services.objects import events
 from impl.services.objects.versions import (
     GLOBAL_ID,

@@ -5,11 +5,11 @@ from typing import Final
 
 import msgspec
 
-from impl.archive.interface import Archive
-from impl.errors import BadSeal, CheckpointDamaged, KeyUnavailable, Unrecoverable
+from impl.base.errors import BadSeal, CheckpointDamaged, KeyUnavailable, Unrecoverable
+from impl.base.model import BUCKETS_START, attribute
 from impl.keys.cluster_keys import CANARY, Canary
 from impl.keys.master import MasterKeys
-from impl.model import BUCKETS_START, attribute
+from impl.origin.bucket.interface import Archive
 from impl.origin.definition import ATTRIBUTE, Origin
 from impl.services.recovery import layout
 from impl.services.recovery.layout import CONFIGURATION, MANIFEST, VOLUMES, Configuration, Manifest, SavedRegister

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from impl.model import (
+from impl.base.model import (
     BUCKETS_START,
     CONTROL_START,
     LOGS_START,
@@ -12,7 +12,7 @@ from impl.model import (
     UPLOADS_START,
     VOLUMES_START,
 )
-from impl.node.site import SITE_PATH
+from impl.origin.exclusive.site import SITE_PATH
 from impl.services.catalog import store as catalog
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES
 from impl.services.recovery.record import RECORD, WAREHOUSES_START

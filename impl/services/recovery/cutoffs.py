@@ -7,15 +7,16 @@ A site that looks keys up there sets no cutoff. It attaches no bucket that has c
 attachment of a lost site, these may be the only ones.
 """
 
+from collections.abc import Awaitable, Callable
 from typing import Final
 
 import msgspec
 
-from impl.errors import NoQuorum
-from impl.node.cache.resolver import CUTOFFS_START, Cutoff, Route, cutoff_in
-from impl.node.cache.tier import OriginTier
-from impl.node.runtime import NodeRuntime
+from impl.base.errors import NoQuorum
+from impl.origin.access import OriginAccess
 from impl.origin.definition import SITE_START
+from impl.origin.exclusive.resolver import CUTOFFS_START, Cutoff, Route, cutoff_in
+from impl.origin.exclusive.tier import OriginTier
 from impl.protocol.operations import NO_CONDITION
 from impl.services.recovery.publisher import modes_of
 
@@ -31,12 +32,14 @@ class Cutoffs:
     Each reads the time first, and then checks that nothing live is there: a write after that check has a later time.
     """
 
-    def __init__(self, runtime: NodeRuntime) -> None:
-        self._node = runtime.node
-        self._lister = runtime.lister
-        self._clock = runtime.context.clock
-        self._resolver = runtime.tiering.resolver
-        tier = None if runtime.context.settings.looks_up_archive else self._resolver.default
+    def __init__(self, access: OriginAccess, after_change: Callable[[str], Awaitable[None]]) -> None:
+        """`after_change` gets the path of each register that was written, and saves it in the checkpoint."""
+        self._after_change = after_change
+        self._node = access.node
+        self._lister = access.registers.requests.lister
+        self._clock = access.context.clock
+        self._resolver = access.resolver
+        tier = None if access.context.settings.looks_up_archive else self._resolver.default
         self._tier = tier if tier is not None and modes_of(tier) != {"none"} else None
 
     async def after_transfer(self, bucket: str, route: Route) -> None:
@@ -74,3 +77,4 @@ class Cutoffs:
     async def _write(self, bucket: str, cutoff: Cutoff) -> None:
         body = msgspec.json.encode(cutoff)
         await self._node.put(CUTOFFS_START + bucket, body, condition=NO_CONDITION, write_id=None, content_type="")
+        await self._after_change(CUTOFFS_START + bucket)

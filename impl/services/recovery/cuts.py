@@ -9,16 +9,17 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from impl.base.environment import Clock
+from impl.base.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
+from impl.base.model import BUCKETS_START, Head, attribute
 from impl.config.storage import DEFAULT_KEY
-from impl.environment import Clock
-from impl.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
 from impl.keys.cluster_keys import CANARY, Canary, ClusterKeys
-from impl.model import BUCKETS_START, Head, attribute
-from impl.node.cache.backlog import Backlogs
-from impl.node.cache.resolver import Resolver
 from impl.node.interface import ObjectNode
 from impl.origin.definition import ATTRIBUTE, Origin, StoredKey, origin_of
-from impl.services.buckets.transfers import Transfers
+from impl.origin.exclusive.backlog import Backlogs
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.interface import RoutedNode
+from impl.services.buckets.transfers import TransferStatus
 from impl.services.catalog import store as catalog
 from impl.services.catalog.files import SCHEME
 from impl.services.recovery.contents import SAVED, section_of
@@ -78,10 +79,10 @@ class SettingsCut:
 class TablesCut:
     """The catalog of a bucket between two transactions, once the origin has the files that it names."""
 
-    node: ObjectNode
+    node: RoutedNode
     resolver: Resolver
     backlogs: Backlogs
-    transfers: Transfers
+    transfers: TransferStatus
     resolve_intent: Callable[[str], Awaitable[None]]
     clock: Clock
     bucket: str
@@ -187,7 +188,7 @@ class VolumesCut:
         return names - {""}
 
 
-async def modes_in(node: ObjectNode, resolver: Resolver, bucket: str) -> set[str]:
+async def modes_in(node: RoutedNode, resolver: Resolver, bucket: str) -> set[str]:
     """How the objects of a bucket reach an origin: the exclusive modes, `none`, `shared` or `log`. Raises NoQuorum."""
     if node.is_logged(BUCKETS_START + bucket):
         return {"log"}

@@ -9,13 +9,13 @@ import structlog
 from msgspec.structs import replace
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.archive.interface import Archive
-from impl.background import BackgroundTask, Job, every
-from impl.errors import NoQuorum, NotReady
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import NoQuorum, NotReady
 from impl.keys.cluster_keys import ClusterKeys
-from impl.node.runtime import NodeRuntime
-from impl.origin.client import OriginLink
+from impl.origin.access import OriginAccess
+from impl.origin.bucket.interface import Archive
+from impl.origin.client.client import OriginLink
 from impl.origin.definition import AccessKey, Origin
 from impl.services.recovery.layout import SETTINGS
 from impl.services.recovery.record import CheckpointRecord, change_record, read_record
@@ -31,30 +31,30 @@ log = structlog.get_logger(__name__)
 class DryRuns(Job):
     """The result is in the cluster's record, so that all nodes report it, and it outlasts their restarts."""
 
-    def __init__(self, runtime: NodeRuntime, checkpoints: Checkpoints, keys: ClusterKeys) -> None:
-        self._runtime = runtime
+    def __init__(self, access: OriginAccess, checkpoints: Checkpoints, keys: ClusterKeys) -> None:
+        self._access = access
         self._checkpoints = checkpoints
         self._keys = keys
-        self._clock = runtime.context.clock
-        self._every_s = runtime.context.settings.recovery.verify_every_s
+        self._clock = access.context.clock
+        self._every_s = access.context.settings.recovery.verify_every_s
         self._record = CheckpointRecord()
         wait = every(self._clock, min(POLL_S, self._every_s))
         self.tasks = (BackgroundTask("recovery dry run", self.run_pass, wait, waits_first=True),)
 
     async def run_pass(self) -> None:
         """Verify if that is due, and this node's turn. Raises AmberioError."""
-        if not self._runtime.tiering.resolver.tiers():
+        if not self._access.resolver.tiers():
             self._record = CheckpointRecord()
             return
         with suppress(NoQuorum, NotReady):  # the last result stands
-            record = self._record = await read_record(self._runtime.node)
+            record = self._record = await read_record(self._access.node)
             is_due = record.problems or abs(self._clock.now_ms() - record.verified_ms) >= 1000 * self._every_s
             if record.home and is_due and self._checkpoints.is_responsible():
                 await self._repair((await self.run()).damaged)
 
     async def run(self) -> RecoveryCheck:
         """Verify with this node's master keys. Nothing is written to an origin. Raises AmberioError."""
-        publisher, random = self._checkpoints.publisher, self._runtime.context.random
+        publisher, random = self._checkpoints.publisher, self._access.context.random
         if not self._checkpoints.is_enabled or (tier := (await publisher.locate())[1]) is None:
             return RecoveryCheck(["no state is saved: that takes recovery.enabled, and a writable exclusive origin"])
         found = await verify(tier.archive, tier.settings.key_prefix, self._keys.keys, self._open, random)
@@ -64,7 +64,7 @@ class DryRuns(Job):
         if found.problems:
             log.error("a recovery would fail", reason=found.problems[0])
         result = partial(replace, verified_ms=self._clock.now_ms(), problems=tuple(found.problems))
-        self._record = await change_record(self._runtime.node, result)
+        self._record = await change_record(self._access.node, result)
         return found
 
     def collect(self) -> Iterator[Metric]:
@@ -78,10 +78,10 @@ class DryRuns(Job):
             await self._checkpoints.save(section or SETTINGS)
 
     async def _open(self, origin: Origin, key: AccessKey | None) -> Archive:
-        from impl.archive.origin import open_origin  # lazy import: botocore is slow, and a node may have no origin
-
-        origins, link = self._runtime.cache.origins, OriginLink(self._clock)
-        connect = partial(origins.client_with, origin, key or await origins.credentials(origin), link)
-        return open_origin(
-            origin, connect, self._runtime.context.environment.origin_limits, self._clock, self._runtime.context.random
+        from impl.origin.bucket.origin import (
+            open_origin,  # lazy import: botocore is slow, and a node may have no origin
         )
+
+        origins, link = self._access.cache.origins, OriginLink(self._clock)
+        connect = partial(origins.client_with, origin, key or await origins.credentials(origin), link)
+        return open_origin(origin, connect, self._access.environment.limits, self._clock, self._access.context.random)

@@ -3,11 +3,12 @@
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from impl.errors import AmberioError
-from impl.model import JOURNALS_START, RECENT_WRITES_MAX, object_of
-from impl.node.runtime import NodeRuntime
+from impl.base.errors import AmberioError
+from impl.base.model import JOURNALS_START, RECENT_WRITES_MAX, object_of
+from impl.origin.access import OriginAccess
+from impl.origin.interface import RoutedNode
 from impl.services.buckets.transfers import Transfers
 from impl.services.catalog import store as catalog
 from impl.services.recovery.contents import SAVED, section_of
@@ -21,6 +22,9 @@ from impl.services.stores import require_all_logs
 from impl.services.volumes.catalog import CATALOG
 from impl.services.volumes.log.objects import each
 
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+
 TIMEOUT_S: Final = 5.0
 NAMED_MAX: Final = 20
 COUNTED_MAX: Final = 1000
@@ -30,10 +34,18 @@ COUNTED_MAX: Final = 1000
 class Exposures:
     """The reports of one node."""
 
-    def __init__(self, runtime: NodeRuntime, checkpoints: Checkpoints, transfers: Transfers) -> None:
-        self._runtime = runtime
-        self._node = runtime.node
-        self._resolver = runtime.tiering.resolver
+    def __init__(
+        self,
+        access: OriginAccess,
+        node: RoutedNode,
+        log_tier: "LogService | None",
+        checkpoints: Checkpoints,
+        transfers: Transfers,
+    ) -> None:
+        self._access = access
+        self._log_tier = log_tier
+        self._node = node
+        self._resolver = access.resolver
         self._checkpoints = checkpoints
         self._transfers = transfers
 
@@ -59,7 +71,7 @@ class Exposures:
         return None, 0
 
     async def _of_backlogs(self) -> AsyncIterator[Loss]:
-        by_node, failures = await self._runtime.cache.backlogs.of_nodes()
+        by_node, failures = await self._access.backlogs.of_nodes()
         waiting = [(one.waiting, one.more_waiting) for one in by_node.values()]
         refused = [(one.quarantined, one.more_quarantined) for one in by_node.values()]
         for loss in (
@@ -68,7 +80,7 @@ class Exposures:
         ):
             if loss.objects:
                 yield loss
-        if not self._runtime.cache.backlogs.sees_all(by_node):
+        if not self._access.backlogs.sees_all(by_node):
             reason = next(iter(failures.values()), "no answer")
             yield Loss("unknown", f"the backlog of {', '.join(sorted(failures))}: {reason}", is_exact=False)
 
@@ -87,7 +99,7 @@ class Exposures:
         for bucket, (origin, _) in list(self._resolver.attached.items()):
             if origin.transfer:
                 yield Loss("transfer", f"objects of {bucket} that are still being transferred", is_exact=False)
-        lister, after, outside, named = self._runtime.lister, None, 0, 0
+        lister, after, outside, named = self._access.registers.requests.lister, None, 0, 0
         while outside < COUNTED_MAX and (first := (await lister.page("", 1, after, False, with_older=True)).items):
             (path, head), (bucket, slash, _) = first[0], first[0][0].partition("/")
             after = max(path, f"{bucket}/\U0010ffff") if slash else path
@@ -108,7 +120,7 @@ class Exposures:
             yield Loss("no_origin", f"{counted(outside, is_exact)} outside buckets", outside, is_exact=is_exact)
 
     async def _of_log(self) -> AsyncIterator[Loss]:
-        if (log := self._runtime.log_tier) and (entries := await log.tier.now() - log.tier.cold.manifest.hwm) > 0:
+        if (log := self._log_tier) and (entries := await log.tier.now() - log.tier.cold.manifest.hwm) > 0:
             yield Loss("log", f"{entries} entries of the log not shipped yet", entries, log.lag_s)
         await require_all_logs(self._node)
 
@@ -144,7 +156,7 @@ class Exposures:
         return min(times, default=taken_ms)
 
     def _age_s(self, since_ms: int) -> float | None:
-        return max(0, self._runtime.context.clock.now_ms() - since_ms) / 1000 if since_ms else None
+        return max(0, self._access.context.clock.now_ms() - since_ms) / 1000 if since_ms else None
 
 
 def _prefixes(section: str) -> list[str]:

@@ -18,9 +18,9 @@ import msgspec
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from impl.errors import BadSeal
+from impl.base.errors import BadSeal
+from impl.base.model import Attributes
 from impl.keys.master import MasterKey, MasterKeys
-from impl.model import Attributes
 from impl.origin.definition import SITE_START
 
 FORMAT: Final = 1

@@ -13,16 +13,16 @@ import msgspec
 import structlog
 from msgspec.structs import replace
 
-from impl.archive.requests import InDoubt
+from impl.base.environment import Clock, Random
+from impl.base.errors import ArchiveChanged, BadSeal, CheckpointDamaged, ForeignCheckpoint, KeyUnavailable, Overloaded
+from impl.base.model import BUCKETS_START
 from impl.config.storage import DEFAULT_KEY
-from impl.environment import Clock, Random
-from impl.errors import ArchiveChanged, BadSeal, CheckpointDamaged, ForeignCheckpoint, KeyUnavailable, Overloaded
 from impl.keys.cluster_keys import CANARY, ClusterKeys
-from impl.model import BUCKETS_START
-from impl.node.cache.resolver import Resolver
-from impl.node.cache.tier import OriginTier
-from impl.node.interface import ObjectNode
+from impl.origin.bucket.requests import InDoubt
 from impl.origin.definition import SITE_START
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.tier import OriginTier
+from impl.origin.interface import RoutedNode
 from impl.services.recovery import layout
 from impl.services.recovery.checkpoint import manifest_in
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS, Header, Home, Manifest, Section
@@ -57,7 +57,7 @@ class _Base:
 class Publisher:
     """One node's access to the checkpoint. All methods raise AmberioError."""
 
-    def __init__(self, node: ObjectNode, resolver: Resolver, keys: ClusterKeys, clock: Clock, random: Random) -> None:
+    def __init__(self, node: RoutedNode, resolver: Resolver, keys: ClusterKeys, clock: Clock, random: Random) -> None:
         self._node = node
         self._resolver = resolver
         self._keys = keys

@@ -5,8 +5,8 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import Overloaded
-from impl.model import CONTROL_START, SYSTEM_START, Head, WholeBody
+from impl.base.errors import Overloaded
+from impl.base.model import CONTROL_START, SYSTEM_START, Head, WholeBody
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import Condition
 from impl.services.recovery.layout import Home

@@ -5,9 +5,9 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
-from impl.model import BUCKETS_START, CONTROL_START, WholeBody, attribute, with_attribute
-from impl.node.interface import ObjectNode
+from impl.base.model import BUCKETS_START, CONTROL_START, WholeBody, attribute, with_attribute
 from impl.origin import definition
+from impl.origin.interface import RoutedNode
 from impl.protocol.operations import Condition
 from impl.services.encryption.rotation import IMPORT_RECORDED
 from impl.services.recovery.checkpoint import Checkpoint
@@ -17,7 +17,7 @@ from impl.services.recovery.record import CheckpointRecord, add_warehouse, chang
 from impl.services.volumes.log.objects import each
 
 
-async def restore(node: ObjectNode, checkpoint: Checkpoint, epoch: int) -> None:
+async def restore(node: RoutedNode, checkpoint: Checkpoint, epoch: int) -> None:
     """Restore all but the objects of volumes, which follow later. `epoch` is the new site's. Raises AmberioError."""
     manifest, node = checkpoint.manifest, node.stores()[0]
     assert epoch > manifest.epoch, "the new site replaces the manifests of the old one"
@@ -42,7 +42,7 @@ async def restore(node: ObjectNode, checkpoint: Checkpoint, epoch: int) -> None:
     await change_record(node, partial(replace, is_restoring=False))
 
 
-async def restore_register(node: ObjectNode, saved: SavedRegister, body: bytes) -> None:
+async def restore_register(node: RoutedNode, saved: SavedRegister, body: bytes) -> None:
     """Write a register unless it has ever been written: a slow node must not undo a delete. Raises AmberioError."""
     await node.write(
         saved.path,

@@ -12,17 +12,17 @@ One node also saves periodically: volumes, what the others have failed to save, 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterator
 from contextlib import suppress
-from contextvars import ContextVar, copy_context
+from contextvars import copy_context
 from functools import partial
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 from msgspec.structs import replace
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
-from impl.errors import (
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import (
     AmberioError,
     CheckpointDamaged,
     Fenced,
@@ -32,14 +32,16 @@ from impl.errors import (
     OutcomeUnknown,
     Overloaded,
 )
+from impl.base.model import BUCKETS_START, ENVELOPE, SYSTEM_START, VERSIONS_START, Head, attribute, object_of
 from impl.keys.cluster_keys import CANARY, ClusterKeys
-from impl.model import BUCKETS_START, ENVELOPE, SYSTEM_START, VERSIONS_START, Head, attribute, object_of
-from impl.node.runtime import NodeRuntime
+from impl.origin.access import OriginAccess
 from impl.origin.definition import KEYS_START
+from impl.origin.interface import RoutedNode
 from impl.services.buckets.guard import is_marked
-from impl.services.buckets.transfers import Transfers
+from impl.services.buckets.transfers import TransferStatus
 from impl.services.catalog import store as catalog
-from impl.services.catalog.warehouse import Catalog
+from impl.services.catalog.entries import CatalogEntry
+from impl.services.catalog.store import TransactionalStore
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.cutoffs import Cutoffs
 from impl.services.recovery.cuts import SettingsCut, TablesCut, VolumesCut
@@ -49,7 +51,11 @@ from impl.services.recovery.record import RECORD, CheckpointRecord, change_recor
 from impl.services.recovery.restore import restore_register
 from impl.services.registers import is_ours, live_head
 from impl.services.volumes.catalog import VolumeCatalog
-from impl.services.volumes.log.objects import OBJECTS_START, each
+from impl.services.volumes.log.objects import OBJECTS_START, Backing, each
+from impl.services.volumes.service import NodeStore
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
 
 THROUGH_S: Final = 10.0
 """How long a request waits for the checkpoint with write-through."""
@@ -60,7 +66,6 @@ FAILURES_MIN: Final = 3
 """After this many failures in a row, the cluster is degraded."""
 
 Outcome = asyncio.Future[AmberioError | None]
-_IS_SAVING: Final = ContextVar("is_saving", default=False)
 
 log = structlog.get_logger(__name__)
 
@@ -77,7 +82,6 @@ class _Saver:
         self.error: AmberioError | None = None
 
     async def run(self) -> None:
-        _IS_SAVING.set(True)
         while (outcome := self.next) is not None:
             self.next, self.began_s = None, asyncio.get_running_loop().time()
             error: AmberioError | None = NotReady("saving was interrupted")
@@ -94,33 +98,38 @@ class _Saver:
 
 
 class Checkpoints(Job):
-    """The checkpoint, as one node keeps it up to date. Nothing waits for it before `start`."""
+    """The checkpoint, as one node keeps it up to date. Nothing waits for it before `start`.
+
+    Writes through `node` must not wait for the checkpoint, since saving makes writes of its own.
+    """
 
     def __init__(
         self,
-        runtime: NodeRuntime,
+        access: OriginAccess,
+        node: RoutedNode,
+        log_tier: "LogService | None",
         keys: ClusterKeys,
-        tables: Catalog,
-        volumes: VolumeCatalog,
-        transfers: Transfers,
         configuration: Callable[[], Configuration],
     ) -> None:
-        settings = runtime.context.settings.recovery
-        self.is_enabled = runtime.context.settings.is_recoverable
-        self._runtime = runtime
-        self._node = node = runtime.node
-        self._clock = clock = runtime.context.clock
-        self._resolver = resolver = runtime.tiering.resolver
-        self._transfers = transfers
-        self._cutoffs = Cutoffs(runtime)
-        self.publisher = Publisher(node, resolver, keys, clock, runtime.context.random)
+        settings = access.context.settings.recovery
+        self.is_enabled = access.context.settings.is_recoverable
+        self._access = access
+        self._log_tier = log_tier
+        self._node = node
+        self._clock = clock = access.context.clock
+        self._resolver = resolver = access.resolver
+        self._transfers = transfers = TransferStatus(node, resolver)
+        random, of_volumes = access.context.random, access.context.settings.volumes
+        tables = TransactionalStore(CatalogEntry, node, clock, random)
+        extents = NodeStore(access.node, clock, random, of_volumes.timeout_s, self.fetch_extent)
+        volumes = VolumeCatalog(Backing(extents, random, of_volumes.cache_bytes), clock)
+        self._cutoffs = Cutoffs(access, self._after_change)
+        self.publisher = Publisher(node, resolver, keys, clock, random)
         self._cuts: dict[str, Cut] = {
             SETTINGS: SettingsCut(node.stores()[0], keys, clock, configuration),
             VOLUMES: VolumesCut(volumes),
         }
-        self._tables_cut = partial(
-            TablesCut, node, resolver, runtime.cache.backlogs, transfers, tables.store.resolve, clock
-        )
+        self._tables_cut = partial(TablesCut, node, resolver, access.backlogs, transfers, tables.resolve, clock)
         self._context = copy_context()  # that of no request
         self._is_running = False
         self._savers: dict[str, _Saver] = {}
@@ -191,14 +200,13 @@ class Checkpoints(Job):
 
     async def before_response(self, path: str, head: Head) -> None:
         """Called with the head that a write has left. Raises OutcomeUnknown, but only for an object."""
-        if not self._is_running or _IS_SAVING.get():
+        if not self._is_running:
             return
         if not path.startswith(SYSTEM_START):
             if head.origin and self._is_through(path):
                 await self._require_settings(path, head)
-        elif (section := section_of(path)) not in (None, VOLUMES) and not _is_preparatory(path, head):
-            with suppress(AmberioError):  # it counts as lag
-                await self._await_change(path, str(section))
+        elif not _is_preparatory(path, head):
+            await self._after_change(path)
 
     async def before_removal(self, path: str, head: Head) -> None:
         """Called before a deletion is shipped (spec: Remove). Raises Overloaded until it may be, and NoQuorum."""
@@ -229,13 +237,13 @@ class Checkpoints(Job):
 
     async def release_name(self, bucket: str) -> None:
         """Return once the default origin has all deletions below an empty name. Raises AmberioError."""
-        prefix, lister = f"{bucket}/", self._runtime.lister
+        prefix, lister = f"{bucket}/", self._access.registers.requests.lister
         starts = () if self._resolver.default is None else (prefix, VERSIONS_START + prefix)
         try:
             async with asyncio.timeout(THROUGH_S):
                 for start in starts:  # in this order: the shipment of an object queues its versions
                     if (await lister.page(start, 1, None, include_deleted=True)).items:
-                        await self._runtime.cache.backlogs.drain(bucket, (prefix,), with_removals=True)
+                        await self._access.backlogs.drain(bucket, (prefix,), with_removals=True)
                 await self._cutoffs.before_creation(bucket)
         except (TimeoutError, NotShipped):  # its message names a key of the former owner
             raise Overloaded(f"a former bucket {bucket} is still being deleted in the archive; try later") from None
@@ -268,7 +276,7 @@ class Checkpoints(Job):
 
     async def fetch_extent(self, path: str) -> None:
         """Restore an object of a volume if only the checkpoint has it. Raises AmberioError."""
-        if (await read_record(self._node)).lacks_extents:
+        if self._access.context.settings.site.epoch and (await read_record(self._node)).lacks_extents:
             try:
                 await self._restore_extent(path, may_be_cached=True)
             except CheckpointDamaged:
@@ -291,6 +299,11 @@ class Checkpoints(Job):
         saver, now_s = self._savers[section], asyncio.get_running_loop().time()
         is_failing = saver.error is not None and now_s - saver.ended_s < THROUGH_S
         return max(0, saver.began_s + (THROUGH_S if is_through and not is_failing else BRIEF_S) - now_s)
+
+    async def _after_change(self, path: str) -> None:
+        if self._is_running and (section := section_of(path)) not in (None, VOLUMES):
+            with suppress(AmberioError):  # it counts as lag
+                await self._await_change(path, str(section))
 
     async def _await_change(self, path: str, section: str) -> None:
         if path.startswith(BUCKETS_START):
@@ -348,7 +361,7 @@ class Checkpoints(Job):
 
     async def _save_progress(self) -> None:
         """Advance `complete_until_ms`, unless nothing was shipped since: an idle cluster sends nothing."""
-        tiers, log_tier = self._resolver.tiers(), self._runtime.log_tier
+        tiers, log_tier = self._resolver.tiers(), self._log_tier
         is_behind = log_tier is not None or any("write_back" in modes_of(tier) for tier in tiers)
         if not is_behind and self._shipped is None:
             return
@@ -358,7 +371,7 @@ class Checkpoints(Job):
             return
         for name in await self.sections(record):
             await self.save(name)
-        states = await self._runtime.cache.backlogs.drain("", ("",))
+        states = await self._access.backlogs.drain("", ("",))
         if log_tier is not None and await log_tier.tier.now() > log_tier.tier.cold.manifest.hwm:
             await log_tier.await_shipped()
         counts = {node: state.shipped for node, state in states.items()}

@@ -7,25 +7,29 @@ finished, none serves clients, or runs a job that would act on partial state.
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from impl.archive.fence import WAIT_LEASES, OriginFence, SiteIdentity, read_fence
-from impl.background import BackgroundTask, Job, JobGroup, every
-from impl.errors import AmberioError, ArchiveError, Fenced, NoQuorum, NotReady, Unrecoverable
+from impl.base.background import BackgroundTask, Job, JobGroup, every
+from impl.base.errors import AmberioError, ArchiveError, Fenced, NoQuorum, NotReady, Unrecoverable
+from impl.base.model import WholeBody
 from impl.keys.cluster_keys import ClusterKeys
-from impl.model import WholeBody
-from impl.node.cache.tier import DISCOVERED_START
-from impl.node.runtime import NodeRuntime
-from impl.node.site import SITE_PATH
-from impl.origin.client import OriginLink
+from impl.origin.access import OriginAccess
+from impl.origin.bucket.fence import WAIT_LEASES, OriginFence, SiteIdentity, read_fence
+from impl.origin.client.client import OriginLink
 from impl.origin.definition import Location, Origin
+from impl.origin.exclusive.site import SITE_PATH
+from impl.origin.exclusive.tier import DISCOVERED_START
+from impl.origin.interface import RoutedNode
 from impl.protocol.operations import Condition
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
 from impl.services.recovery.restore import restore
 from impl.services.recovery.store import SiteStore
 from impl.services.registers import whole_body
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
 
 PINNED: Final = SITE_PATH + "-manifest"
 """The register with the manifest that all nodes restore: a late request of the lost site may replace the origin's."""
@@ -44,12 +48,15 @@ class Takeover(JobGroup):
     after a `failure` that needs an operator.
     """
 
-    def __init__(self, runtime: NodeRuntime, keys: ClusterKeys, *jobs: Job) -> None:
-        self._runtime = runtime
-        self._context = context = runtime.context
-        self._node = runtime.node
+    def __init__(
+        self, access: OriginAccess, node: RoutedNode, log_tier: "LogService | None", keys: ClusterKeys, *jobs: Job
+    ) -> None:
+        self._access = access
+        self._log_tier = log_tier
+        self._context = context = access.context
+        self._node = node
         self._keys = keys
-        self._resolver = runtime.tiering.resolver
+        self._resolver = access.resolver
         self._site = self._resolver.site
         self._epoch = context.settings.site.epoch
         self.step = "waiting for the other nodes" if self._epoch else ""
@@ -121,9 +128,9 @@ class Takeover(JobGroup):
     @asynccontextmanager
     async def _source(self) -> AsyncIterator[SiteStore]:
         """The origin with the checkpoint, not behind its fence."""
-        from impl.archive.origin import open_origin  # lazy import: botocore is slow
+        from impl.origin.bucket.origin import open_origin  # lazy import: botocore is slow
 
-        context, origins, default = self._context, self._runtime.cache.origins, self._resolver.default
+        context, origins, default = self._context, self._access.cache.origins, self._resolver.default
         if not (site := context.settings.site).url:
             assert default is not None and default.fence is not None, "the configuration has one of the two"
             yield SiteStore(default.fence.archive, default.settings.key_prefix)
@@ -134,7 +141,7 @@ class Takeover(JobGroup):
         archive = open_origin(
             origin,
             lambda: origins.client_with(origin, key, link),
-            context.environment.origin_limits,
+            self._access.environment.limits,
             context.clock,
             context.random,
         )
@@ -194,7 +201,7 @@ class Takeover(JobGroup):
 
     async def _continue_log(self) -> None:
         """Reseed a log that was lost with the site. Always the same node does, as two would undo each other."""
-        if (service := self._runtime.log_tier) is None:
+        if (service := self._log_tier) is None:
             return
         from impl.logtier.recovery import reseed  # lazy import: most nodes have no log
 

@@ -9,13 +9,13 @@ from typing import Final
 import msgspec
 
 from impl.access.iam.store import START as ACCOUNTS_START
-from impl.archive import records
-from impl.archive.fence import read_fence
-from impl.archive.interface import Archive
-from impl.environment import Random
-from impl.errors import AmberioError, CheckpointDamaged, Unrecoverable
+from impl.base.environment import Random
+from impl.base.errors import AmberioError, CheckpointDamaged, Unrecoverable
+from impl.base.model import BUCKETS_START, attribute
 from impl.keys.master import MasterKeys
-from impl.model import BUCKETS_START, attribute
+from impl.origin.bucket import records
+from impl.origin.bucket.fence import read_fence
+from impl.origin.bucket.interface import Archive
 from impl.origin.definition import SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
 from impl.services.catalog.files import SCHEME
 from impl.services.encryption.rotation import sealed_in

@@ -1,14 +1,14 @@
-"""The part of a dry run that reads records, and finds the bodies of versions (impl/archive/records.py)."""
+"""The part of a dry run that reads records, and finds the bodies of versions (impl/origin/bucket/records.py)."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager, suppress
 from typing import Final
 
-from impl.archive import records
-from impl.archive.interface import PAGE_MAX
-from impl.environment import Random
-from impl.errors import ArchiveChanged, ArchiveCorrupted, NotInArchive
-from impl.model import STORED_BYTES, attribute
+from impl.base.environment import Random
+from impl.base.errors import ArchiveChanged, ArchiveCorrupted, NotInArchive
+from impl.base.model import STORED_BYTES, attribute
+from impl.origin.bucket import records
+from impl.origin.bucket.interface import PAGE_MAX
 from impl.services.recovery.store import SiteStore
 from impl.services.volumes.log.objects import each
 

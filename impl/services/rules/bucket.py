@@ -15,10 +15,10 @@ from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfigurat
 from impl.access.iam.bindings import bound
 from impl.access.policy import Policy, parse
 from impl.access.principal import Bindings
-from impl.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
+from impl.base.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
+from impl.base.s3_errors import InvalidBucketName, InvalidRequest
 from impl.origin import definition
 from impl.origin.definition import Origin
-from impl.s3_errors import InvalidBucketName, InvalidRequest
 from impl.services.rules.access_logs import LoggingEnabled
 from impl.services.rules.elements import Element, Stripped
 from impl.services.rules.lifecycle import LifecycleConfiguration
@@ -186,7 +186,8 @@ class Bucket(msgspec.Struct, frozen=True):
 def placeholder(name: str, created_ms: int, region: str) -> Bucket:
     """The bucket for imported objects. Its former settings are unknown, so only root keys may use it.
 
-    It has no owner, and blocks public access: `public-read` is the only ACL that is imported (impl/archive/labels.py).
+    It has no owner, and blocks public access: `public-read` is the only ACL that is imported
+    (impl/origin/bucket/labels.py).
     """
     closed = Documents(public_access_block=PublicAccessBlockConfiguration(True, True, True, True))
     return Bucket(name, created_ms, "", region, documents=closed, creation_id=f"{created_ms:x}-import")

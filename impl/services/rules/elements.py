@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl
 
 import msgspec
 
-from impl.model import Attributes, attribute
+from impl.base.model import Attributes, attribute
 
 DAY_MS: Final = 86_400_000
 Status = Literal["Enabled", "Disabled"]

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from datetime import datetime
 from typing import Final, Literal, NamedTuple, get_args
 
-from impl.model import NULL_VERSION, Version, attribute
+from impl.base.model import NULL_VERSION, Version, attribute
 from impl.services.rules.elements import DAY_MS, Element, Rule, Subject
 
 StorageClass = Literal["STANDARD_IA", "INTELLIGENT_TIERING", "ONEZONE_IA", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"]

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.model import STATE_START, Attributes, Version, attribute, with_attribute
+from impl.base.model import STATE_START, Attributes, Version, attribute, with_attribute
 from impl.services.rules.elements import Element, Rule, Status, Subject
 
 STATUS: Final = STATE_START + "replication"

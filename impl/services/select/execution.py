@@ -8,11 +8,11 @@ import re
 import zlib
 from typing import TYPE_CHECKING, Any, Final
 
-from impl.model import PART_BYTES
+from impl.base.model import PART_BYTES
+from impl.job_processes.child import blocking
 from impl.services.select import formats
 from impl.services.select.query import RESULT_BYTES_MAX, Ending, QueryError, SelectJob
 from impl.services.select.statement import Statement
-from impl.workers.child import blocking
 
 if TYPE_CHECKING:
     from impl.services.encryption.streams import Content

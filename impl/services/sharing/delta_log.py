@@ -11,11 +11,11 @@ from itertools import accumulate
 from typing import Any, Final, Literal, NamedTuple, Protocol
 from urllib.parse import unquote
 
+from impl.job_processes.child import blocking
 from impl.services.catalog.errors import CatalogError, NoSuchTable
 from impl.services.catalog.formats.file_io import BucketIO
 from impl.services.catalog.formats.scans import FILES_MAX
 from impl.services.catalog.formats.tables import Json, decode
-from impl.workers.child import blocking
 
 _COMMIT: Final = re.compile(r"(\d{20})\.json")
 _CHECKPOINT: Final = re.compile(r"(\d{20})\.checkpoint(?:\.\d{10}\.(\d{10}))?\.parquet")

@@ -11,8 +11,8 @@ import msgspec
 
 from impl.access.iam.sessions import IamSession
 from impl.access.policy_conditions import RequestProperties
-from impl.errors import NeverWritten
-from impl.model import SYSTEM_START, Attributes
+from impl.base.errors import NeverWritten
+from impl.base.model import SYSTEM_START, Attributes
 from impl.services.catalog.entries import Name, encoded
 from impl.services.catalog.errors import AlreadyExists, Forbidden, NotAuthorized
 from impl.services.catalog.files import Files

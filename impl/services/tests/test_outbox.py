@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.tests.double import NodeDouble
+from impl.base.errors import AmberioError, OutcomeUnknown, Overloaded
+from impl.base.model import Stored
 from impl.config.apis import RuleSettings
-from impl.errors import AmberioError, OutcomeUnknown, Overloaded
-from impl.model import Stored
 from impl.node.interface import Written
 from impl.protocol.operations import NO_CONDITION
 from impl.services.objects.versions import delete_current

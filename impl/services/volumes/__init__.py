@@ -7,5 +7,5 @@
     gateway.py      attaches volumes to this node, and opens them for clients
     disk.py         an open volume, as the protocols in impl/api/block see it
 
-Time and randomness come through impl/environment.py, so the simulator runs all of it.
+Time and randomness come through impl/base/environment.py, so the simulator runs all of it.
 """

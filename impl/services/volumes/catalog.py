@@ -10,9 +10,9 @@ from typing import Annotated, Final, TypeVar
 
 import msgspec
 
-from impl.environment import Clock
-from impl.errors import ChecksumMismatch, NeverWritten, Overloaded
-from impl.model import CONTROL_START
+from impl.base.environment import Clock
+from impl.base.errors import ChecksumMismatch, NeverWritten, Overloaded
+from impl.base.model import CONTROL_START
 from impl.services.volumes.log.objects import Backing, Home, Ref, TaggedValue, VolumeObjects
 
 CATALOG: Final = CONTROL_START + "volumes"

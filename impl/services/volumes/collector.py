@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from impl.model import JOURNALS_START
+from impl.base.model import JOURNALS_START
 from impl.services.volumes.catalog import Volume, VolumeCatalog, Volumes
 from impl.services.volumes.log.journal import Journal
 from impl.services.volumes.log.objects import OBJECTS_START, each, origin_of

@@ -12,9 +12,16 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final, TypeVar
 
-from impl import metrics
-from impl.environment import Clock
-from impl.errors import AmberioError, ChecksumMismatch, InvalidArgument, RangeNotSatisfiable, VolumeDenied, VolumeLost
+from impl.base import metrics
+from impl.base.environment import Clock
+from impl.base.errors import (
+    AmberioError,
+    ChecksumMismatch,
+    InvalidArgument,
+    RangeNotSatisfiable,
+    VolumeDenied,
+    VolumeLost,
+)
 from impl.services.volumes.catalog import Qos, Snapshot, Volume, VolumeCatalog
 from impl.services.volumes.log.journal import SECTOR_BYTES, Journal, sampled
 from impl.services.volumes.log.objects import CONCURRENCY, MIB, Ref, each

@@ -12,7 +12,7 @@ from typing import Final
 
 import structlog
 
-from impl.errors import AmberioError, VolumeConflict, VolumeDenied
+from impl.base.errors import AmberioError, VolumeConflict, VolumeDenied
 from impl.services.volumes.catalog import Volume, VolumeCatalog, VolumeHolder, Volumes
 from impl.services.volumes.disk import Export, VolumeDevice, VolumeMeter, admits
 from impl.services.volumes.log import cleaning

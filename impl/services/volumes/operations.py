@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import InvalidArgument, VolumeConflict
+from impl.base.errors import InvalidArgument, VolumeConflict
 from impl.services.volumes.catalog import Snapshot, Volume, Volumes
 from impl.services.volumes.disk import VolumeDevice, check_range
 from impl.services.volumes.gateway import LIVE, Gateway

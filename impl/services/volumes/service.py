@@ -7,12 +7,12 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 from prometheus_client import Metric
 
-from impl import metrics
-from impl.background import BackgroundTask, Job, every
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.environment import Clock, Random
+from impl.base.errors import AmberioError, DiskFull
+from impl.base.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody, inline_limit_bytes
 from impl.config.apis import VolumeSettings
-from impl.environment import Clock, Random
-from impl.errors import AmberioError, DiskFull
-from impl.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody, inline_limit_bytes
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.services.volumes.catalog import VolumeCatalog, VolumeHolder
@@ -20,7 +20,7 @@ from impl.services.volumes.collector import VolumeCollector
 from impl.services.volumes.gateway import MAINTAIN_EVERY_S, Gateway
 from impl.services.volumes.log.objects import OBJECTS_START, Backing, TaggedValue
 from impl.services.volumes.operations import Operations
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 RETRY_S: Final = 0.1
 PAGE: Final = 1000
@@ -38,12 +38,16 @@ class VolumeService(Job):
     """The volumes of one node, with their metrics."""
 
     def __init__(
-        self, node: VolumeNode, settings: VolumeSettings, clock: Clock, random: Random, trace: SharedTrace | None = None
+        self,
+        node: VolumeNode,
+        settings: VolumeSettings,
+        clock: Clock,
+        random: Random,
+        fetch_missing: Callable[[str], Awaitable[None]],
+        trace: SharedTrace | None = None,
     ) -> None:
         self._node = node
-        self.store = NodeStore(node, clock, random, settings.timeout_s)
-        self.untraced = VolumeCatalog(Backing(self.store, random, settings.cache_bytes), clock)
-        """For copying volumes, which caches only the pages of their maps."""
+        self.store = NodeStore(node, clock, random, settings.timeout_s, fetch_missing)
         self._backing = Backing(self.store, random, settings.cache_bytes, trace)
         catalog = VolumeCatalog(self._backing, clock)
         self.gateway = Gateway(catalog, VolumeHolder(node.node_id, node.incarnation), self._is_alive)
@@ -87,12 +91,19 @@ class VolumeService(Job):
 class NodeStore:
     """A `Store` whose tags are ETags. Hosts do not retry a disk's errors, so it does, for `timeout_s`."""
 
-    def __init__(self, node: VolumeNode, clock: Clock, random: Random, timeout_s: float) -> None:
+    def __init__(
+        self,
+        node: VolumeNode,
+        clock: Clock,
+        random: Random,
+        timeout_s: float,
+        fetch_missing: Callable[[str], Awaitable[None]],
+    ) -> None:
         self._node = node
         self._clock = clock
         self._random = random
         self._timeout_s = timeout_s
-        self.fetch_missing: Callable[[str], Awaitable[None]] | None = None
+        self._fetch_missing = fetch_missing
         """Restores an object that a recovery has not brought back yet."""
 
     async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
@@ -120,8 +131,8 @@ class NodeStore:
 
     async def _get(self, path: str, known: TaggedValue | None) -> TaggedValue | None:
         head = await self._node.head(path)
-        if head is None and self.fetch_missing is not None and path.startswith(OBJECTS_START):
-            await self.fetch_missing(path)
+        if head is None and path.startswith(OBJECTS_START):
+            await self._fetch_missing(path)
             head = await self._node.head(path)
         if head is None or head.etag is None:
             return None

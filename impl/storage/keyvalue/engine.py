@@ -6,8 +6,8 @@ from contextlib import suppress
 
 import msgspec
 
-from impl.errors import ConfigError, Damaged, DiskFull, InternalError
-from impl.model import Ballot, Register
+from impl.base.errors import ConfigError, Damaged, DiskFull, InternalError
+from impl.base.model import Ballot, Register
 from impl.protocol.upgrade import NEWEST, OLDEST, VERSIONS
 from impl.storage.engine import Batch, DiskState, Put
 from impl.storage.keyvalue import records

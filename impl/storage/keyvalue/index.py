@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 from sortedcontainers import SortedList
 
-from impl.model import NO_BALLOT, Ballot
+from impl.base.model import NO_BALLOT, Ballot
 from impl.storage.engine import Waiting
 from impl.storage.keyvalue.records import RegisterRecord
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of

@@ -22,7 +22,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 import xxhash
 
-from impl.model import Register
+from impl.base.model import Register
 from impl.storage.disk_labels import DiskEntry
 
 OLDEST_FORMAT: Final = 2

@@ -6,7 +6,7 @@ from itertools import islice, takewhile
 
 import msgspec
 
-from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
+from impl.base.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.storage.engine import CorruptRow, CorruptRows, DiskScan, Loaded, Waiting
 from impl.storage.keyvalue import records
 from impl.storage.keyvalue.backend import KeyValueBackend

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, Protocol
 
-from impl.environment import make_directory_durably
+from impl.base.environment import make_directory_durably
 
 OPEN_FILES_MAX: Final = 64
 

@@ -2,8 +2,8 @@
 
 from typing import Final
 
+from impl.base.errors import ConfigError, Damaged, InternalError
 from impl.config.settings import Settings
-from impl.errors import ConfigError, Damaged, InternalError
 from impl.protocol.disks import DiskRecord
 from impl.storage import engines
 from impl.storage.engine import DISK_GENERATION, Engine

@@ -15,8 +15,8 @@ from typing import Final
 import structlog
 from msgspec.structs import replace
 
-from impl.environment import Disk
-from impl.errors import AmberioError, DiskFailed, DiskFull, NotReady
+from impl.base.environment import Disk
+from impl.base.errors import AmberioError, DiskFailed, DiskFull, NotReady
 from impl.protocol.disks import DiskTable, is_complete, successor
 from impl.storage.layout import DISK_TABLE, MIRRORS
 from impl.storage.multidisk.discovery import Label

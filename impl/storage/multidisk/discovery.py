@@ -12,9 +12,9 @@ from typing import Final
 import msgspec
 import xxhash
 
+from impl.base.environment import Disk, RealDisk
+from impl.base.errors import ConfigError
 from impl.config.cluster import DiskSettings, NodeSettings
-from impl.environment import Disk, RealDisk
-from impl.errors import ConfigError
 from impl.protocol.disks import DiskRecord, DiskTable, newest, was_used_apart
 from impl.storage.layout import DISK_TABLE
 

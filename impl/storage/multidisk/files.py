@@ -15,9 +15,9 @@ from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final, TypeVar
 
+from impl.base.environment import Disk
+from impl.base.model import PartRef
 from impl.bodies import shard
-from impl.environment import Disk
-from impl.model import PartRef
 from impl.protocol.disks import ranked_disks, shard_candidates, spread, wanted_copies
 from impl.storage.layout import CORRUPT, SLOTS, MultiDiskLayout
 from impl.storage.multidisk.directories import NO_SPACE, DataDirectory, Directories

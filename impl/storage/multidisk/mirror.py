@@ -22,8 +22,8 @@ from typing import Final, TypeVar
 import structlog
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, DiskFull, InternalError, NotReady
-from impl.model import Rows
+from impl.base.errors import AmberioError, DiskFull, InternalError, NotReady
+from impl.base.model import Rows
 from impl.storage.engine import (
     ALL_EVENTS,
     Batch,

@@ -7,8 +7,8 @@ from typing import Final, NoReturn, TypeVar
 
 from msgspec.structs import replace
 
-from impl.errors import DiskFailed
-from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
+from impl.base.errors import DiskFailed
+from impl.base.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.storage.engine import Batch, CorruptRow, DiskScan, DiskState, Loaded, View, Waiting
 from impl.storage.listing import unpacked
 

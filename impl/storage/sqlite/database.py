@@ -16,8 +16,8 @@ from typing import Final
 import apsw
 import msgspec
 
-from impl.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
-from impl.model import NO_BALLOT, Ballot, Register, vacant
+from impl.base.errors import AmberioError, ConfigError, Damaged, DiskFull, InternalError
+from impl.base.model import NO_BALLOT, Ballot, Register, vacant
 from impl.protocol.upgrade import OLDEST
 from impl.storage.disk_labels import DiskEntry
 from impl.storage.engine import Batch, CorruptPages, DiskState

@@ -7,8 +7,8 @@ from typing import Final
 
 import apsw
 
-from impl.errors import ConfigError
-from impl.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
+from impl.base.errors import ConfigError
+from impl.base.model import AcceptedPage, Ballot, Quarantine, Register, Rows, Unshipped
 from impl.storage.engine import (
     Batch,
     CorruptRow,
@@ -215,7 +215,7 @@ class SqliteView:
 
 
 class Sqlite(SqliteView):
-    """The database in `file`. `vfs` and `log_pages_max` come from the disk (impl/environment.py).
+    """The database in `file`. `vfs` and `log_pages_max` come from the disk (impl/base/environment.py).
 
     An older format is migrated, if `may_migrate`.
     """

@@ -25,7 +25,7 @@ from typing import Any, Final
 import apsw
 import structlog
 
-from impl.errors import ConfigError, DiskFull
+from impl.base.errors import ConfigError, DiskFull
 from impl.protocol.upgrade import VERSIONS
 from impl.storage.engine import CorruptRows
 from impl.storage.sqlite import pages, repair, rows

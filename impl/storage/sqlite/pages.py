@@ -19,7 +19,7 @@ from typing import Final, NamedTuple
 import apsw
 import apsw.sqlite_extra
 
-from impl.errors import ConfigError
+from impl.base.errors import ConfigError
 
 PAGE_BYTES: Final = 4096
 CHECKSUM_BYTES: Final = 8

@@ -12,10 +12,10 @@ from typing import Any, Final, TypeVar
 import msgspec
 import xxhash
 
-from impl.model import Ballot, Head, Quarantine, Register
+from impl.base.model import Ballot, Head, Quarantine, Register
+from impl.base.summary import summary_of
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, without_body
-from impl.summary import summary_of
 
 SqlRow = tuple[Any, ...]
 """The columns of a register in the order of the table (migrate.py)."""

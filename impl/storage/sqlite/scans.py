@@ -17,7 +17,7 @@ import apsw
 import msgspec
 import xxhash
 
-from impl.model import Ballot, Head, Packed, Register, Rows
+from impl.base.model import Ballot, Head, Packed, Register, Rows
 from impl.storage.engine import CorruptRow, CorruptRows, DiskScan
 from impl.storage.listing import MARKER, TOMBSTONE, decode_ballots, merged, unpacked, without_older
 from impl.storage.sqlite.pages import transaction

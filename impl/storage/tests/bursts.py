@@ -9,8 +9,8 @@ from typing import Final, Literal
 import msgspec
 from hypothesis import strategies as st
 
-from impl.errors import AmberioError, DiskFull
-from impl.model import Register
+from impl.base.errors import AmberioError, DiskFull
+from impl.base.model import Register
 from impl.protocol.acceptor import Step as AcceptorStep
 from impl.storage.steps import Committed
 from impl.storage.store import Store

@@ -11,8 +11,8 @@ from typing import Final
 
 import pytest
 
-from impl.environment import RealDisk
-from impl.model import slot_of
+from impl.base.environment import RealDisk
+from impl.base.model import slot_of
 from impl.storage import engines
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engine import Engine
@@ -21,7 +21,7 @@ from impl.storage.memory import Dictionary, MemoryQuota
 from impl.storage.store import Store
 from impl.storage.tests.rig import CACHE_BYTES, WAIT_S, Remembering
 from impl.storage.tests.versions import Versions
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 SLOTS: Final = 16
 MEMORY: Final = Path("/dev/shm")

@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from impl.errors import AmberioError
-from impl.model import UNPROMISED, Ballot, Head, Register, Rows
+from impl.base.errors import AmberioError
+from impl.base.model import UNPROMISED, Ballot, Head, Register, Rows
 from impl.storage.listing import without_body
 from impl.storage.tests.bursts import PATHS, Burst, slot_of
 from impl.storage.uses import Part

@@ -7,8 +7,7 @@ from typing import Final
 import msgspec
 from hypothesis import strategies as st
 
-from impl.config.limits import ADVANCED_DEFAULTS
-from impl.model import (
+from impl.base.model import (
     NO_BALLOT,
     NOTHING_AFTER,
     AcceptedPage,
@@ -21,11 +20,12 @@ from impl.model import (
     Unshipped,
     vacant,
 )
+from impl.base.summary import summary_of
+from impl.config.limits import ADVANCED_DEFAULTS
 from impl.storage.disk_labels import DiskEntry
 from impl.storage.engine import Batch, DiskScan, DiskState, Engine, Loaded, Put, View
 from impl.storage.listing import MARKER, TOMBSTONE, deletion_of, summaries, unpacked, without_body, without_older
 from impl.storage.tests.rig import head
-from impl.summary import summary_of
 
 PATHS: Final = ("/u/x", "a", "a.rec", "a.rec/b", "a/", "a/../b", "a/b", "b" * 300, "é%2F\n", "\U0001f600")
 BALLOTS: Final = (Ballot(1, "n1"), Ballot(2, "n2"))

@@ -15,7 +15,7 @@ from typing import Final, Literal
 
 import apsw
 
-from impl.environment import RealDisk
+from impl.base.environment import RealDisk
 
 Trouble = Literal["power cut", "kill", "fsync fails"]
 SECTOR_BYTES: Final = 512

@@ -11,9 +11,9 @@ from pathlib import Path
 import apsw
 import msgspec
 
+from impl.base.environment import RealDisk
+from impl.base.model import NO_BALLOT, Applied, Ballot, Head, Register, Rows
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.environment import RealDisk
-from impl.model import NO_BALLOT, Applied, Ballot, Head, Register, Rows
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
@@ -24,7 +24,7 @@ from impl.storage.sqlite import scans
 from impl.storage.sqlite.engine import Sqlite, SqliteView
 from impl.storage.steps import Decide
 from impl.storage.store import Store
-from impl.trace import Tracer
+from impl.tracing.tracer import Tracer
 
 CACHE_BYTES = 1 << 20
 WAIT_S = 60.0

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from impl.errors import InternalError
-from impl.model import Register, slot_of
+from impl.base.errors import InternalError
+from impl.base.model import Register, slot_of
 from impl.storage.disk_labels import ConfiguredDisk
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.sqlite.engine import Sqlite

@@ -4,8 +4,8 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.model import UNPROMISED, PartRef, Version, head_of
-from impl.storage.cache import RegisterCache
+from impl.base.model import UNPROMISED, PartRef, Version, head_of
+from impl.storage.register_cache import RegisterCache
 
 
 @given(st.integers(1, 50), st.integers(0, 5000), st.integers(0, 50), st.integers(0, 5000))

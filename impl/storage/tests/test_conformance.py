@@ -14,8 +14,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.errors import AmberioError
-from impl.model import (
+from impl.base.errors import AmberioError
+from impl.base.model import (
     NO_BALLOT,
     UNPROMISED,
     Ballot,

@@ -17,7 +17,7 @@ from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
-from impl.errors import AmberioError, Damaged
+from impl.base.errors import AmberioError, Damaged
 from impl.protocol.tests.refuting import walk
 from impl.storage.engine import Batch
 from impl.storage.engines import ENGINES, EngineOptions, open_engine

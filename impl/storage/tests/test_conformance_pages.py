@@ -10,7 +10,7 @@ import msgspec
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.model import (
+from impl.base.model import (
     NO_BALLOT,
     NOTHING_AFTER,
     Ballot,

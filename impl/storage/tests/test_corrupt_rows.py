@@ -12,8 +12,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.errors import AmberioError, NothingWritten, NotReady, RegisterLost
-from impl.model import Ballot, Register, ReplicaSet
+from impl.base.errors import AmberioError, NothingWritten, NotReady, RegisterLost
+from impl.base.model import Ballot, Register, ReplicaSet
 from impl.protocol.messages import State
 from impl.protocol.rejoining import on_recover, on_rejoin
 from impl.storage.engine import CorruptRows

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.errors import NotReady
-from impl.model import NO_BALLOT, Ballot
+from impl.base.errors import NotReady
+from impl.base.model import NO_BALLOT, Ballot
 from impl.storage.digests import SlotDigests, slot_digests
 
 SLOTS = 3

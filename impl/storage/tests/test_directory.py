@@ -9,8 +9,8 @@ from pathlib import Path
 import apsw
 import pytest
 
-from impl.environment import RealDisk
-from impl.errors import ConfigError
+from impl.base.environment import RealDisk
+from impl.base.errors import ConfigError
 from impl.storage.layout import DirectoryLock
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.tests.rig import only_disk, store_on

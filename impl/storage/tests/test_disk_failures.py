@@ -10,8 +10,8 @@ from typing import ClassVar
 import apsw
 import pytest
 
-from impl.errors import AmberioError, ConfigError, DiskFailed, DiskFull, InternalError
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Register
+from impl.base.errors import AmberioError, ConfigError, DiskFailed, DiskFull, InternalError
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Register
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from impl.storage.reserve import FreeSpace, Reserve

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.errors import ConfigError
-from impl.model import slot_of
+from impl.base.errors import ConfigError
+from impl.base.model import slot_of
 from impl.protocol.placement import place_on_disks
 from impl.storage.disk_labels import ConfiguredDisk, DiskEntry, DiskLabel, identify, renewed
 from impl.storage.disks import DataDisk, StoreOptions

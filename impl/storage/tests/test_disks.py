@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.errors import DiskFailed, DiskFull, InternalError
-from impl.model import slot_of
+from impl.base.errors import DiskFailed, DiskFull, InternalError
+from impl.base.model import slot_of
 from impl.protocol.placement import place_on_disks
 from impl.storage.disks import DataDisk
 from impl.storage.engine import ALL_EVENTS, INCARNATION, ROUNDS, Batch, View

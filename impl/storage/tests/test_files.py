@@ -11,10 +11,10 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
+from impl.base.environment import Disk, RealDisk
+from impl.base.errors import ConfigError, Damaged, DiskFull, InternalError
+from impl.base.model import Ballot, Register
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.environment import Disk, RealDisk
-from impl.errors import ConfigError, Damaged, DiskFull, InternalError
-from impl.model import Ballot, Register
 from impl.storage.engine import Batch, CorruptRows, Engine, Put
 from impl.storage.engines import ENGINES, EngineOptions, open_engine, quarantine
 from impl.storage.files import key_of, name_of

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import msgspec
 
-from impl.model import Register
+from impl.base.model import Register
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.tests.rig import only_disk, opened, store_on
 from impl.storage.tests.victim import DATABASE, NODE, PATHS
-from impl.trace import complete
-from impl.trace_segments import trace_file
+from impl.tracing.segments import trace_file
+from impl.tracing.tracer import complete
 
 ENDS = (("kill", 40), ("kill", 1), ("die", 1), ("die", 30), ("kill", 90), ("die", 7), ("kill", 150))
 """How each incarnation ends: killed after so many acknowledgements, or dead by itself after so many commits."""

@@ -5,9 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from impl.environment import RealDisk
-from impl.errors import DiskFull
-from impl.model import UNPROMISED
+from impl.base.environment import RealDisk
+from impl.base.errors import DiskFull
+from impl.base.model import UNPROMISED
 from impl.storage.engines import EngineOptions, open_engine
 from impl.storage.layout import DiskLayout
 from impl.storage.memory import MemoryDisk, MemoryQuota

@@ -11,9 +11,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.base.environment import RealDisk
+from impl.base.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.environment import RealDisk
-from impl.errors import ChecksumMismatch, DigestMismatch, DiskFull, InternalError, NeverWritten
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import BlockChecksums, PartStore
 from impl.storage.slot_files import SlotFiles

@@ -10,10 +10,10 @@ from typing import Any, NoReturn
 
 import pytest
 
-from impl import metrics
+from impl.base import metrics
+from impl.base.errors import AmberioError, DiskFull, NotReady, Overloaded
+from impl.base.model import UNPROMISED
 from impl.config.limits import AdvancedSettings
-from impl.errors import AmberioError, DiskFull, NotReady, Overloaded
-from impl.model import UNPROMISED
 from impl.protocol import events
 from impl.storage.listing import unpacked
 from impl.storage.queries import Queries

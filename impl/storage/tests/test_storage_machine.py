@@ -17,7 +17,7 @@ import msgspec
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
-from impl.errors import (
+from impl.base.errors import (
     AmberioError,
     ChecksumMismatch,
     ConfigError,
@@ -27,7 +27,7 @@ from impl.errors import (
     InternalError,
     NeverWritten,
 )
-from impl.model import Register
+from impl.base.model import Register
 from impl.protocol.tests.refuting import walk
 from impl.storage.layout import DiskLayout
 from impl.storage.parts import PartStore

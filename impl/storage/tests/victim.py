@@ -15,8 +15,8 @@ import time
 from functools import partial
 from pathlib import Path
 
-from impl.errors import AmberioError
-from impl.model import NO_BALLOT, Ballot
+from impl.base.errors import AmberioError
+from impl.base.model import NO_BALLOT, Ballot
 from impl.protocol import events
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
@@ -26,7 +26,7 @@ from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed, PendingStep
 from impl.storage.store import Store
 from impl.storage.tests.rig import head, only_disk, store_on
-from impl.trace import FileTrace, complete
+from impl.tracing.tracer import FileTrace, complete
 
 NODE = "n1"
 PATHS = tuple(f"p{number}" for number in range(20))

@@ -14,8 +14,8 @@ from typing import BinaryIO, Final
 
 import apsw
 
+from impl.base.errors import ChecksumMismatch
 from impl.bodies import shard
-from impl.errors import ChecksumMismatch
 from tracegen.backends.sim.file import SECTOR_BYTES, SimFile
 
 TRACE_BUFFER_BYTES: Final = 1 << 20
@@ -40,7 +40,7 @@ def is_intact(name: str, content: bytes) -> bool:
 
 
 class SimDisk:
-    """The disk of one node, which outlives its incarnations. Implements the Disk interface of `impl/environment.py`."""
+    """The disk of one node, which outlives its incarnations. Implements `Disk` of `impl/base/environment.py`."""
 
     def __init__(self, name: str, draw: random.Random) -> None:
         self.vfs: str | None = f"sim-{name}"

@@ -19,8 +19,8 @@ from impl.api.block.iscsi.wire import (
     render_keys,
 )
 from impl.api.block.serving import ANONYMOUS, ProtocolViolation
+from impl.base.environment import Random
 from impl.config.apis import VolumeSettings
-from impl.environment import Random
 
 SECURITY, FULL_FEATURE = 0, 3
 PORTAL_GROUP: Final = 1

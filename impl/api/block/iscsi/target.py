@@ -10,9 +10,9 @@ from impl.api.block.iscsi.session import IscsiSession
 from impl.api.block.iscsi.wire import Link, render_keys
 from impl.api.block.scsi.task import Nexus, Unit
 from impl.api.block.serving import HANDSHAKE_S, Connection
+from impl.base.errors import AmberioError, NeverWritten, VolumeDenied
 from impl.config.apis import VolumeSettings
 from impl.config.schema import Address
-from impl.errors import AmberioError, NeverWritten, VolumeDenied
 from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.gateway import Gateway
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from impl.api.block.nbd.transmission import PAYLOAD_BYTES_MAX, Replies, Transmission, flags_of
 from impl.api.block.serving import ANONYMOUS, HANDSHAKE_S, Connection, ProtocolViolation
-from impl.errors import AmberioError, NeverWritten, VolumeConflict, VolumeDenied
+from impl.base.errors import AmberioError, NeverWritten, VolumeConflict, VolumeDenied
 from impl.services.volumes.catalog import Snapshot
 from impl.services.volumes.disk import Export, VolumeDevice
 from impl.services.volumes.gateway import Gateway

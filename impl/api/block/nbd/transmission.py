@@ -7,7 +7,7 @@ from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
 from impl.api.block.serving import SMALL_BYTES, Connection, ProtocolViolation
-from impl.errors import AmberioError, InvalidArgument, RangeNotSatisfiable, VolumeDenied
+from impl.base.errors import AmberioError, InvalidArgument, RangeNotSatisfiable, VolumeDenied
 from impl.services.volumes.catalog import Snapshot
 from impl.services.volumes.disk import STATUS_BYTES_MAX, Export, VolumeDevice
 from impl.services.volumes.gateway import Gateway

@@ -7,7 +7,7 @@ from typing import Final
 
 from impl.api.block.nvme.pages import INACCESSIBLE, NAMESPACE, OPTIMIZED
 from impl.api.block.nvme.wire import Command, NvmeError, Status
-from impl.errors import AmberioError, ChecksumMismatch, RangeNotSatisfiable, VolumeDenied, VolumeLost
+from impl.base.errors import AmberioError, ChecksumMismatch, RangeNotSatisfiable, VolumeDenied, VolumeLost
 from impl.services.volumes.disk import Export, VolumeDevice
 from impl.services.volumes.gateway import Gateway
 from impl.services.volumes.log.journal import SECTOR_BYTES

@@ -12,8 +12,8 @@ from impl.api.block.nvme.controller import CONNECT, IO_QUEUES_MAX, KEEP_ALIVE_MS
 from impl.api.block.nvme.namespace import Namespace
 from impl.api.block.nvme.wire import QUEUE_ENTRIES, TRANSFER_BYTES_MAX, Command, NvmeError, Queue, Status
 from impl.api.block.serving import HANDSHAKE_S, Connection, ProtocolViolation
+from impl.base.errors import AmberioError, NeverWritten, VolumeDenied
 from impl.config.schema import Address
-from impl.errors import AmberioError, NeverWritten, VolumeDenied
 from impl.services.volumes.gateway import Gateway
 
 PREFIX: Final = "nqn.2026-12.io.amberio:"

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from impl.api.block.scsi import blocks, identity, reservations
 from impl.api.block.scsi.reservations import Access, Action
 from impl.api.block.scsi.task import ScsiError, Sense, Task, cdb_bytes, require
-from impl.errors import ChecksumMismatch
+from impl.base.errors import ChecksumMismatch
 
 ACTION_BITS: Final = 0x1F
 DPO, FUA, FUA_NV, IMMED, RCTD = 0x10, 0x08, 0x02, 0x02, 0x80

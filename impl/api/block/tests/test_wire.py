@@ -18,9 +18,9 @@ from impl.api.block.nvme.target import DISCOVERY, NvmeServer
 from impl.api.block.scsi.commands import COMMANDS, execute
 from impl.api.block.scsi.task import Nexus, ScsiError, Task, Unit
 from impl.api.block.serving import LOGINS_MAX, LOGINS_PER_ADDRESS_MAX, Connection, Port, digest
+from impl.base.request_scope import DocumentBudget
 from impl.config.apis import ChapAccount, VolumeSettings
 from impl.config.schema import Address
-from impl.request_scope import DocumentBudget
 from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.tests.rig import Rig, filled
 from impl.tests.waiting import until

@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, chunked, refusal, request_bytes, run, serving
-from impl.errors import Unauthorised
-from impl.model import INLINE_BODY_BYTES_MAX
+from impl.base.errors import Unauthorised
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import WAIT_S, until
 
 LARGE_BYTES = 3 * INLINE_BODY_BYTES_MAX + 17

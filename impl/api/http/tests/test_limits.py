@@ -10,9 +10,9 @@ from impl.api.http.exchange import Operation, Request, Response
 from impl.api.native.api import HEALTH
 from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, chunked, refusal, request_bytes, run, serving
+from impl.base.errors import DiskFull
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.config.limits import HttpLimits
-from impl.errors import DiskFull
-from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import run_in_idle_time, until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX

@@ -8,7 +8,7 @@ import pytest
 from impl.api.native.api import HEALTH
 from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, request_bytes, run
-from impl.model import INLINE_BODY_BYTES_MAX
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX

@@ -8,8 +8,8 @@ from impl.api.http.body import HIGH_BYTES
 from impl.api.native.api import HEALTH
 from impl.api.native.inputs import BLOBS
 from impl.api.tests.rig import Client, Rig, both_servers, refusal, request_bytes, run
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.config.limits import HttpLimits
-from impl.model import INLINE_BODY_BYTES_MAX
 from impl.tests.waiting import WAIT_S, until
 
 LARGE_BYTES = 2 * INLINE_BODY_BYTES_MAX

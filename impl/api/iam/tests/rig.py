@@ -13,8 +13,8 @@ from impl.api.iam.api import SERVICES
 from impl.api.iam.call import IamCall
 from impl.api.iam.wire import Parameters
 from impl.api.tests.double import NodeDouble
+from impl.base.environment import RealClock, RealRandom
 from impl.config.apis import AccessSettings, S3Settings
-from impl.environment import RealClock, RealRandom
 from impl.server.tests.rig import services_over
 
 OWNER = Identity("AKIAOWNER", "acme")

@@ -13,8 +13,8 @@ from impl.access.iam.records import User
 from impl.access.names import account_id
 from impl.access.tests.policies import S3, allow, document
 from impl.api.iam.tests.rig import OWNER, Iam, may
-from impl.errors import InternalError, NoQuorum
-from impl.s3_errors import AccessDenied, ExpiredToken, InvalidAccessKeyId, InvalidToken
+from impl.base.errors import InternalError, NoQuorum
+from impl.base.s3_errors import AccessDenied, ExpiredToken, InvalidAccessKeyId, InvalidToken
 
 ROOT = Identity("AKIAROOT", "ops", root=True)
 MIXED = (Identity("AKIAMIXED", "mixed"), Identity("AKIAMIXEDROOT", "mixed", root=True))

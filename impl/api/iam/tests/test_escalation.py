@@ -24,9 +24,9 @@ from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.api.iam.api import SERVICES
 from impl.api.iam.operations import ACTIONS
 from impl.api.iam.tests.rig import ISSUER, OWNER, Iam, arn, may, trusting
-from impl.errors import AmberioError
-from impl.model import Head
-from impl.s3_errors import AccessDenied
+from impl.base.errors import AmberioError
+from impl.base.model import Head
+from impl.base.s3_errors import AccessDenied
 
 Move = tuple[str, dict[str, str]]
 

@@ -17,7 +17,7 @@ import msgspec
 
 from impl.api.http import arguments
 from impl.api.http.exchange import Request, Response, json_response
-from impl.request_scope import reserve
+from impl.base.request_scope import reserve
 from impl.services.catalog.entries import SEPARATOR, CatalogEntry, EntryKind, Name, checked
 from impl.services.catalog.errors import CatalogError
 from impl.services.catalog.files import LISTED_BYTES

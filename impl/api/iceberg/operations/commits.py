@@ -7,7 +7,7 @@ import msgspec
 
 from impl.api.http.exchange import Response, json_response
 from impl.api.iceberg.operations.call import NO_CONTENT, TABLE, VIEW, IcebergCall, Identifier, operation
-from impl.errors import AmberioError, OutcomeUnknown
+from impl.base.errors import AmberioError, OutcomeUnknown
 from impl.services.catalog.commits import MetadataFile, admitted, after_commit, apply, current
 from impl.services.catalog.entries import CatalogEntry
 from impl.services.catalog.errors import CatalogError

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from impl.api.http.exchange import Response
 from impl.api.iceberg.operations.call import NAMESPACE, NO_CONTENT, TABLE, VIEW, IcebergCall, Identifier, operation
 from impl.api.iceberg.operations.loading import loaded
-from impl.errors import AmberioError, OutcomeUnknown
+from impl.base.errors import AmberioError, OutcomeUnknown
 from impl.services.catalog.commits import (
     MetadataFile,
     check_free,

@@ -17,14 +17,14 @@ from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import CreateBucketConfiguration
 from impl.api.s3.wire.responses import BucketEntry, ListAllMyBucketsResult
 from impl.api.s3.wire.text import xml_text
-from impl.protocol.operations import Condition
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     BucketAlreadyExists,
     BucketAlreadyOwnedByYou,
     IllegalLocationConstraintException,
     InvalidArgument,
     InvalidBucketName,
 )
+from impl.protocol.operations import Condition
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket, Documents
 from impl.services.rules.object_lock import ObjectLockConfiguration

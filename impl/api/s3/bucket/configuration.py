@@ -26,7 +26,7 @@ from impl.api.s3.wire.requests import (
     VersioningConfiguration,
 )
 from impl.api.s3.wire.responses import ListTagsForResourceResult
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     IllegalVersioningConfigurationException,
     NoSuchCORSConfiguration,
     NoSuchTagSet,

@@ -14,7 +14,7 @@ from impl.api.s3.call import S3Call, owner_of, xml_response
 from impl.api.s3.wire import acls
 from impl.api.s3.wire.requests import OwnershipControls, OwnershipRule
 from impl.api.s3.wire.responses import PolicyStatus
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     AccessDenied,
     NoSuchBucketPolicy,
     OwnershipControlsNotFound,

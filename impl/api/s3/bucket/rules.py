@@ -2,7 +2,6 @@
 
 from typing import Final
 
-from impl import s3_errors
 from impl.access.authorizer import Authorizer, require
 from impl.access.names import account_id, resource_of
 from impl.api.http.exchange import Response
@@ -10,6 +9,7 @@ from impl.api.s3 import input_policy
 from impl.api.s3.bucket.configuration import put_documents
 from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.wire import rule_checks
+from impl.base import s3_errors
 from impl.services.jobs.lifecycle import can_transition
 from impl.services.rules.access_logs import BucketLoggingStatus, LoggingEnabled
 from impl.services.rules.lifecycle import LifecycleConfiguration

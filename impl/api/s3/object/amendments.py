@@ -15,11 +15,11 @@ from impl.api.s3.object import objects
 from impl.api.s3.wire import acls, metadata
 from impl.api.s3.wire.metadata import OBJECT_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import RestoreRequest, Tagging
-from impl.errors import Overloaded
-from impl.model import Attributes, version_path, with_attribute
+from impl.base.errors import Overloaded
+from impl.base.model import Attributes, version_path, with_attribute
+from impl.base.s3_errors import InvalidArgument, InvalidObjectState
 from impl.protocol.operations import Condition
 from impl.protocol.tiering import EVICT_AFTER, evict_after_ms
-from impl.s3_errors import InvalidArgument, InvalidObjectState
 from impl.services.objects.versions import as_first_written, id_of
 from impl.services.rules.lifecycle import end_of_days
 

@@ -21,12 +21,12 @@ from impl.api.s3.wire.error_responses import describe as error_response
 from impl.api.s3.wire.names import check_key
 from impl.api.s3.wire.requests import Delete, DeleteTarget
 from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
-from impl.errors import AmberioError
-from impl.model import Head
+from impl.base.errors import AmberioError
+from impl.base.model import Head
+from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
 from impl.node.interface import Written
 from impl.protocol.change import recorded
 from impl.protocol.operations import NO_CONDITION, Condition
-from impl.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OperationAborted, PreconditionFailed
 from impl.services.objects.versions import delete_current, number_to_delete
 from impl.services.rules.bucket import object_path
 

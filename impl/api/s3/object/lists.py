@@ -25,14 +25,14 @@ from impl.api.s3.wire.responses import (
     VersionEntry,
     contents_of,
 )
-from impl.model import VERSION_ID_MAX, Head, Version
+from impl.base.model import VERSION_ID_MAX, Head, Version
+from impl.base.request_scope import reserve
+from impl.base.s3_errors import InvalidArgument
+from impl.base.summary import Summary
 from impl.node.versions.reading import resuming_position, versions_of
-from impl.request_scope import reserve
-from impl.s3_errors import InvalidArgument
 from impl.services.objects.uploads import start_of
 from impl.services.objects.versions import find_version, id_of, is_version_id, metadata_bytes, number_in, version_text
 from impl.services.rules.bucket import object_path
-from impl.summary import Summary
 
 _LISTED_BYTES: Final = 1024
 """The memory of a listed upload, excluding its attributes."""

@@ -14,9 +14,9 @@ from impl.api.s3.object import objects
 from impl.api.s3.object.amendments import amended
 from impl.api.s3.wire import lock_headers
 from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of
-from impl.model import Attributes
+from impl.base.model import Attributes
+from impl.base.s3_errors import InvalidArgument, InvalidRequest, MalformedXML, NoSuchObjectLockConfiguration
 from impl.protocol.retention import ObjectLock, lock_of, with_lock
-from impl.s3_errors import InvalidArgument, InvalidRequest, MalformedXML, NoSuchObjectLockConfiguration
 from impl.services.rules.object_lock import LegalHold, Retention
 
 DOCUMENT_BYTES_MAX: Final = 4096

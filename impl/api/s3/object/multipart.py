@@ -29,12 +29,8 @@ from impl.api.s3.wire.responses import (
     ListPartsResult,
     PartEntry,
 )
-from impl.config.tiers import UPLOAD_ID_END
-from impl.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, Stored, attribute, part_sizes
-from impl.node.interface import WriteResult
-from impl.node.versions.reading import version_of
-from impl.protocol.operations import NO_CONDITION, Condition
-from impl.s3_errors import (
+from impl.base.model import BODY_SLOT, UPLOAD_PARTS_START, Attributes, Head, Stored, attribute, part_sizes
+from impl.base.s3_errors import (
     EntityTooLarge,
     EntityTooSmall,
     InvalidArgument,
@@ -45,6 +41,11 @@ from impl.s3_errors import (
     NoSuchUpload,
     PreconditionFailed,
 )
+from impl.base.summary import CHECKSUM_TYPE
+from impl.config.tiers import UPLOAD_ID_END
+from impl.node.interface import WriteResult
+from impl.node.versions.reading import version_of
+from impl.protocol.operations import NO_CONDITION, Condition
 from impl.services.objects.uploads import (
     id_start,
     part_number,
@@ -54,7 +55,6 @@ from impl.services.objects.uploads import (
 from impl.services.objects.versions import GLOBAL_ID, as_first_written, version_text
 from impl.services.objects.writers import replicas_of, require_new
 from impl.services.rules.replication import Stamp
-from impl.summary import CHECKSUM_TYPE
 
 OBJECT_BYTES_MAX: Final = 5 * 1024**4
 _OWNER: Final = "upload-owner"

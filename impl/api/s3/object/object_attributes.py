@@ -11,8 +11,8 @@ from impl.api.s3.object.object_keys import revealed
 from impl.api.s3.wire import metadata, upload_checksums
 from impl.api.s3.wire.checksums import Checksum, ChecksumType
 from impl.api.s3.wire.responses import GetObjectAttributesResponse, ObjectChecksum, ObjectPart, ObjectParts
-from impl.model import Head, part_sizes
-from impl.s3_errors import InvalidArgument, InvalidRequest
+from impl.base.model import Head, part_sizes
+from impl.base.s3_errors import InvalidArgument, InvalidRequest
 
 ATTRIBUTES: Final = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"})
 _WANTED: Final = "x-amz-object-attributes"

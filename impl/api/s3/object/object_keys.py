@@ -10,12 +10,12 @@ from msgspec.structs import replace
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import sse
-from impl.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
-from impl.s3_errors import AccessDenied, InvalidArgument, InvalidRequest
+from impl.base.model import ENVELOPE, STORED_BYTES, Attributes, Head, Stored
+from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidRequest
+from impl.base.summary import CHECKSUM_START
 from impl.services.encryption.envelope import DataKey, envelope_of
 from impl.services.encryption.service import WHOLE, default_of
 from impl.services.rules.bucket import EncryptionRule
-from impl.summary import CHECKSUM_START
 
 
 async def for_write(call: S3Call) -> S3Call:

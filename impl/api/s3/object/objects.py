@@ -20,10 +20,8 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, algorithm_
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.api.s3.wire.responses import CopyObjectResult
-from impl.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
-from impl.node.interface import Written
-from impl.protocol.operations import Condition
-from impl.s3_errors import (
+from impl.base.model import INLINE_BODY_BYTES_MAX, Attributes, Head, Stored, part_sizes
+from impl.base.s3_errors import (
     InvalidArgument,
     InvalidPartNumber,
     InvalidRange,
@@ -33,6 +31,8 @@ from impl.s3_errors import (
     NotImplementedByS3,
     PreconditionFailed,
 )
+from impl.node.interface import Written
+from impl.protocol.operations import Condition
 from impl.services.encryption.envelope import DataKey
 from impl.services.encryption.streams import Content
 from impl.services.objects.versions import as_first_written, id_of

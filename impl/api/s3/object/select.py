@@ -14,8 +14,8 @@ from zlib import crc32
 from impl.api.http.exchange import Response
 from impl.api.s3.call import S3Call
 from impl.api.s3.object import object_keys, objects
-from impl.errors import JobLimitExceeded
-from impl.s3_errors import InvalidQuery, NotImplementedByS3
+from impl.base.errors import JobLimitExceeded
+from impl.base.s3_errors import InvalidQuery, NotImplementedByS3
 from impl.services.encryption.streams import Content
 from impl.services.select.job import run_in_worker
 from impl.services.select.query import Ending, SelectJob, SelectObjectContentRequest

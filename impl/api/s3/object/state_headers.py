@@ -5,7 +5,7 @@ from urllib.parse import quote
 from impl.api.http.exchange import HeaderPairs
 from impl.api.s3.call import S3Call, http_time
 from impl.api.s3.wire import lock_headers
-from impl.model import Attributes, Head
+from impl.base.model import Attributes, Head
 from impl.protocol.retention import lock_of
 from impl.protocol.tiering import EVICT_AFTER
 from impl.services.rules.elements import Subject

@@ -13,10 +13,10 @@ from msgspec.structs import replace
 
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Digests
-from impl.budget import Budget
+from impl.base.budget import Budget
+from impl.base.request_scope import reserve
 from impl.node.interface import BodySource
-from impl.origin.requests import PAYLOAD_HASH, OriginRequest
-from impl.request_scope import reserve
+from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest
 
 CHUNK_BYTES: Final = 256 * 1024
 """A body up to this size is sent whole, with its digests in the headers."""

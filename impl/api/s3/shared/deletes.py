@@ -12,13 +12,13 @@ from impl.api.s3.shared.forwarding import headers_of, query_of, require_checked,
 from impl.api.s3.wire import lock_headers, xml
 from impl.api.s3.wire.requests import Delete, DeleteTarget
 from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
-from impl.errors import AmberioError
-from impl.node.cache.misses import object_headers
-from impl.node.cache.shared import WrittenObject
-from impl.origin.client import OriginResponse
-from impl.origin.requests import OriginRequest, content_md5, parse
+from impl.base.errors import AmberioError
+from impl.base.s3_errors import NotImplementedByS3
+from impl.origin.client.client import OriginResponse
+from impl.origin.client.requests import OriginRequest, content_md5, parse
+from impl.origin.shared.bucket import WrittenObject
+from impl.origin.shared.misses import object_headers
 from impl.protocol.cache import Description
-from impl.s3_errors import NotImplementedByS3
 
 
 async def one(call: S3Call) -> Response:

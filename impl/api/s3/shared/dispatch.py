@@ -18,8 +18,8 @@ from impl.api.s3.shared import deletes, lists, reads, writes
 from impl.api.s3.shared.forwarding import headers_of, passed_on, query_of, require_checked
 from impl.api.s3.wire import acls, sse
 from impl.api.s3.wire.requests import RestoreRequest
-from impl.origin.requests import OriginRequest, content_md5
-from impl.s3_errors import AccessControlListNotSupported, AccessDenied, NotImplementedByS3
+from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NotImplementedByS3
+from impl.origin.client.requests import OriginRequest, content_md5
 
 _NO_ACLS: Final = "Objects in a shared bucket have no ACLs; use a bucket policy."
 _OWNERS_ONLY: Final = ("private", "bucket-owner-full-control")

@@ -17,11 +17,11 @@ from impl.api.s3.object.objects import titled
 from impl.api.s3.wire import acls, lock_headers, metadata, xml
 from impl.api.s3.wire.chunked import stored_encoding
 from impl.api.s3.wire.requests import PARTS_MAX
-from impl.node.cache.misses import object_headers
-from impl.origin.client import OriginResponse
+from impl.base.s3_errors import InvalidArgument, NotImplementedByS3
+from impl.origin.client.client import OriginResponse
+from impl.origin.client.requests import parse
 from impl.origin.definition import UNPACKING, Origin
-from impl.origin.requests import parse
-from impl.s3_errors import InvalidArgument, NotImplementedByS3
+from impl.origin.shared.misses import object_headers
 
 _NOT_PASSED: Final = frozenset(
     {*EVERYWHERE, *acls.HEADERS, "content-length", "x-amz-source-expected-bucket-owner", "body"}

@@ -9,9 +9,9 @@ from impl.api.http.exchange import Response
 from impl.api.s3 import cached
 from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.shared.forwarding import query_of, rendered
+from impl.base.request_scope import parsed
+from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED
-from impl.origin.requests import OriginRequest, parse
-from impl.request_scope import parsed
 
 _MARKERS: Final = ("marker", "start-after", "key-marker")
 _KEYS: Final = ("Key", "Prefix", "Marker", "NextMarker", "StartAfter", "KeyMarker", "NextKeyMarker")

@@ -12,12 +12,12 @@ from impl.api.s3.call import S3Call
 from impl.api.s3.object import objects
 from impl.api.s3.shared import forwarding
 from impl.api.s3.wire import sse
-from impl.errors import ReplacedMeanwhile
-from impl.node.cache.calls import Found, Wanted
-from impl.node.cache.misses import CHECKSUM_START
-from impl.node.cache.shared import SharedBucket
-from impl.origin.requests import OriginRequest
-from impl.s3_errors import NoSuchKey, OriginRefusal
+from impl.base.errors import ReplacedMeanwhile
+from impl.base.s3_errors import NoSuchKey, OriginRefusal
+from impl.origin.client.requests import OriginRequest
+from impl.origin.pages.calls import Found, Wanted
+from impl.origin.shared.bucket import SharedBucket
+from impl.origin.shared.misses import CHECKSUM_START
 from impl.services.encryption.streams import begun
 
 STATUS: Final = "x-amberio-cache"

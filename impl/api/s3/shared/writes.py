@@ -18,14 +18,14 @@ from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
-from impl.model import Head
-from impl.node.cache.misses import CHECKSUM_START, object_headers
-from impl.node.cache.shared import SharedBucket, WrittenObject
-from impl.origin.client import OriginResponse
+from impl.base.model import Head
+from impl.base.s3_errors import OriginRefusal
+from impl.origin.client.client import OriginResponse
+from impl.origin.client.requests import OriginRequest, text_of
 from impl.origin.definition import Origin, StoredKey
-from impl.origin.requests import OriginRequest, text_of
+from impl.origin.shared.bucket import SharedBucket, WrittenObject
+from impl.origin.shared.misses import CHECKSUM_START, object_headers
 from impl.protocol.cache import Description
-from impl.s3_errors import OriginRefusal
 from impl.services.objects.spool import spooled
 
 _SOURCE: Final = "x-amz-copy-source"

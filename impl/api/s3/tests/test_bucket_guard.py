@@ -8,12 +8,13 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.errors import OutcomeUnknown
-from impl.model import Head, Stored
+from impl.base.errors import OutcomeUnknown
+from impl.base.model import Head, Stored
+from impl.base.s3_errors import BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Change, Condition, Delete, Put
-from impl.s3_errors import BucketNotEmpty, NoSuchBucket, OperationAborted
 from impl.services.buckets.guard import BucketGuard, is_marked
+from impl.services.recovery.guards import NoCheckpoint
 from impl.services.rules import bucket as registers
 from impl.services.rules.bucket import Bucket
 
@@ -141,7 +142,7 @@ Clients = Callable[[Registers, BucketGuard], Sequence[Awaitable[object]]]
 def played(order: list[int], clients: Clients) -> tuple[Registers, list[Any]]:
     async def play() -> tuple[Registers, list[Any]]:
         node = Registers(order)
-        guard = BucketGuard(node)  # type: ignore[arg-type]  # what it asks of a node is here
+        guard = BucketGuard(node, NoCheckpoint().release_name)  # type: ignore[arg-type]  # a double
         await node.run(create(node, "first"))
         return node, await node.run(*clients(node, guard))
 
@@ -204,7 +205,7 @@ def test_a_delete_of_one_bucket_never_deletes_the_next_of_its_name(order: list[i
 def test_a_mark_whose_maker_crashed_is_taken_away_by_the_next_write() -> None:
     async def play() -> None:
         node = Registers([])
-        guard = BucketGuard(node)  # type: ignore[arg-type]  # as above
+        guard = BucketGuard(node, NoCheckpoint().release_name)  # type: ignore[arg-type]  # as above
         await node.run(create(node, "first"))
         deleter = asyncio.ensure_future(guard.delete(NAME, "d"))
         while not is_marked(node.heads[registers.path_of(NAME)]):

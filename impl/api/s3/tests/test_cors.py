@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.s3.cors import METHODS, actual, check_rules, preflight
-from impl.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML, S3Error
+from impl.base.s3_errors import BadRequest, CorsForbidden, InvalidRequest, MalformedXML, S3Error
 from impl.services.rules.bucket import CorsRule
 
 PATTERNS = st.sampled_from(["*", "http://*", "http://a.b", "http://*.b", "*.b", "http://a*a.b", "http://A.b", "null"])

@@ -9,7 +9,7 @@ import pytest
 
 from impl.api.s3.tests.rig import BUCKET, Reply, S3Rig, run
 from impl.api.tests.double import NOW_MS, NodeDouble
-from impl.model import NULL_VERSION
+from impl.base.model import NULL_VERSION
 from impl.node.interface import Written
 from impl.protocol.operations import Condition
 

@@ -8,8 +8,8 @@ import pytest
 
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.tests.double import NodeDouble
+from impl.base.model import SYSTEM_START, UPLOADS_START, Stored
 from impl.config.limits import AdvancedSettings
-from impl.model import SYSTEM_START, UPLOADS_START, Stored
 from impl.node.interface import Listing, Written
 from impl.tests.waiting import until
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.tests.test_lifecycle import DAILY, configure, keep_versions, left_on
-from impl.errors import KeyUnavailable
+from impl.base.errors import KeyUnavailable
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs import access_logs
 from impl.services.rules import elements

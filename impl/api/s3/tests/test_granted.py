@@ -7,7 +7,7 @@ import pytest
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.wire.checksums import Algorithm, checksum_of
 from impl.api.tests.double import NOW_MS
-from impl.model import INLINE_BODY_BYTES_MAX, PartRef, Stored
+from impl.base.model import INLINE_BODY_BYTES_MAX, PartRef, Stored
 from impl.protocol.operations import NO_CONDITION
 
 KEY = f"{BUCKET}/k"

@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 
-from impl import metrics
 from impl.api.s3.tests.botocore_rig import serialised
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.tests.double import NOW_MS, NodeDouble
+from impl.base import metrics
+from impl.base.errors import NoQuorum
 from impl.config.limits import AdvancedSettings
-from impl.errors import NoQuorum
 from impl.node.interface import Listing
 from impl.services.jobs import lifecycle
 from impl.services.rules.elements import DAY_MS

@@ -19,7 +19,7 @@ from impl.api.s3.listing import (
     max_entries,
     past,
 )
-from impl.s3_errors import InvalidArgument
+from impl.base.s3_errors import InvalidArgument
 
 T = TypeVar("T")
 

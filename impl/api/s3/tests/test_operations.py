@@ -18,7 +18,7 @@ from impl.api.s3.tests.botocore_rig import MODEL, serialised
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.wire import sse
 from impl.api.s3.wire.names import target
-from impl.s3_errors import S3Error
+from impl.base.s3_errors import S3Error
 
 SAME = {
     "GetBucketLifecycle": "GetBucketLifecycleConfiguration",

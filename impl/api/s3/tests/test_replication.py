@@ -16,10 +16,10 @@ from msgspec.structs import replace
 from impl.api.s3.api import OTHERS
 from impl.api.s3.remote import S3Remote
 from impl.api.s3.tests.rig import BUCKET, S3Rig
+from impl.base.errors import TargetUnavailable
 from impl.config.apis import RuleSettings, TargetSettings
 from impl.config.tiers import ArchiveSettings
-from impl.errors import TargetUnavailable
-from impl.node.cache.tier import OriginTier
+from impl.origin.exclusive.tier import OriginTier
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message
 from impl.services.jobs.dispatcher import Dispatcher

@@ -8,9 +8,9 @@ import pytest
 
 from impl.api.http.exchange import Request, Response
 from impl.api.tests.double import NodeDouble
+from impl.base.errors import NoQuorum
+from impl.base.model import NULL_VERSION, UPLOADS_START, Head
 from impl.config.apis import S3Settings
-from impl.errors import NoQuorum
-from impl.model import NULL_VERSION, UPLOADS_START, Head
 from impl.node.interface import Written
 from impl.protocol.operations import Condition
 from impl.server.tests.rig import services_over

@@ -6,10 +6,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.s3 import versions
-from impl.model import NULL_VERSION, Head
+from impl.base.model import NULL_VERSION, Head
+from impl.base.s3_errors import InvalidArgument, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.protocol.change import apply
 from impl.protocol.operations import Change, Mark, Put
-from impl.s3_errors import InvalidArgument, MethodNotAllowed, NoSuchKey, NoSuchVersion
 from impl.services.objects import versions as shared
 from impl.services.rules.bucket import Bucket
 

@@ -14,10 +14,10 @@ from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import Owner, VersioningConfiguration
 from impl.api.s3.wire.responses import CommonPrefix, ListBucketResult, contents_of
+from impl.base.summary import summary_of
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import placeholder
 from impl.storage.tests.rig import head
-from impl.summary import summary_of
 
 NAMES = st.tuples(XML_TEXT, st.none()) | st.tuples(st.text(st.characters(codec="utf-8"), max_size=20), st.just("url"))
 """Names that XML can represent, unencoded, or arbitrary names, url-encoded."""

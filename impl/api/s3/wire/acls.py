@@ -21,7 +21,7 @@ from impl.access.acl import (
 from impl.access.names import canonical_user_id
 from impl.api.s3.wire import xml
 from impl.api.s3.wire.requests import AccessControlPolicy, Grantee, Owner, PolicyGrant
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     AccessControlListNotSupported,
     AccessDenied,
     InvalidArgument,

@@ -11,11 +11,11 @@ from impl.access.auth import Payload, PayloadKind
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared, Digests, trailing_checksum
 from impl.api.s3.wire.chunked import ChunkDecoder, decoder_for
 from impl.api.s3.wire.forms import FormFile
-from impl.errors import AmberioError
-from impl.model import INLINE_BODY_BYTES_MAX
+from impl.base.errors import AmberioError
+from impl.base.model import INLINE_BODY_BYTES_MAX
+from impl.base.request_scope import reserve
+from impl.base.s3_errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
 from impl.node.interface import BodySource, HashedSource
-from impl.request_scope import reserve
-from impl.s3_errors import EntityTooLarge, MaxMessageLengthExceeded, MissingContentLength
 
 HASHED_INLINE_BYTES: Final = 256 * 1024
 """How much is hashed at a time on a thread, while the next bytes arrive. Each upload holds this outside any budget."""

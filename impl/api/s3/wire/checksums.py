@@ -18,8 +18,8 @@ from typing import Final, Protocol
 import msgspec
 from awscrt import checksums as crt
 
-from impl.s3_errors import BadDigest, InvalidDigest, InvalidRequest
-from impl.summary import CHECKSUM_START
+from impl.base.s3_errors import BadDigest, InvalidDigest, InvalidRequest
+from impl.base.summary import CHECKSUM_START
 
 Piece = bytes | bytearray | memoryview
 

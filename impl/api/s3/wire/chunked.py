@@ -21,7 +21,7 @@ from enum import Enum, auto
 from typing import Final
 
 from impl.access.auth import Payload, PayloadKind
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     IncompleteBody,
     InvalidChunkSizeError,
     InvalidRequest,

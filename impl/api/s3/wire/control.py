@@ -7,7 +7,7 @@ from urllib.parse import parse_qs
 from impl.access.names import S3_ARN
 from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX
 from impl.api.s3.wire.names import S3Resource, decode_path
-from impl.s3_errors import InvalidArgument, NotImplementedByS3
+from impl.base.s3_errors import InvalidArgument, NotImplementedByS3
 from impl.services.rules.bucket import check_bucket_name
 
 ACCOUNT_ID: Final = "x-amz-account-id"

@@ -2,10 +2,10 @@
 
 from typing import Final, NamedTuple
 
-from impl import errors as node
 from impl.api.s3.wire import xml
-from impl.errors import AmberioError
-from impl.s3_errors import Pairs, S3Error
+from impl.base import errors as node
+from impl.base.errors import AmberioError
+from impl.base.s3_errors import Pairs, S3Error
 
 
 class ErrorCode(NamedTuple):

@@ -31,8 +31,7 @@ from impl.api.http.exchange import Request
 from impl.api.s3.wire import metadata, xml
 from impl.api.s3.wire.metadata import OBJECT_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import Tagging
-from impl.node.interface import BodySource
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     AccessDenied,
     AuthorizationQueryParametersError,
     EntityTooLarge,
@@ -46,6 +45,7 @@ from impl.s3_errors import (
     S3Error,
     UserKeyMustBeSpecified,
 )
+from impl.node.interface import BodySource
 
 FIELDS_BYTES_MAX: Final = 20 * 1024
 """The limit on names and values of all fields before the file, as in S3."""

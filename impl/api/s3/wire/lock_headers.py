@@ -4,9 +4,9 @@ from collections.abc import Mapping
 from typing import Final, cast, get_args
 
 from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of
-from impl.model import Attributes
+from impl.base.model import Attributes
+from impl.base.s3_errors import InvalidArgument
 from impl.protocol.retention import Hold, Mode, ObjectLock, with_lock
-from impl.s3_errors import InvalidArgument
 
 MODE: Final = "x-amz-object-lock-mode"
 UNTIL: Final = "x-amz-object-lock-retain-until-date"

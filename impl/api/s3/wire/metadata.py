@@ -14,17 +14,17 @@ from impl.access.acl import OBJECT_ACL, PRIVATE, Acl, decode_acl, encode_acl
 from impl.access.authorizer import StoredObject
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, read_value
 from impl.api.s3.wire.chunked import stored_encoding
-from impl.archive.labels import TAGS_LOST, encoded_word
-from impl.model import PART_SIZES, STATE_START, Attributes
-from impl.s3_errors import (
+from impl.base.model import PART_SIZES, STATE_START, Attributes
+from impl.base.s3_errors import (
     BadRequest,
     InvalidArgument,
     InvalidStorageClass,
     InvalidTag,
     MetadataTooLarge,
 )
+from impl.base.summary import CHECKSUM_TYPE, STORAGE_CLASS
+from impl.origin.bucket.labels import TAGS_LOST, encoded_word
 from impl.services.rules.bucket import Tag
-from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS
 
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
 HEADERS_BYTES_MAX: Final = 8192

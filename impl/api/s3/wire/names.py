@@ -10,7 +10,7 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from impl.s3_errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
+from impl.base.s3_errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
 from impl.services.rules.bucket import check_bucket_name
 
 KEY_BYTES_MAX: Final = 1024

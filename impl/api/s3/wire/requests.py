@@ -14,7 +14,7 @@ from msgspec import Meta, field
 from impl.api.s3.wire.checksums import Algorithm, Checksum, read_value
 from impl.api.s3.wire.text import xml_text
 from impl.api.s3.wire.xml import XSI_TYPE, Root
-from impl.s3_errors import InvalidArgument, InvalidPartOrder, MalformedACLError, NotImplementedByS3
+from impl.base.s3_errors import InvalidArgument, InvalidPartOrder, MalformedACLError, NotImplementedByS3
 from impl.services.encryption.service import key_name
 from impl.services.rules.bucket import CorsRule, EncryptionRule, Tag
 from impl.services.rules.elements import Element, Stripped

@@ -11,8 +11,8 @@ from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType
 from impl.api.s3.wire.requests import ETag, Owner, Tags
 from impl.api.s3.wire.text import PLAIN, iso_time, iso_times, url_encoded, xml_text
 from impl.api.s3.wire.xml import Root, element
+from impl.base.summary import Summary, attributes_in
 from impl.services.rules.elements import Element
-from impl.summary import Summary, attributes_in
 
 Key = Annotated[str, Meta(extra={"is_key": True})]
 EncodingType = Literal["url"] | None

@@ -12,7 +12,7 @@ import msgspec
 from msgspec.structs import astuple, replace
 
 from impl.api.s3.wire import metadata
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     InvalidArgument,
     InvalidRequest,
     InvalidRetentionPeriod,

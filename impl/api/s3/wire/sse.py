@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from impl.s3_errors import InvalidArgument, InvalidEncryptionAlgorithm, NotImplementedByS3, Pairs
+from impl.base.s3_errors import InvalidArgument, InvalidEncryptionAlgorithm, NotImplementedByS3, Pairs
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.service import AWS_MANAGED_KEY
 

@@ -13,9 +13,9 @@ import msgspec
 from impl.api.s3.wire import checksums, metadata
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, Declared
 from impl.api.s3.wire.requests import CompletePart
-from impl.model import PART_CHECKSUMS, Attributes, Head
-from impl.s3_errors import BadDigest, InvalidPart, InvalidRequest
-from impl.summary import CHECKSUM_TYPE
+from impl.base.model import PART_CHECKSUMS, Attributes, Head
+from impl.base.s3_errors import BadDigest, InvalidPart, InvalidRequest
+from impl.base.summary import CHECKSUM_TYPE
 
 _KIND: Final = "upload-checksum"
 OF_PARTS_BYTES_MAX: Final = 16 * 1024

@@ -21,7 +21,7 @@ from defusedxml.ElementTree import DefusedXMLParser, ParseError
 from msgspec import inspect
 
 from impl.api.s3.wire.text import epoch_ms, iso_time, moment_of, url_encoded, xml_text
-from impl.s3_errors import MalformedXML, MaxMessageLengthExceeded, NotImplementedByS3, S3Error
+from impl.base.s3_errors import MalformedXML, MaxMessageLengthExceeded, NotImplementedByS3, S3Error
 
 NAMESPACE: Final = "http://s3.amazonaws.com/doc/2006-03-01/"
 XSI_TYPE: Final = "xsi:type"

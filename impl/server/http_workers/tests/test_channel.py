@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.errors import BodyCutShort, InternalError, MethodNotAllowed
+from impl.base.errors import BodyCutShort, InternalError, MethodNotAllowed
 from impl.server.http_workers.channel import BUFFER_BYTES, HEADER, WINDOW, Call, Channel, NodeNeeded, Piece, Serve
 
 SIZES = st.sampled_from([1, 2, HEADER.size, 1000, BUFFER_BYTES - HEADER.size, BUFFER_BYTES, 3 * BUFFER_BYTES])

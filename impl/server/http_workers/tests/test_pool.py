@@ -5,7 +5,7 @@ import ssl
 import pytest
 from prometheus_client import Metric
 
-from impl import metrics
+from impl.base import metrics
 from impl.cluster.handshake import TARGET
 from impl.server.http_workers.pool import is_for_workers
 from impl.server.http_workers.totals import samples_of, with_samples

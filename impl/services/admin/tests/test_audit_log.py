@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from impl import metrics
-from impl.environment import RealClock
+from impl.base import metrics
+from impl.base.environment import RealClock
 from impl.services.admin import audit_log
 from impl.services.admin.audit_log import AuditEvent, AuditKind, AuditLog, AuditQuery
 from impl.tests.moved import assert_moved

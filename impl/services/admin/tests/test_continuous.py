@@ -3,7 +3,7 @@
 import pytest
 
 from impl.services.admin.continuous import Kept, Position, Progress, Scope, why_discontinued
-from impl.trace_segments import Segment
+from impl.tracing.segments import Segment
 
 SCOPE = Scope(0.01)
 PROGRESS = Progress(SCOPE, {"n1": Position(2, 100)})

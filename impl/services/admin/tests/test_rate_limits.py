@@ -6,7 +6,7 @@ from itertools import accumulate, combinations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.errors import RateLimited
+from impl.base.errors import RateLimited
 from impl.services.admin.rate_limits import RateLimit, RateLimiter
 
 

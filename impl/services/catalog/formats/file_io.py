@@ -8,11 +8,11 @@ import pyarrow
 from pyiceberg.avro import file as avro_file
 from pyiceberg.io import FileIO, InputFile, OutputFile
 
-from impl.errors import ReplacedMeanwhile
+from impl.base.errors import ReplacedMeanwhile
+from impl.job_processes.child import blocking
 from impl.services.catalog.errors import NoSuchFile
 from impl.services.catalog.files import JobFiles, check_size
 from impl.services.catalog.formats.decoding import StrictDecoder, modest_rows, plain_avro
-from impl.workers.child import blocking
 
 FILE_BYTES_MAX: Final = 256 * 1024 * 1024
 

@@ -1,7 +1,7 @@
 """All work on the content of a table's files. It runs in a worker process: the node itself decodes none of them.
 
-Each function is a job (impl/workers/pool.py) whose last argument is its host. A `file` is the location of a metadata
-file. All raise CatalogError for malformed input, and the errors of the host.
+Each function is a job (impl/job_processes/pool.py) whose last argument is its host. A `file` is the location of a
+metadata file. All raise CatalogError for malformed input, and the errors of the host.
 """
 
 import re

@@ -8,17 +8,18 @@ from typing import Any
 import pytest
 
 from impl.api.tests.double import NodeDouble
+from impl.base.environment import RealClock, RealRandom
+from impl.base.errors import DiskFull, KeyUnavailable, NoQuorum
+from impl.base.model import CONTROL_START, RECENT_WRITES_MAX, Stored, WholeBody
 from impl.config.limits import AdvancedSettings
-from impl.environment import RealClock, RealRandom
-from impl.errors import DiskFull, KeyUnavailable, NoQuorum
 from impl.keys.tests.rig import keys_of
-from impl.model import CONTROL_START, RECENT_WRITES_MAX, Stored, WholeBody
 from impl.node.interface import Written
 from impl.protocol.operations import NO_CONDITION
 from impl.services.encryption import rotation
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.service import WHOLE, Encryption
 from impl.services.outbox import Delivery, Origin, OutboxEntry, Outboxes
+from impl.services.recovery.guards import NoCheckpoint
 
 Step = Callable[[], Awaitable[object]]
 
@@ -44,7 +45,7 @@ class Rig(NodeDouble):
         self.grace = Grace()
         keys = keys_of(self, "old")
         self.encryption = Encryption(self, keys, RealRandom())
-        self.rotation = rotation.Rotation(self, keys, self.grace, 1, Outboxes(self))
+        self.rotation = rotation.Rotation(self, keys, self.grace, 1, Outboxes(self), NoCheckpoint().release_keys)
 
     async def amend(self, path: str, **rest: Any) -> Written:
         if path in self.full:

@@ -4,9 +4,9 @@ import asyncio
 from functools import partial
 
 from impl.api.tests.double import NodeDouble
-from impl.environment import RealRandom
+from impl.base.environment import RealRandom
+from impl.base.model import WholeBody
 from impl.keys.tests.rig import keys_of
-from impl.model import WholeBody
 from impl.services.encryption.envelope import Method
 from impl.services.encryption.frames import FRAME_BYTES, NONCE_BYTES, stored_bytes
 from impl.services.encryption.service import Encryption

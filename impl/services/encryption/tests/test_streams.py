@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.tests.double import NodeDouble
-from impl.errors import BadSeal
-from impl.model import Head
+from impl.base.errors import BadSeal
+from impl.base.model import Head
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import DataKey, Envelope, Method
 from impl.services.encryption.streams import Content, Encrypting

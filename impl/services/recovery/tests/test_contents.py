@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import impl
-from impl.model import SYSTEM_START
+from impl.base.model import SYSTEM_START
 from impl.services.recovery import contents
 from impl.services.recovery.contents import NOT_SAVED, SAVED
 

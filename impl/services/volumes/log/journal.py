@@ -10,12 +10,12 @@ from typing import Final
 
 import msgspec
 
-from impl.errors import ChecksumMismatch, Overloaded
-from impl.model import JOURNALS_START
+from impl.base.errors import ChecksumMismatch, Overloaded
+from impl.base.model import JOURNALS_START
 from impl.services.volumes.log.objects import EMPTY, Backing, Home, Ref, TaggedValue, VolumeObjects, each
 from impl.services.volumes.log.runs import BlockRun, BlockRuns
 from impl.services.volumes.log.tree import ExtentMap
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 LOADS_MAX: Final = 10
 

@@ -13,11 +13,11 @@ from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
-from impl.environment import Random
-from impl.errors import ChecksumMismatch
-from impl.model import VOLUMES_START
+from impl.base.environment import Random
+from impl.base.errors import ChecksumMismatch
+from impl.base.model import VOLUMES_START
 from impl.services.volumes.log.runs import BlockRun
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 
 CONCURRENCY: Final = 8
 

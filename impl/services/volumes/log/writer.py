@@ -15,7 +15,7 @@ from typing import Final
 
 import structlog
 
-from impl.errors import AmberioError, VolumeLost
+from impl.base.errors import AmberioError, VolumeLost
 from impl.services.volumes.log.journal import BLOCK_BYTES, LOADS_MAX, Journal, JournalRecord, sampled
 from impl.services.volumes.log.objects import MIB
 from impl.services.volumes.log.runs import BlockRun, BlockRuns

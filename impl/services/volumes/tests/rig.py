@@ -5,7 +5,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Final
 
-from impl.environment import RealRandom
+from impl.base.environment import RealRandom
 from impl.services.volumes.catalog import VolumeCatalog, VolumeHolder
 from impl.services.volumes.collector import VolumeCollector
 from impl.services.volumes.disk import VolumeDevice

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from impl.errors import (
+from impl.base.errors import (
     AmberioError,
     ChecksumMismatch,
     InvalidArgument,

@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from impl.base.environment import RealDisk
+from impl.base.errors import DiskFull, InternalError
+from impl.base.model import UNPROMISED, Register
 from impl.config.cluster import DiskSettings, NodeSettings
 from impl.config.schema import Address
-from impl.environment import RealDisk
-from impl.errors import DiskFull, InternalError
-from impl.model import UNPROMISED, Register
 from impl.node.startup.disks import directories_of
 from impl.protocol.disks import DiskRecord, DiskTable
 from impl.storage.engine import Batch, Loaded, Put

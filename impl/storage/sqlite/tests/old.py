@@ -5,7 +5,7 @@ from typing import Final
 
 import apsw
 
-from impl.model import Applied, Ballot, Head, PartRef, Register, Version, slot_of
+from impl.base.model import Applied, Ballot, Head, PartRef, Register, Version, slot_of
 from impl.storage.sqlite import migrate, pages
 from impl.storage.sqlite.rows import SqlRow, row_of
 

@@ -5,7 +5,7 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.model import Ballot, Register
+from impl.base.model import Ballot, Register
 from impl.protocol.change import apply
 from impl.protocol.operations import Delete, Put
 from impl.storage.sqlite import database

@@ -13,9 +13,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from impl.base.errors import Damaged, NotReady, RegisterLost
+from impl.base.model import Ballot, Register
 from impl.config.limits import AdvancedSettings
-from impl.errors import Damaged, NotReady, RegisterLost
-from impl.model import Ballot, Register
 from impl.storage.engine import CorruptRow, CorruptRows
 from impl.storage.sqlite import database, migrate, pages, repair
 from impl.storage.sqlite.tests.old import make_old, old_row

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.errors import Damaged
+from impl.base.errors import Damaged
 from impl.storage.engine import Batch
 from impl.storage.sqlite import database, log_end
 from impl.storage.sqlite.pages import PAGE_BYTES

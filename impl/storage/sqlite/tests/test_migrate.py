@@ -10,8 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.errors import ConfigError, DiskFull
-from impl.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register
+from impl.base.errors import ConfigError, DiskFull
+from impl.base.model import NO_BALLOT, Applied, Ballot, Head, PartRef, Register
 from impl.storage import listing
 from impl.storage.sqlite import database, migrate
 from impl.storage.sqlite.tests.old import OLD, make_old, old_registers, old_row, old_rows

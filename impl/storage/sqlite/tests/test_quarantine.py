@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.environment import RealDisk
+from impl.base.environment import RealDisk
 from impl.storage.engine import Batch
 from impl.storage.engines import quarantine
 from impl.storage.sqlite import database

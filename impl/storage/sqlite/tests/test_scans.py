@@ -11,13 +11,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.model import Ballot, Register, Version
+from impl.base.model import Ballot, Register, Version
+from impl.base.summary import Summary, summary_of
 from impl.storage import listing
 from impl.storage.engine import Batch, CorruptRows
 from impl.storage.sqlite import database
 from impl.storage.sqlite.rows import PUT, row_of
 from impl.storage.tests.rig import head, scan_of, view_of
-from impl.summary import Summary, summary_of
 
 Page = TypeVar("Page")
 AT: Final = Ballot(3, "n1")

@@ -3,7 +3,7 @@
 from contextlib import closing
 from pathlib import Path
 
-from impl.model import Ballot, Register
+from impl.base.model import Ballot, Register
 from impl.storage.engine import Batch, Put
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.sqlite.log_end import FRAME_BYTES

@@ -9,9 +9,9 @@ from pathlib import Path
 import apsw
 import pytest
 
-from impl.environment import RealDisk
-from impl.errors import AmberioError
-from impl.model import Ballot, Register, vacant
+from impl.base.environment import RealDisk
+from impl.base.errors import AmberioError
+from impl.base.model import Ballot, Register, vacant
 from impl.storage.engine import Batch, CorruptPages, CorruptRow, Engine
 from impl.storage.files import FilesBackend
 from impl.storage.keyvalue.engine import KeyValueEngine

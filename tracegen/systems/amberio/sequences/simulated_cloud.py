@@ -9,7 +9,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from impl.access.credentials import Credential, Credentials, Identity
-from impl.origin.transport import HttpRequest
+from impl.origin.client.transport import HttpRequest
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY
 from tracegen.systems.amberio.model.state import LOCATIONS

@@ -6,13 +6,13 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
 from impl.config.settings import Settings
 from impl.logtier.cold.reader import ColdTier
 from impl.logtier.recovery import reseed
 from impl.logtier.tier import LogEnvironment, LogSizes
-from impl.trace import SharedTrace
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
+from impl.tracing.tracer import SharedTrace
 from tracegen.core.cluster import ArchiveEntry
 from tracegen.systems.amberio.sim.archive import DirectoryArchive, entries_of
 from tracegen.systems.amberio.sim.cluster import SimCluster

@@ -18,12 +18,12 @@ from functools import partial
 from pathlib import Path
 from typing import Final, Literal
 
-from impl.archive.directory import DirectoryBucket
-from impl.archive.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
-from impl.archive.s3 import S3Bucket
-from impl.archive.tree import ArchiveTree
-from impl.environment import RealDisk
-from impl.model import PART_BYTES
+from impl.base.environment import RealDisk
+from impl.base.model import PART_BYTES
+from impl.origin.bucket.directory import DirectoryBucket
+from impl.origin.bucket.interface import ALWAYS, ArchiveBucket, ArchivedObject, ObjectLabel
+from impl.origin.bucket.s3 import S3Bucket
+from impl.origin.bucket.tree import ArchiveTree
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import ArchiveChange, ArchiveEntry, ArchiveRoute, ExistingObject, Outage, ProbeResult

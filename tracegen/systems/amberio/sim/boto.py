@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 from botocore.exceptions import ClientError, ConnectionClosedError, ReadTimeoutError
 from botocore.response import StreamingBody
 
-from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel
+from impl.origin.bucket.interface import ArchiveCondition, ArchivedObject, ArchivePage, ObjectLabel
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket
 
 ENDPOINT: Final = "https://simulated"

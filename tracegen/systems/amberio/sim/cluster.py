@@ -15,12 +15,12 @@ from urllib.parse import unquote
 
 import msgspec
 
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.cluster.secret import Secret
 from impl.config.cluster import NodeSettings
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.settings import Settings
 from impl.config.tiers import CacheSettings
-from impl.model import INLINE_BODY_BYTES_MAX
 from impl.storage.engine import Engine
 from impl.storage.engines import ENGINES, EngineOptions, open_engine
 from impl.storage.memory import MemoryQuota

@@ -6,8 +6,8 @@ import random
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, Protocol, TypeVar
 
+from impl.base.errors import TargetUnavailable
 from impl.config.apis import TargetSettings
-from impl.errors import TargetUnavailable
 from impl.services.jobs.delivery import Body, Reply
 from tracegen.core.cluster import Response
 

@@ -1,8 +1,8 @@
 """The disks of a simulated node that has several: one `SimDisk` per data directory, selected by path.
 
-For the node it implements the Disk interface of `impl/environment.py`. A fault of the whole machine affects all disks.
-Faults of "the disk" (space, errors, slowness) affect one of them, the same one throughout a run, and the node must go
-on with the others.
+For the node it implements the Disk interface of `impl/base/environment.py`. A fault of the whole machine affects all
+disks. Faults of "the disk" (space, errors, slowness) affect one of them, the same one throughout a run, and the node
+must go on with the others.
 """
 
 import random

@@ -1,4 +1,4 @@
-"""The clock, randomness, network interface, lock and disk space of a simulated node (`impl/environment.py`)."""
+"""The clock, randomness, network interface, lock and disk space of a simulated node (`impl/base/environment.py`)."""
 
 import asyncio
 import random

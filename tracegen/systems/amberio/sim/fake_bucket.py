@@ -5,8 +5,8 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
-from impl.archive.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage, ObjectLabel
-from impl.model import PART_BYTES
+from impl.base.model import PART_BYTES
+from impl.origin.bucket.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage, ObjectLabel
 from tracegen.core.cluster import ArchiveChange
 from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
 from tracegen.systems.amberio.sim.environment import EPOCH_MS

@@ -13,7 +13,7 @@ from tornado.httputil import HTTPConnection, HTTPHeaders, RequestStartLine, Resp
 
 from impl.api.http.headers import ParsedHeaders
 from impl.api.http.router import ClientSocket, Router
-from impl.model import INLINE_BODY_BYTES_MAX
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES
 

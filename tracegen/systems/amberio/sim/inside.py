@@ -11,11 +11,11 @@ from typing import Final, NamedTuple, cast
 
 import apsw
 
-from impl.archive.remote import RemoteArchive
+from impl.base.errors import InternalError
+from impl.base.model import UPLOAD_PARTS_START, Head, Register, replicated
 from impl.config.tiers import DEFAULT_START
-from impl.errors import InternalError
-from impl.model import UPLOAD_PARTS_START, Head, Register, replicated
-from impl.node.runtime import NodeRuntime
+from impl.origin.bucket.remote import RemoteArchive
+from impl.server.server import Server
 from impl.storage.digests import slot_digests
 from impl.storage.disks import DataDisk
 from impl.storage.engine import INCARNATION, CorruptRows, Engine
@@ -64,8 +64,10 @@ def part_in(file: str) -> Part | None:
 class Inside:
     """A node at one instant. Disks that are out of service, or cannot be read just now, are left out."""
 
-    def __init__(self, running: NodeRuntime) -> None:
-        self.running = running
+    def __init__(self, server: Server) -> None:
+        self.server = server
+        self.running = running = server.runtime
+        self._requests = server.origins.registers.requests
         self.store = running.context.store
         self._registers = self.store.registers
         self._all = self.store.disks.all
@@ -178,7 +180,7 @@ class Inside:
 
     def beyond_bounds(self) -> Iterator[str]:
         """What is wrong with its memory accounting for bodies, which must be right at all times."""
-        uploads = self.running.node._uploads
+        uploads = self._requests.uploads
         for budget in (uploads._write_budget, uploads.read_budget):
             sizes = [loan.size_bytes for loan in budget._loans]
             if budget.held_bytes != sum(sizes) or budget.held_bytes > max((budget._bytes_max, *sizes)):
@@ -193,13 +195,13 @@ class Inside:
 
     def held(self) -> dict[str, int]:
         """How much requests hold of each resource. A cache holds what it counts beyond the sizes of its entries."""
-        held = self.running.in_use()
-        node = self.running.node
-        held["changes of leased paths"] = len(node._coordinator._pinning._grants._changes)
-        held["recalls of memory"] = node._uploads._write_budget._is_recalling + node._uploads.read_budget._is_recalling
+        held = self.server.in_use()
+        uploads = self._requests.uploads
+        held["changes of leased paths"] = len(self._requests.coordinator._pinning._grants._changes)
+        held["recalls of memory"] = uploads._write_budget._is_recalling + uploads.read_budget._is_recalling
         held["registers to recover"] = len(self.running.recoverer._lost)
-        held["fetches from the archive"] = len(self.running.tiering._fetcher._fetching)
-        archives = [cast(RemoteArchive, tier.archive) for tier in self.running.tiering.resolver.tiers()]
+        held["fetches from the archive"] = len(self.server.tiering._fetcher._fetching)
+        archives = [cast(RemoteArchive, tier.archive) for tier in self.server.tiering.resolver.tiers()]
         held["places in the queue for the archive"] = sum(archive._unguarded.waiting for archive in archives)
         for disk in self._all:
             queue = self._registers._commits[disk]

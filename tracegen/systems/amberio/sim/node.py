@@ -16,22 +16,24 @@ from impl.api.admin.examination import Finding
 from impl.api.http.frontend import Frontend
 from impl.api.http.router import Router
 from impl.api.monitoring.metrics import HttpMetrics
-from impl.archive.interface import Archive, ArchiveBucket
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
-from impl.background import BackgroundTask, Job
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import AmberioError, PeerError
 from impl.cluster.registry.agreement import AgreedCluster
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
-from impl.errors import AmberioError, PeerError
-from impl.node.environment import NodeEnvironment, OpenLogTier
+from impl.node.environment import NodeEnvironment
 from impl.node.startup.bootstrap import Uninitialised
-from impl.origin.transport import Transport, TransportError
+from impl.origin.bucket.interface import Archive, ArchiveBucket
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.client.transport import Transport, TransportError
+from impl.origin.environment import OriginEnvironment
 from impl.server.configuration import NodeConfig, SharedConfig
 from impl.server.process import Reloads, StopSignals
 from impl.server.server import Environment, Server, start_server
+from impl.server.tiered_node import OpenLogTier
 from impl.services.jobs.delivery import DeliveryClient
 from impl.storage.uses import Part
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
@@ -59,7 +61,7 @@ ENDLESS: Final = ("BackgroundTask._repeat", "Channel.keep", "Peers._watch")
 Result = TypeVar("Result")
 
 
-async def _examine(_: object) -> list[Finding]:
+async def _examine(*_: object) -> list[Finding]:
     return [Finding("node", "skipped", "a simulated node has no machine")]
 
 
@@ -219,7 +221,7 @@ class SimNode:
         if server is None:
             raise HitByAnotherFault(f"{self.name} was killed during startup")
         now.server = server
-        now.marks = Inside(server.runtime).marks_on_disk
+        now.marks = Inside(server).marks_on_disk
         self.check_marks()
         now.router = self._router(server)
         self._loop.create_task(self._watch(now, server), context=now.context.copy())
@@ -277,7 +279,7 @@ class SimNode:
         for incarnation in self._buried:
             incarnation.owner.forget()
             if incarnation.server is not None:
-                incarnation.server.runtime.context.abandon()
+                incarnation.server.abandon()
         self._buried.clear()
 
     def command(self, prepare: Callable[[Settings, ClusterTable, str, NodeEnvironment], None]) -> str:
@@ -298,6 +300,12 @@ class SimNode:
         )
         environment = Environment(
             node=self._environment(is_new),
+            origins=OriginEnvironment(
+                open_archive=self._open_archive,
+                open_transport=lambda: self.open_transport(),
+                limits=self._archive_limits,
+            ),
+            open_log_tier=self.log_tier,
             listeners=now,
             access_keys=KeyRing(self.access_keys),
             workers=SimWorkers(),
@@ -329,10 +337,6 @@ class SimNode:
             disk_at=self.disk.at,
             space_at=self._spaces.__getitem__,
             lock=lambda _: self._lock,
-            open_archive=self._open_archive,
-            origin_limits=self._archive_limits,
-            open_transport=lambda: self.open_transport(),
-            open_log_tier=self.log_tier,
             is_new=is_new,
         )
 
@@ -384,7 +388,7 @@ class SimNode:
         self._loop.kill(now.owner)
         self.disk.let_go()
         if now.server is not None:
-            now.server.runtime.context.abandon()
+            now.server.abandon()
         self._buried.append(now)
         self._now = None
         for request in now.serving:
@@ -444,7 +448,7 @@ class SimNode:
     def inside(self) -> Inside | None:
         """A view into the node; None unless it is running."""
         now = self._now
-        return None if now is None or now.server is None or now.is_draining else Inside(now.server.runtime)
+        return None if now is None or now.server is None or now.is_draining else Inside(now.server)
 
     @property
     def background(self) -> Sequence[BackgroundTask]:

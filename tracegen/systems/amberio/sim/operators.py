@@ -31,7 +31,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 from impl.node.membership.changes import MembershipChange, PaceChange
 from impl.node.membership.moves import Moves
 from impl.protocol.membership import Membership

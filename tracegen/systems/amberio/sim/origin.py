@@ -14,11 +14,11 @@ from typing import Final
 from urllib.parse import parse_qsl, unquote, urlsplit
 from xml.sax.saxutils import escape
 
-from impl.archive.interface import HEADERS, ArchiveCondition, ObjectLabel
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
+from impl.origin.bucket.interface import HEADERS, ArchiveCondition, ObjectLabel
+from impl.origin.client.requests import parse
+from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
 from impl.origin.definition import AccessKey
-from impl.origin.requests import parse
-from impl.origin.transport import HttpRequest, HttpResponse, TransportError
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.sim.archive import BYTES_PER_S, SimBucket
@@ -26,7 +26,7 @@ from tracegen.systems.amberio.sim.boto import BucketRequest, Fields
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket
 
 SILENCE_S: Final = 60.0
-"""When a node gives up on a silent connection, as in `impl/origin/http.py`."""
+"""When a node gives up on a silent connection, as in `impl/origin/client/http.py`."""
 _OPERATIONS: Final = {
     "GET": "get_object",
     "HEAD": "head_object",

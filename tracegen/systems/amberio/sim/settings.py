@@ -11,7 +11,7 @@ from typing import Final, cast
 import msgspec
 
 from impl.access.credentials import Credential, Credentials, Identity
-from impl.archive.retries import ArchiveLimits
+from impl.base.errors import ConfigError
 from impl.bodies.codec import check_codes
 from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.cluster.registry.embedded import Wanted
@@ -25,7 +25,7 @@ from impl.config.settings import JobSettings, Settings
 from impl.config.source import Errors, Source
 from impl.config.storage import BodySettings, EngineName, StorageSettings
 from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
-from impl.errors import ConfigError
+from impl.origin.bucket.retries import ArchiveLimits
 from impl.protocol.placement import Site, place
 from impl.protocol.upgrade import NEWEST
 from tracegen.core.errors import HarnessError

@@ -6,7 +6,7 @@ import random
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
-from impl.errors import LogUnavailable, OutcomeUnknown
+from impl.base.errors import LogUnavailable, OutcomeUnknown
 from impl.logtier.log.file import FileLog, LogContents
 from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop

@@ -17,7 +17,7 @@ from typing import Any, Final, NoReturn, TypeVar
 import apsw
 import structlog
 
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 from impl.storage.engine import CorruptRows
 from tracegen.backends.sim.loop import STEPS_MAX, SimLoop, Stuck, no_collection
 from tracegen.core.errors import HarnessError

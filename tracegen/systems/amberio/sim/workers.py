@@ -14,9 +14,9 @@ from queue import SimpleQueue
 from typing import Any
 from unittest.mock import patch
 
-from impl.errors import AmberioError, InternalError
-from impl.workers.child import blocking
-from impl.workers.frames import HostCall, Result
+from impl.base.errors import AmberioError, InternalError
+from impl.job_processes.child import blocking
+from impl.job_processes.frames import HostCall, Result
 
 
 class SimWorkers:

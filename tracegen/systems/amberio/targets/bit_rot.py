@@ -17,9 +17,9 @@ from typing import Any, Final, Literal, get_args
 
 import apsw
 
-from impl.environment import RealDisk
-from impl.errors import AmberioError, Damaged, DiskFailed, NotReady, RegisterLost
-from impl.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, slot_of
+from impl.base.environment import RealDisk
+from impl.base.errors import AmberioError, Damaged, DiskFailed, NotReady, RegisterLost
+from impl.base.model import NO_BALLOT, UNPROMISED, Ballot, Head, Register, slot_of
 from impl.protocol.acceptor import on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.digests import digest_of
@@ -30,7 +30,7 @@ from impl.storage.memory import MemoryQuota
 from impl.storage.sqlite.pages import PAGE_BYTES
 from impl.storage.steps import Decide
 from impl.storage.store import Store
-from impl.trace import NoTrace
+from impl.tracing.tracer import NoTrace
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.simulation import quiet_logs

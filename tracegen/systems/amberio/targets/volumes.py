@@ -19,12 +19,12 @@ import msgspec
 from checker.history.amberio.model import VOLUME_GUARANTEES
 from checker.history.blocks import BlockRequest, find_anomalies
 from checker.verdict import HISTORY, Check, Verdict, run_check
+from impl.base.errors import AmberioError, ChecksumMismatch
 from impl.config.apis import VolumeSettings
-from impl.errors import AmberioError, ChecksumMismatch
 from impl.services.volumes.disk import VolumeDevice
 from impl.services.volumes.log.objects import VolumeLayout
 from impl.services.volumes.service import VolumeService
-from impl.trace import SharedTrace
+from impl.tracing.tracer import SharedTrace
 from tracegen.backends.sim.loop import Owner
 from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
@@ -189,7 +189,14 @@ class _Run:
             raise DeviceError(f"{node.name} is stopping")
         if node.owner not in self._services:
             trace = SharedTrace(self.events.append, node.name)
-            service = VolumeService(inside.running.node, self._settings, node.clock, SimRandom(self._rng), trace)
+            service = VolumeService(
+                inside.running.node,
+                self._settings,
+                node.clock,
+                SimRandom(self._rng),
+                inside.server.checkpoints.fetch_extent,
+                trace,
+            )
             self._services[node.owner] = service
             for task in service.tasks:
                 task.start()

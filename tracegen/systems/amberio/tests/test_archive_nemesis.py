@@ -12,8 +12,8 @@ import pytest
 import yaml
 
 from checker.history import Fault
-from impl.archive.interface import ALWAYS, ObjectLabel
-from impl.errors import ArchiveError
+from impl.base.errors import ArchiveError
+from impl.origin.bucket.interface import ALWAYS, ObjectLabel
 from impl.tests.waiting import IdleTimeLoop, run_in_idle_time
 from tracegen.backends.process import ProcessCluster
 from tracegen.backends.proxy import HOST

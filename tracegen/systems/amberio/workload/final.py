@@ -45,7 +45,7 @@ RESPONSE_TIMEOUT_S: Final = 30.0
 SUCCEEDS_S: Final = 10.0
 BACKLOG_S: Final = 25.0
 """A full write-back backlog refuses writes. Without healing, the node that should ship may lack the head, and another
-one takes over only after this long (impl/node/cache/write_back.py)."""
+one takes over only after this long (impl/origin/exclusive/write_back.py)."""
 POLL_S: Final = 0.1
 SIZE_BYTES: Final = 24
 FINAL_WRITERS: Final = "final-alive-"

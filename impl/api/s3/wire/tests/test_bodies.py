@@ -25,8 +25,8 @@ from impl.api.s3.wire import bodies
 from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, Declared
 from impl.api.s3.wire.tests.test_chunked import PAYLOADS, encode
-from impl.errors import BodyCutShort
-from impl.s3_errors import (
+from impl.base.errors import BodyCutShort
+from impl.base.s3_errors import (
     BadDigest,
     EntityTooLarge,
     MaxMessageLengthExceeded,

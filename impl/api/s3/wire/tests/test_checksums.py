@@ -26,7 +26,7 @@ from impl.api.s3.wire.checksums import (
     read_value,
     trailing_checksum,
 )
-from impl.s3_errors import BadDigest, InvalidDigest, InvalidRequest
+from impl.base.s3_errors import BadDigest, InvalidDigest, InvalidRequest
 
 BODIES = st.binary(max_size=200) | st.binary(min_size=4000, max_size=5000)
 ALGORITHMS = st.sampled_from(Algorithm)

@@ -27,7 +27,7 @@ from impl.api.s3.wire.chunked import (
     decoder_for,
     stored_encoding,
 )
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     IncompleteBody,
     InvalidChunkSizeError,
     InvalidRequest,

@@ -11,11 +11,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-import impl.errors
-from impl import s3_errors
+import impl.base.errors
 from impl.api.s3.wire.error_responses import NODE_ERRORS, describe, error_xml
-from impl.errors import AmberioError
-from impl.s3_errors import S3Error
+from impl.base import s3_errors
+from impl.base.errors import AmberioError
+from impl.base.s3_errors import S3Error
 
 SHAPES = botocore.session.get_session().get_service_model("s3")
 XML_TEXT = st.text(
@@ -29,7 +29,7 @@ def subclasses(base: type[AmberioError]) -> Iterator[type[AmberioError]]:
         yield from subclasses(child)
 
 
-NODE = [kind for kind in [AmberioError, *subclasses(AmberioError)] if kind.__module__ == impl.errors.__name__]
+NODE = [kind for kind in [AmberioError, *subclasses(AmberioError)] if kind.__module__ == impl.base.errors.__name__]
 S3 = [kind for kind in subclasses(S3Error) if kind.__module__ == s3_errors.__name__]
 
 
@@ -65,7 +65,7 @@ def test_the_elements_come_in_the_order_that_s3_has() -> None:
 def test_every_error_of_the_node_has_a_code_and_status_of_s3(kind: type[AmberioError]) -> None:
     error = kind.__new__(kind)
     error.args = ("the text",)
-    if isinstance(error, impl.errors.MethodNotAllowed):
+    if isinstance(error, impl.base.errors.MethodNotAllowed):
         error.allowed = ("GET",)
     reply = describe(error)
     assert reply.code in S3_CODES
@@ -82,14 +82,14 @@ def test_codes_have_one_status_each(kind: type[AmberioError]) -> None:
 
 
 def test_an_error_of_an_unlisted_class_is_reported_as_its_nearest_base() -> None:
-    class NoQuorumOfArchives(impl.errors.NoQuorum):
+    class NoQuorumOfArchives(impl.base.errors.NoQuorum):
         pass
 
-    assert describe(NoQuorumOfArchives("x")) == describe(impl.errors.NoQuorum("x"))
+    assert describe(NoQuorumOfArchives("x")) == describe(impl.base.errors.NoQuorum("x"))
 
 
 def test_the_cause_of_an_internal_error_is_not_disclosed() -> None:
-    for error in (KeyError("secret"), AmberioError("secret"), impl.errors.ChecksumMismatch("secret")):
+    for error in (KeyError("secret"), AmberioError("secret"), impl.base.errors.ChecksumMismatch("secret")):
         assert b"secret" not in error_xml(error, "/", "r")
         assert describe(error).status == 500
 

@@ -11,7 +11,7 @@ from urllib3.fields import RequestField
 from urllib3.filepost import encode_multipart_formdata
 
 from impl.api.s3.wire.forms import FIELDS_BYTES_MAX, Form, FormReader
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     IncorrectNumberOfFilesInPostRequest,
     InvalidArgument,
     MalformedPOSTRequest,

@@ -18,8 +18,8 @@ from impl.access.credentials import ANONYMOUS
 from impl.access.tests.auth_rig import ALICE, KEY, MOMENT, NOW_S, OTHER_SECRET, REGION, SECRET, at_once, verifier
 from impl.api.s3.wire.forms import Form, SizeRange, VerifiedForm, read_policy, verify_form
 from impl.api.s3.wire.tests.test_forms import Fields, names, values
-from impl.environment import RealClock
-from impl.s3_errors import (
+from impl.base.environment import RealClock
+from impl.base.s3_errors import (
     AccessDenied,
     AuthorizationQueryParametersError,
     EntityTooLarge,

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from impl.access.auth.signing import canonical_path
 from impl.api.s3.wire import names
 from impl.api.s3.wire.names import CopySource, S3Resource
-from impl.s3_errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
+from impl.base.s3_errors import InvalidArgument, InvalidBucketName, InvalidURI, KeyTooLongError
 from impl.services.rules.bucket import check_bucket_name
 
 SUFFIXES = ("s3.example.com", "example.com")

@@ -6,9 +6,9 @@ from msgspec.structs import replace
 
 from impl.api.s3.wire.checksums import Algorithm, ChecksumType
 from impl.api.s3.wire.metadata import as_listed
-from impl.model import Attributes
+from impl.base.model import Attributes
+from impl.base.summary import CHECKSUM_TYPE, STORAGE_CLASS, abridged_head, attributes_in, summary_of
 from impl.storage.tests.rig import head
-from impl.summary import CHECKSUM_TYPE, STORAGE_CLASS, abridged_head, attributes_in, summary_of
 
 pairs = st.one_of(
     st.tuples(st.sampled_from([algorithm.header for algorithm in Algorithm]), st.sampled_from(("AAAA==", "BBBB==-3"))),

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from impl.api.s3.wire.metadata import tags_of_header
-from impl.s3_errors import BadRequest, InvalidArgument, InvalidTag, S3Error
+from impl.base.s3_errors import BadRequest, InvalidArgument, InvalidTag, S3Error
 from impl.services.rules.bucket import Tag
 
 NAMES = st.text("aé1 +-=._:/@", min_size=1, max_size=20)

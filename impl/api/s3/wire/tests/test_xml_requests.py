@@ -18,7 +18,7 @@ from impl.api.s3.wire import acls, requests, xml
 from impl.api.s3.wire.checksums import Algorithm, checksum_of
 from impl.api.s3.wire.metadata import check_tags
 from impl.api.s3.wire.requests import CreateBucketConfiguration, Delete, DeleteTarget, Owner
-from impl.s3_errors import (
+from impl.base.s3_errors import (
     BadRequest,
     IllegalVersioningConfigurationException,
     InvalidPartOrder,

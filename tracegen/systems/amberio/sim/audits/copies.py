@@ -3,8 +3,8 @@
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
+from impl.base.model import Register
 from impl.bodies.shard import name_of
-from impl.model import Register
 from tracegen.backends.sim.vfs import is_intact
 from tracegen.systems.amberio.sim.node import SimNode
 

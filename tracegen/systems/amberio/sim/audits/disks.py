@@ -17,7 +17,7 @@ from contextlib import closing
 from pathlib import Path, PurePath
 from typing import Final
 
-from impl.model import (
+from impl.base.model import (
     NULL_VERSION,
     SYSTEM_START,
     UPLOAD_PARTS_START,

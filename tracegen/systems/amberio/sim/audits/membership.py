@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from impl.errors import AmberioError, InvalidArgument, MembershipConflict
-from impl.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, PartRef, ReplicaSet, slot_of
+from impl.base.errors import AmberioError, InvalidArgument, MembershipConflict
+from impl.base.model import NO_BALLOT, UPLOAD_PARTS_START, Ballot, PartRef, ReplicaSet, slot_of
 from impl.node.membership.changes import ChangePlan, Changes, MembershipChange, NodeChange
 from impl.node.membership.ledger import IN_FLIGHT_S, Durability, Ledger, LedgerEntry, Survives
 from impl.node.membership.moves import Moves

@@ -12,12 +12,12 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from msgspec.structs import replace
 
-from impl.errors import AmberioError
-from impl.model import NOTHING_AFTER, Ballot, Head, Register, Rows, Unshipped, present
+from impl.base.errors import AmberioError
+from impl.base.model import NOTHING_AFTER, Ballot, Head, Register, Rows, Unshipped, present
+from impl.base.summary import summary_of
 from impl.storage.digests import path_hash
 from impl.storage.listing import unpacked
 from impl.storage.store import Store
-from impl.summary import summary_of
 from tracegen.systems.amberio.sim.inside import StoredRow
 from tracegen.systems.amberio.sim.node import SimNode
 

@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 
-from impl.model import SYSTEM_START, UPLOAD_PARTS_START, object_of
+from impl.base.model import SYSTEM_START, UPLOAD_PARTS_START, object_of
 from impl.protocol.versions import is_flushed
 from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.sim.audits import stripes, versions

@@ -13,8 +13,8 @@ from pathlib import Path, PurePath
 
 import msgspec
 
+from impl.base.model import SYSTEM_START, UPLOAD_PARTS_START, PartRef, object_of
 from impl.bodies import shard
-from impl.model import SYSTEM_START, UPLOAD_PARTS_START, PartRef, object_of
 from impl.protocol.membership import Membership
 from tracegen.backends.sim.vfs import SimDisk, is_intact
 from tracegen.systems.amberio.codes import Copy, Shape, shape_of

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from impl.model import VERSIONS_START, Ballot, Head, object_of, version_id_of, version_path
+from impl.base.model import VERSIONS_START, Ballot, Head, object_of, version_id_of, version_path
 from impl.protocol.versions import due, is_in_register, is_too_large, position_in, position_of
 
 

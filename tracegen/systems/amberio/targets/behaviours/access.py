@@ -13,10 +13,10 @@ from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.api.iam.api import IamApi
 from impl.api.iam.call import IamCall
 from impl.api.iam.wire import Parameters
+from impl.base.model import Ballot, Head
 from impl.config.storage import KeySettings
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import MasterKeys
-from impl.model import Ballot, Head
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import ChosenHead
 from impl.protocol.messages import LEASE_S

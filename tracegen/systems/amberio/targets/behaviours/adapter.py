@@ -6,16 +6,16 @@ from collections.abc import Coroutine
 from contextvars import ContextVar, copy_context
 from typing import Any, Final
 
+from impl.base.errors import NoQuorum
+from impl.base.model import Attributes, Head, ReplicaSet, Stored
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.errors import NoQuorum
-from impl.model import Attributes, Head, ReplicaSet, Stored
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.interface import BodySource, Listing, ObjectWriter, Written
-from impl.node.node import Node
 from impl.node.parts.uploads import inline
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Write
 from impl.protocol.retention import QuorumTime
+from impl.server.tiered_node import TieredView
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.environment import EPOCH_MS, SimRandom
 from tracegen.systems.amberio.sim.simulation import Simulation
@@ -127,14 +127,27 @@ class SteppedClock:
         self.elapsed_s += seconds
 
 
-class SteppedNode(Node):
+class SteppedNode(TieredView):
     """The server's node without replication: each operation is atomic, as LinearRegister.tla promises."""
 
     def __init__(self, adapter: Adapter) -> None:
         self.node_id, self.incarnation, self.advanced = adapter.random.token(), 1, ADVANCED_DEFAULTS
         self.heads = adapter.heads
-        self._clock, self._random, self._tiering = adapter.clock, adapter.random, None
+        self._clock, self._random = adapter.clock, adapter.random
+        self._log, self._view, self.log_name = None, "routed", None
         self._locate = lambda path: (0, REPLICAS)
+
+    def lag(self) -> None:
+        return None
+
+    async def awaits_import(self, prefix: str) -> bool:
+        return False
+
+    async def archived_envelope(self, path: str) -> str:
+        return ""
+
+    async def check_free_space(self, path: str) -> None:
+        return None
 
     def no_quorum(self) -> None:
         return None

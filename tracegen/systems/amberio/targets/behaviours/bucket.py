@@ -6,6 +6,7 @@ from impl.node.interface import Listing
 from impl.protocol.operations import NO_CONDITION
 from impl.services.buckets.guard import BucketGuard, is_marked
 from impl.services.buckets.service import write_bucket
+from impl.services.recovery.guards import NoCheckpoint
 from impl.services.rules.bucket import Bucket, of_head, path_of
 from tracegen.systems.amberio.sim.simulation import Simulation
 from tracegen.systems.amberio.targets.behaviours.adapter import (
@@ -34,7 +35,7 @@ class BucketAdapter(Adapter):
 
     def __init__(self, sim: Simulation) -> None:
         super().__init__(sim)
-        self._guard = BucketGuard(self.node)
+        self._guard = BucketGuard(self.node, NoCheckpoint().release_name)
         self._writers: dict[int, Process] = {}
         self._deleters: dict[int, Process] = {}
         self._etags: set[str] = set()

@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import msgspec
 
-from impl.model import Attributes
+from impl.base.model import Attributes
 from impl.services.catalog import store
 from impl.services.catalog.store import KEY_LIFETIME_MS, IdempotencyKey, Transaction, TransactionalStore
 from tracegen.systems.amberio.sim.simulation import Simulation

@@ -3,13 +3,14 @@
 from functools import cache
 from typing import Final
 
+from impl.base.model import ENVELOPE, Head, attribute
 from impl.config.storage import DEFAULT_KEY, KeySettings
 from impl.keys.cluster_keys import CANARY, ClusterKeys
 from impl.keys.master import MasterKeys
-from impl.model import ENVELOPE, Head, attribute
 from impl.node.interface import Listing
 from impl.services.encryption.rotation import Rotation
 from impl.services.outbox import Outboxes
+from impl.services.recovery.guards import NoCheckpoint
 from tracegen.systems.amberio.sim.simulation import Simulation
 from tracegen.systems.amberio.targets.behaviours.adapter import (
     Adapter,
@@ -87,7 +88,14 @@ class KeyRotationAdapter(Adapter):
         return {"body": int(head.body or b""), "dataKey": int(keys.open(sealed, CONTEXT)), "key": key}
 
     def _node_with(self, *keys: str) -> Rotation:
-        return Rotation(self.node, ClusterKeys(self.node, _configured(*keys)), self.clock, GRACE_S, Outboxes(self.node))
+        return Rotation(
+            self.node,
+            ClusterKeys(self.node, _configured(*keys)),
+            self.clock,
+            GRACE_S,
+            Outboxes(self.node),
+            NoCheckpoint().release_keys,
+        )
 
 
 @cache

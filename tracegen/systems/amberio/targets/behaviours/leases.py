@@ -6,15 +6,15 @@ from itertools import repeat
 from types import SimpleNamespace
 from typing import Any, Final
 
-from impl.errors import NoQuorum
-from impl.model import Ballot
+from impl.base.errors import NoQuorum
+from impl.base.model import Ballot
 from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import Reader
 from impl.node.limits import Timing
 from impl.protocol.change import apply
 from impl.protocol.messages import LEASE_S, Read, State
 from impl.protocol.operations import Put
-from impl.trace import NoTrace
+from impl.tracing.tracer import NoTrace
 from tracegen.systems.amberio.sim.simulation import Simulation
 from tracegen.systems.amberio.targets.behaviours.adapter import (
     REPLICAS,

@@ -5,8 +5,8 @@ from typing import Any, Final
 
 import msgspec
 
+from impl.base.model import RECENT_WRITES_MAX
 from impl.config.apis import RuleSettings, TargetSettings
-from impl.model import RECENT_WRITES_MAX
 from impl.node.parts.uploads import inline
 from impl.protocol.operations import NO_CONDITION
 from impl.services.jobs.dispatcher import Dispatcher

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from impl.model import Head
+from impl.base.model import Head
 from impl.node.interface import Listing
 from impl.services.objects.quotas import WAIT_S, Quotas
 from impl.services.rules.bucket import Bucket, Documents, Quota

@@ -14,7 +14,7 @@ from typing import Final
 
 import msgspec
 
-from impl.model import Ballot, Head, Register
+from impl.base.model import Ballot, Head, Register
 from impl.protocol.acceptor import Step, on_accept, on_adopt, on_claim, on_prepare
 from impl.protocol.change import apply
 from impl.protocol.messages import Accept, Prepare, State
@@ -24,7 +24,7 @@ from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.sqlite.engine import Sqlite
 from impl.storage.steps import Committed
 from impl.storage.store import Store
-from impl.trace import NoTrace
+from impl.tracing.tracer import NoTrace
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.simulation import Simulation

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import Final
 
-from impl.errors import AmberioError
+from impl.base.errors import AmberioError
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise

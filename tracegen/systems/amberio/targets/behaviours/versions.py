@@ -5,10 +5,11 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from impl.errors import NoQuorum
-from impl.model import NULL_VERSION, Head, Pending, VersionIndex, attribute, head_of, version_id_of, version_path
+from impl.base.errors import NoQuorum
+from impl.base.model import NULL_VERSION, Head, Pending, VersionIndex, attribute, head_of, version_id_of, version_path
 from impl.node.interface import Listing
-from impl.node.versions.flusher import Confirm, Flusher
+from impl.node.store import Confirm
+from impl.node.versions.flusher import Flusher
 from impl.node.versions.reading import load_for, register_of, version_of, versions_of
 from impl.protocol.change import Result, apply, lacks_version
 from impl.protocol.events import Operation

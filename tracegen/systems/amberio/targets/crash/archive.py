@@ -9,12 +9,12 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
-from impl.archive.directory import open_directory
-from impl.archive.interface import Archive, Fetched
-from impl.archive.names import place
-from impl.archive.retries import ArchiveLimits
-from impl.environment import RealClock, RealRandom, make_directory_durably
-from impl.errors import AmberioError, ArchiveChanged, ArchiveCorrupted, ArchiveUnavailable, NotInArchive
+from impl.base.environment import RealClock, RealRandom, make_directory_durably
+from impl.base.errors import AmberioError, ArchiveChanged, ArchiveCorrupted, ArchiveUnavailable, NotInArchive
+from impl.origin.bucket.directory import open_directory
+from impl.origin.bucket.interface import Archive, Fetched
+from impl.origin.bucket.names import place
+from impl.origin.bucket.retries import ArchiveLimits
 from tracegen.systems.amberio.targets.crash.witness import Acknowledged, Witness
 
 KEYS: Final = ("one", "one/two/three", "one-two", "x" * 64 + "/y", "x" * 64 + "-", "x" * 64 + "0")

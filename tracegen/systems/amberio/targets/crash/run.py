@@ -13,9 +13,9 @@ from typing import Final
 import apsw
 import msgspec
 
+from impl.base.errors import AmberioError, NeverWritten
+from impl.base.model import Register, slot_of
 from impl.cluster.registry.file import DirectoryFile
-from impl.errors import AmberioError, NeverWritten
-from impl.model import Register, slot_of
 from impl.storage.engines import ENGINES
 from impl.storage.layout import DiskLayout
 from impl.storage.log.files import RealFiles

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from pathlib import Path
 
-from impl.model import UNPROMISED, Register
+from impl.base.model import UNPROMISED, Register
 from impl.storage.uses import Part
 from tracegen.systems.amberio.sim.recorder import FAIL_SYNC, MARK
 

@@ -14,11 +14,11 @@ from typing import Final
 
 import apsw
 
+from impl.base.environment import RealDisk
+from impl.base.errors import AmberioError
+from impl.base.model import NO_BALLOT, UNPROMISED, Applied, Ballot, Head, PartRef, Register, slot_of
 from impl.cluster.registry.file import DirectoryFile
 from impl.config.limits import ADVANCED_DEFAULTS
-from impl.environment import RealDisk
-from impl.errors import AmberioError
-from impl.model import NO_BALLOT, UNPROMISED, Applied, Ballot, Head, PartRef, Register, slot_of
 from impl.protocol.acceptor import Step, on_accept, on_prepare
 from impl.protocol.messages import Accept, Prepare
 from impl.storage.disks import DataDisk, StoreOptions
@@ -32,7 +32,7 @@ from impl.storage.sqlite.rows import row_of
 from impl.storage.steps import Decide
 from impl.storage.store import Store
 from impl.storage.uses import Part
-from impl.trace import NoTrace
+from impl.tracing.tracer import NoTrace
 from tracegen.systems.amberio.targets.crash.archive import write_some
 from tracegen.systems.amberio.targets.crash.witness import Witness
 

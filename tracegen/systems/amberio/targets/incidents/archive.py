@@ -10,8 +10,8 @@ from functools import partial
 from typing import Final
 from unittest.mock import patch
 
-from impl.archive.interface import ArchivedObject
 from impl.config.tiers import KEY_BYTES_MAX
+from impl.origin.bucket.interface import ArchivedObject
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import completion, expect, until
@@ -268,7 +268,7 @@ async def deletion_is_not_shipped(site: IncidentSite) -> None:
 @asynccontextmanager
 async def _late_lookup(site: IncidentSite, path: str) -> AsyncIterator[None]:
     """n1 has asked the archive for a path, and gets the response at the end of this context."""
-    archive = site.running("n1").tiering.resolver.tiers()[0].archive
+    archive = site.inside("n1").server.tiering.resolver.tiers()[0].archive
     head, is_asked, is_due = archive.head, asyncio.Event(), asyncio.Event()
 
     async def late(key: str) -> ArchivedObject:

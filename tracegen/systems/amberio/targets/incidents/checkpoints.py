@@ -15,15 +15,15 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.access.credentials import Credential, Credentials, Identity
-from impl.archive.interface import Archive, ArchivedObject
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
+from impl.base.errors import AmberioError
+from impl.base.model import BUCKETS_START, attribute
 from impl.config.recovery import RecoverySettings, SiteSettings
 from impl.config.settings import JobSettings
 from impl.config.storage import KeySettings
-from impl.errors import AmberioError
 from impl.keys.master import MasterKeys
-from impl.model import BUCKETS_START, attribute
+from impl.origin.bucket.interface import Archive, ArchivedObject
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
 from impl.server.server import Server
 from impl.services.catalog.entries import CatalogEntry
 from impl.services.catalog.store import Transaction

@@ -5,11 +5,10 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from impl.model import BUCKETS_START
+from impl.base.model import BUCKETS_START
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
 from tracegen.systems.amberio.scripting import completion, expect, tagging, until, versioning
-from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.incidents.archive import BACK, IMPORTING, ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
@@ -160,7 +159,7 @@ async def reader_hangs_up(site: IncidentSite) -> None:
 
     async def give_up() -> bool:
         with suppress(TimeoutError):
-            await asyncio.wait_for(site.running("n1").node.restore("a"), 0.1)
+            await asyncio.wait_for(site.inside("n1").server.node.restore("a"), 0.1)
         return True
 
     await site.put("a")
@@ -210,7 +209,7 @@ async def import_is_corrupt(site: IncidentSite) -> None:
 
 def _inline(site: IncidentSite) -> set[str]:
     """The objects whose bodies are in a row of any node that is ready."""
-    rows = (row for node in site.ready() for row in Inside(site.running(node)).rows if row.path in site.bodies)
+    rows = (row for node in site.ready() for row in site.inside(node).rows if row.path in site.bodies)
     return {row.path for row in rows if row.register and row.register.head and not row.register.head.parts}
 
 

@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.archive.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
+from impl.base.errors import Fenced
 from impl.config.recovery import RecoverySettings
-from impl.errors import Fenced
+from impl.origin.bucket.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
 from tracegen.core.cluster import RouteFaults
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape
 from tracegen.systems.amberio.scripting import POLL_S, expect
@@ -55,7 +55,7 @@ async def replaced_site_stops(site: IncidentSite) -> None:
     expect("the acknowledged writes that the recovery lacks", acknowledged - found[0], set())
     expect("whether all nodes refuse writes", writing.done(), True)
     with suppress(Fenced):
-        tier = site.running("n1").tiering.resolver.tiers()[0]
+        tier = site.inside("n1").server.tiering.resolver.tiers()[0]
         await site.at("n1", tier.archive.put(f"{KEY_PREFIX}job", b""))
     expect("whether a background job can still write", "job" in site.archived(), False)
     origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)  # for the final checks, which need all to be shipped

@@ -7,9 +7,10 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.errors import NoQuorum
-from impl.model import VERSIONS_START, Head
-from impl.node.versions.flusher import Confirm, Flusher
+from impl.base.errors import NoQuorum
+from impl.base.model import VERSIONS_START, Head
+from impl.node.store import Confirm
+from impl.node.versions.flusher import Flusher
 from impl.node.versions.reading import load_for
 from impl.protocol.change import Result
 from impl.protocol.operations import Change, Delete
@@ -39,13 +40,13 @@ async def flush_stops(site: IncidentSite) -> None:
     node, (first, *others) = site.running("n1").node, await _begin(site)
 
     async def write_once(path: str, change: Change, confirm: Confirm | None) -> Result:
-        await node._propose_flush(path, change, None)
+        await node.flusher._propose(path, change, None)
         raise NoQuorum("the flush stops here")
 
     await _delete(site, *others)
     last = Delete("last", version=first)
     last = replace(last, load=await site.at("n1", load_for(node, PATH, last)))
-    head = (await site.at("n1", node._propose_flush(PATH, last, None))).head
+    head = (await site.at("n1", node.flusher._propose(PATH, last, None))).head
     assert head is not None
     await _delete_all(site, [])
     with suppress(NoQuorum):

@@ -8,7 +8,6 @@ from impl.cluster import wire
 from impl.node.membership import register
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, Incident, IncidentSite
 
 PATHS: Final = tuple(f"object-{number}" for number in range(8))
@@ -136,7 +135,7 @@ async def only_disk_is_lost_as_a_move_ends(site: IncidentSite) -> None:
     """With a factor of 1, a receiver that may have served alone does not recover from its source. It takes a backup."""
 
     def is_finishing() -> bool:
-        found = Inside(site.running("n1")).cached(register.PATH)
+        found = site.inside("n1").cached(register.PATH)
         return bool(found and found.head and found.head.body and not wire.decode_membership(found.head.body).move)
 
     nodes = site.cluster.nodes
@@ -170,9 +169,7 @@ async def founders_are_replaced(site: IncidentSite) -> None:
     await site.stop("n6")
     site.cluster.numbered_disks("n6")[1].put_back()
     await site.start("n6")
-    expect(
-        "whether n6 has begun a new disk generation", Inside(site.running("n6")).store.records.disk_generation > 1, True
-    )
+    expect("whether n6 has begun a new disk generation", site.inside("n6").store.records.disk_generation > 1, True)
 
 
 async def write_quorum_is_raised(site: IncidentSite) -> None:

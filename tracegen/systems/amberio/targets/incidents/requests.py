@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from impl.model import RECENT_WRITES_MAX
+from impl.base.model import RECENT_WRITES_MAX
 from impl.services.rules.replication import STAMP_HEADER
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, texts, versioning, xml

@@ -10,11 +10,11 @@ from typing import Any, Final, NamedTuple, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from impl.archive.interface import ArchivedObject
-from impl.model import INLINE_BODY_BYTES_MAX
+from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.node.membership.ledger import Durability
 from impl.node.runtime import NodeRuntime
 from impl.node.startup.opening import accept_copies
+from impl.origin.bucket.interface import ArchivedObject
 from tracegen.core.cluster import ExistingObject, Response
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.archive.records import is_reserved
@@ -208,6 +208,10 @@ class IncidentSite:
         """The parts of a node that runs."""
         return self.cluster.sim_node(node).expect_inside().running
 
+    def inside(self, node: str) -> Inside:
+        """Return a view into a node that runs."""
+        return self.cluster.sim_node(node).expect_inside()
+
     async def at(self, node: str, work: Coroutine[Any, Any, Result]) -> Result:
         """Run code in a node's context."""
         return await self.cluster.sim_node(node).complete(work)
@@ -223,7 +227,7 @@ class IncidentSite:
     async def fail_disk(self, node: str, path: str) -> None:
         """The disk that holds this path fails, on a node that has several. Writes make the node notice."""
         running = self.running(node)
-        self.cluster.numbered_disks(node)[Inside(running).disk_of(running.node.locate(path)[0])].is_failing = True
+        self.cluster.numbered_disks(node)[self.inside(node).disk_of(running.node.locate(path)[0])].is_failing = True
         await self.put(*(f"noticed-{number}" for number in range(12)), size_bytes=1, at=self.ready()[-1])
         await until(f"{node} has given the disk up", lambda: "failed" in running.node.disks().values())
 
@@ -245,7 +249,7 @@ class IncidentSite:
 
     def rows(self, node: str) -> dict[str, int]:
         """The generation in each row of a node; 0 if the row is corrupt."""
-        return {row.path: row.register.generation if row.register else 0 for row in Inside(self.running(node)).rows}
+        return {row.path: row.register.generation if row.register else 0 for row in self.inside(node).rows}
 
     def holders(self, path: str) -> list[str]:
         """A node for each copy or shard of a LARGE body."""

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from impl.errors import NoQuorum
+from impl.base.errors import NoQuorum
 from impl.node.parts.uploads import HEDGE_S
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, texts, until, versioning

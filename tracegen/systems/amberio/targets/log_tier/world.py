@@ -8,8 +8,7 @@ from typing import Final
 
 import msgspec
 
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
+from impl.base.model import Head
 from impl.cluster.clocks import Clocks
 from impl.config.tiers import LogSettings, WalSettings
 from impl.logtier.applier import LogEntry
@@ -18,8 +17,9 @@ from impl.logtier.cold.manifest import LogManifest
 from impl.logtier.log.interface import BLIND, LogWatermarks
 from impl.logtier.service import LogService
 from impl.logtier.tier import LogEnvironment, LogSizes
-from impl.model import Head
-from impl.trace import SharedTrace
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
+from impl.tracing.tracer import SharedTrace
 from tracegen.backends.sim.loop import Owner, SimLoop
 from tracegen.systems.amberio.sim.archive import BucketFaults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom

@@ -8,8 +8,8 @@ from typing import Final, cast
 
 import apsw
 
-from impl.errors import AmberioError, DiskFailed, NotReady
-from impl.model import Register
+from impl.base.errors import AmberioError, DiskFailed, NotReady
+from impl.base.model import Register
 from impl.storage.digests import digest_of
 from impl.storage.listing import deletion_of
 from impl.storage.memory import ENTRY_BYTES, MemoryDisk, MemoryEngine

@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from impl.errors import ConfigError, Damaged
+from impl.base.errors import ConfigError, Damaged
 from impl.storage.engine import Loaded
 from impl.storage.engines import EngineOptions, open_engine, quarantine
 from impl.storage.files import name_of

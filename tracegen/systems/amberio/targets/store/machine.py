@@ -9,9 +9,9 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
+from impl.base.environment import Disk
+from impl.base.errors import AmberioError, DiskFailed, DiskFull, InternalError, NotReady, Overloaded
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.environment import Disk
-from impl.errors import AmberioError, DiskFailed, DiskFull, InternalError, NotReady, Overloaded
 from impl.storage.disks import DataDisk, StoreOptions
 from impl.storage.engine import Batch, DiskState, Engine
 from impl.storage.engines import EngineOptions, open_engine

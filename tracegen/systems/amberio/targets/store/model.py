@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from impl.model import Ballot, Register, slot_of
+from impl.base.model import Ballot, Register, slot_of
 from impl.protocol import events
 from impl.protocol.acceptor import Step
 from impl.storage.store import Store

@@ -7,8 +7,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, Literal, cast
 
-from impl.environment import Disk
-from impl.errors import AmberioError, ChecksumMismatch, DigestMismatch, NeverWritten
+from impl.base.environment import Disk
+from impl.base.errors import AmberioError, ChecksumMismatch, DigestMismatch, NeverWritten
 from impl.storage.layout import MultiDiskLayout
 from impl.storage.parts import PartStore, sha256
 from impl.storage.slot_files import SlotFiles

@@ -8,8 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, InternalError
-from impl.model import NO_BALLOT, Register, vacant
+from impl.base.errors import AmberioError, InternalError
+from impl.base.model import NO_BALLOT, Register, vacant
 from impl.protocol import events
 from impl.storage.engine import ROUNDS
 from impl.storage.steps import encode_event

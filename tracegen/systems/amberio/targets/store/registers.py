@@ -7,8 +7,8 @@ from typing import Final, Literal
 
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, InternalError, InvalidArgument
-from impl.model import (
+from impl.base.errors import AmberioError, InternalError, InvalidArgument
+from impl.base.model import (
     NO_BALLOT,
     UNPROMISED,
     Applied,

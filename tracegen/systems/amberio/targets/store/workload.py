@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Final
 
-from impl.errors import DiskFull
-from impl.model import UNPROMISED
+from impl.base.errors import DiskFull
+from impl.base.model import UNPROMISED
 from impl.storage.files import CHECKPOINT_S
 from tracegen.systems.amberio.targets.store.audit import audit, audit_log, audit_while_corrupt, expect_refused
 from tracegen.systems.amberio.targets.store.damage import corrupt_page, corrupt_table_rows

@@ -8,10 +8,10 @@ from unittest.mock import patch
 
 import pytest
 
-from impl.errors import Overloaded
-from impl.model import Head
-from impl.node.cache.transfer.stale_copies import StaleCopies
-from impl.node.cache.transfer.transferrer import Transferrer
+from impl.base.errors import Overloaded
+from impl.base.model import Head
+from impl.origin.exclusive.transfer.stale_copies import StaleCopies
+from impl.origin.exclusive.transfer.transferrer import Transferrer
 from impl.protocol.operations import Write
 from tracegen.systems.amberio.model.steps import Step
 from tracegen.systems.amberio.scripting import expect, until

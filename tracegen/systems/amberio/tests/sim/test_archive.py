@@ -10,15 +10,15 @@ from typing import Any, TypeVar
 
 import pytest
 
-from impl.archive.remote import RemoteArchive
-from impl.archive.retries import ArchiveLimits
-from impl.errors import (
+from impl.base.errors import (
     ArchiveCorrupted,
     ArchiveError,
     ArchiveRefused,
     ArchiveThrottled,
     ArchiveUnavailable,
 )
+from impl.origin.bucket.remote import RemoteArchive
+from impl.origin.bucket.retries import ArchiveLimits
 from tracegen.backends.sim.loop import OWNER, SimLoop
 from tracegen.systems.amberio.sim.archive import BucketFaults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom

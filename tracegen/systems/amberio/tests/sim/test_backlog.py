@@ -6,13 +6,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from impl.model import NO_BALLOT, Ballot
+from impl.base.model import NO_BALLOT, Ballot
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
 from tracegen.systems.amberio.scripting import until
-from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
@@ -27,7 +26,7 @@ def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(
         await site.until_shipped()
         slot, group = site.running("n1").node.locate("a")
         node = group.nodes[rank]
-        store = Inside(site.running(node)).store
+        store = site.inside(node).store
         chosen = await site.at(node, store.registers.read("a"))
         assert chosen.head is not None
         head = replace(chosen.head, generation=chosen.generation + 1)

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 from prometheus_client.samples import Sample
@@ -27,7 +28,7 @@ QUIET_S = 0.2
 
 def service_of(cluster: Operated, node: str) -> VolumeService:
     clock, rng = cluster.sim_node(node).clock, SimRandom(random.Random(node))
-    return VolumeService(cluster.running(node).node, VolumeSettings(), clock, rng)
+    return VolumeService(cluster.running(node).node, VolumeSettings(), clock, rng, AsyncMock())
 
 
 def samples(cluster: Operated, node: str, name: str) -> list[Sample]:

@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from impl.base.errors import InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
+from impl.base.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.cluster import wire
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
-from impl.errors import InvalidArgument, MembershipConflict, NoQuorum, OutcomeUnknown
-from impl.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.node.membership import moves
 from impl.node.membership.changes import MembershipChange, NodeChange, PaceChange
 from impl.node.membership.register import PATH

@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 from msgspec.structs import asdict
 
+from impl.base.model import PART_BYTES
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.schema import read
 from impl.config.source import Errors, Source
-from impl.model import PART_BYTES
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.backends import check_backend

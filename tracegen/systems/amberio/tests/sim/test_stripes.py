@@ -9,8 +9,8 @@ from typing import Final
 import pytest
 
 from checker.verify import Options, verify
+from impl.base.model import Code, PartRef
 from impl.bodies import shard
-from impl.model import Code, PartRef
 from tracegen.backends.sim.vfs import SimDisk
 from tracegen.mutants import catalogue
 from tracegen.search.seeds import run_case

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from impl.errors import AmberioError, UpgradeIncomplete
+from impl.base.errors import AmberioError, UpgradeIncomplete
 from impl.node.membership.changes import NodeChange
 from impl.node.startup.opening import initialise
 from impl.node.upgrades import Finalized

@@ -1,0 +1,178 @@
+"""The memory that one request holds for documents, under the node's budget (docs/reference/overload.md).
+
+A document is whatever is held whole rather than streamed: a body in JSON or XML, its decoded form, a stored file or
+record, a response. The listener opens a scope for each request. Code that is about to hold a document whose size a
+client has chosen calls `reserve` first. Everything is released when the response has been sent.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from contextvars import ContextVar
+from typing import Final, Protocol, TypeVar
+
+from impl.base.budget import WAITING_MAX, CappedBudget, Loan
+from impl.base.errors import DocumentTooLarge
+from impl.base.requester import CLIENT, Client
+
+FREE_BYTES: Final = 128 * 1024
+"""What each request may hold outside the budget, so that small requests never wait."""
+SHARES: Final = 4
+"""A principal's share is the budget divided by this. A single request may hold two shares."""
+GRACE_S: Final = 2.0
+"""How long a request keeps its memory in any case."""
+STALLED_S: Final = 10.0
+"""How long its client must be silent before any request may displace it."""
+JSON_VALUE_BYTES: Final = 80
+"""The memory of a decoded value or name beyond its characters: a small CPython object and the reference to it."""
+LISTING_BYTES: Final = 4 * 1024 * 1024
+"""An estimate for a page of a listing: 1,000 entries with long keys and metadata."""
+INLINE_PARSE_BYTES_MAX: Final = 8 * 1024
+"""The largest XML document or form that is parsed on the event loop, which takes a few milliseconds."""
+PARSING_MAX: Final = 16
+"""The principals that may have a larger one queued for the parser's thread, each of them one."""
+_PARSER: Final = ThreadPoolExecutor(1, "parser")  # parsing holds the GIL: more threads would only slow the event loop
+
+T = TypeVar("T")
+
+
+class Peer(Protocol):
+    """The client's end of a request: an HTTP connection or a gRPC call."""
+
+    @property
+    def waiting_since_s(self) -> float | None:
+        """Since when (monotonic) the request waits for the client to send or read; None if it does not."""
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Has the client disconnected or given up?"""
+
+    def give_way(self) -> None:
+        """Fail the request, which is waiting for the client."""
+
+
+class DocumentBudget(CappedBudget):
+    """A node's memory for documents. A request waits for it at most `wait_s` seconds at a time."""
+
+    def __init__(self, bytes_max: int, wait_s: float, waiting_max: int = WAITING_MAX) -> None:
+        super().__init__(bytes_max, bytes_max // SHARES, "bytes for documents", waiting_max)
+        self.parsing = CappedBudget(PARSING_MAX, 1, "parser slots")
+        self.wait_s = wait_s
+
+
+class RequestScope:
+    """The reservations of one request. Background work has no `peer`. It must be closed."""
+
+    __slots__ = ("_held_since_s", "_is_closed", "_loans", "_peer", "_sizes", "_total_bytes", "budget")
+
+    def __init__(self, budget: DocumentBudget, peer: Peer | None) -> None:
+        self.budget = budget
+        self._peer = peer
+        self._sizes: dict[str, int] = {}
+        self._total_bytes = 0
+        self._loans: dict[Client, Loan] = {}  # before authentication, the client is only an address
+        self._held_since_s = 0.0
+        self._is_closed = False
+
+    @property
+    def is_cancelled(self) -> bool:
+        """Is nobody waiting for the response any more?"""
+        return self._peer is not None and self._peer.is_cancelled
+
+    async def reserve(self, name: str, size_bytes: int) -> None:
+        """See the function `reserve`."""
+        more_bytes = size_bytes - self._sizes.get(name, 0)
+        if more_bytes <= 0 or self._is_closed:
+            return
+        total_bytes, bytes_max = self._total_bytes + more_bytes, 2 * self.budget.share
+        if total_bytes > bytes_max:
+            raise DocumentTooLarge(
+                f"the request needs {total_bytes} bytes of memory, and may have {bytes_max}; send or ask for less, or "
+                "raise limits.documents_bytes_max"
+            )
+        if total_bytes > FREE_BYTES:
+            await self._loan().take(min(more_bytes, total_bytes - FREE_BYTES), self.budget.wait_s)
+            self._held_since_s = asyncio.get_running_loop().time()
+            if self._is_closed:  # this task has outlived its request
+                self.close()
+        self._sizes[name] = size_bytes
+        self._total_bytes += more_bytes
+
+    def keep_only(self, size_bytes: int) -> bool:
+        """Replace all reservations by one for a document that already exists. False if it must be dropped instead."""
+        kept = self._loan()
+        if not self.budget.charge(kept, max(size_bytes - FREE_BYTES, 0)):
+            return False
+        for loan in self._loans.values():
+            if loan is not kept:
+                loan.give_back()
+        self._sizes, self._total_bytes = {}, size_bytes
+        self._held_since_s = asyncio.get_running_loop().time()
+        return True
+
+    def close(self) -> None:
+        """Release all memory."""
+        self._is_closed = True
+        for loan in self._loans.values():
+            loan.give_back()
+
+    def _loan(self) -> Loan:
+        if (client := CLIENT.get()) not in self._loans:
+            self._loans[client] = Loan(self.budget, client, self._recall, self._is_stalled)
+        return self._loans[client]
+
+    def _recall(self) -> bool:
+        if self._peer is None or self._peer.waiting_since_s is None or _age_s(self._held_since_s) < GRACE_S:
+            return False
+        self._peer.give_way()
+        return True
+
+    def _is_stalled(self) -> bool:
+        since_s = None if self._peer is None else self._peer.waiting_since_s
+        return since_s is not None and _age_s(since_s) > STALLED_S
+
+
+SCOPE: Final[ContextVar[RequestScope | None]] = ContextVar("request_scope", default=None)
+"""None in the node's own work, whose size no client chooses."""
+
+
+@contextmanager
+def request_scope(budget: DocumentBudget, peer: Peer | None = None) -> Iterator[RequestScope]:
+    """Run the block as one request."""
+    token = SCOPE.set(scope := RequestScope(budget, peer))
+    try:
+        yield scope
+    finally:
+        scope.close()
+        SCOPE.reset(token)
+
+
+async def reserve(name: str, size_bytes: int) -> None:
+    """Reserve memory until the current request ends. Of reservations with the same `name`, only the largest counts.
+
+    Raises DocumentTooLarge if no request may hold so much, and Overloaded if the memory does not become free in time.
+    """
+    if (scope := SCOPE.get()) is not None:
+        await scope.reserve(name, size_bytes)
+
+
+async def reserve_decoded(document: bytes) -> None:
+    """Reserve what a JSON document takes once it is decoded, which may be 40 times its size. Raises as `reserve`."""
+    values = len(document) - len(document.translate(None, b",:[{"))
+    await reserve("decoded body", len(document) + values * JSON_VALUE_BYTES)
+
+
+async def parsed(document: bytes, parse: Callable[[bytes], T]) -> T:
+    """Parse a document with Python code; a large one in a thread, at which principals take turns. Raises Overloaded."""
+    if len(document) <= INLINE_PARSE_BYTES_MAX:
+        return parse(document)
+    with ExitStack() as held:
+        if (scope := SCOPE.get()) is not None:
+            held.callback((place := scope.budget.parsing.loan(lambda: False)).give_back)
+            await place.take(1, scope.budget.wait_s)
+        return await asyncio.get_running_loop().run_in_executor(_PARSER, parse, document)
+
+
+def _age_s(since_s: float) -> float:
+    return asyncio.get_running_loop().time() - since_s

@@ -1,0 +1,307 @@
+"""A client of etcd, for the registry and the log. It uses the JSON gateway, which etcd 3.4 and later serve under /v3.
+
+A request that fails at one member is sent to the next, although the first may have executed it, or may yet. So every
+write must be harmless to repeat: usually, a transaction whose condition holds only once.
+"""
+
+import asyncio
+import ssl
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from typing import Final, TypeVar
+from urllib.parse import urlsplit
+
+import aiohttp
+import msgspec
+
+from impl.base.errors import ConfigError
+from impl.config.cluster import EtcdSettings
+
+ATTEMPTS_IN_TIMEOUT: Final = 3
+"""With several endpoints, one gets this fraction of the timeout: a member that is cut off may just stay silent."""
+RETRY_INTERVAL_S: Final = 0.05
+WATCH_SILENCE_S: Final = 60.0
+KEEP_ALIVE_S: Final = 60.0
+
+# codes of gRPC
+INVALID_ARGUMENT: Final = 3
+PERMISSION_DENIED: Final = 7
+RESOURCE_EXHAUSTED: Final = 8
+FAILED_PRECONDITION: Final = 9
+OUT_OF_RANGE: Final = 11
+UNAUTHENTICATED: Final = 16
+_DENIALS: Final = (INVALID_ARGUMENT, PERMISSION_DENIED, FAILED_PRECONDITION, UNAUTHENTICATED)
+"""etcd calls a wrong password an invalid argument."""
+_BROKEN: Final = (aiohttp.ClientError, OSError)
+
+T = TypeVar("T")
+Message = Mapping[str, object]
+"""A request, or a part of one, as etcd's API reference describes it. Keys and values are `bytes`."""
+
+
+class EtcdError(Exception):
+    """A request has failed. It `is_in_doubt` if it may have been executed, or may yet be."""
+
+    def __init__(self, text: str, *, is_in_doubt: bool = False) -> None:
+        super().__init__(text)
+        self.is_in_doubt = is_in_doubt
+
+
+class EtcdDenied(EtcdError):
+    """etcd refuses the credentials, or the request."""
+
+
+class EtcdFull(EtcdError):
+    """etcd has reached its space quota. The write that reaches it gets this error, and is executed nevertheless."""
+
+
+class KeyValue(msgspec.Struct, frozen=True):
+    """A key and its value."""
+
+    key: bytes
+    value: bytes = b""
+
+
+class TransactionResult(msgspec.Struct, frozen=True):
+    """`found` has the keys of each `get` of the branch that was taken.
+
+    If the transaction `was_repeated`, an earlier attempt may have succeeded although this one has not.
+    """
+
+    has_succeeded: bool
+    found: list[list[KeyValue]]
+    revision: int
+    was_repeated: bool
+
+
+def get(key: bytes, end: bytes = b"", limit: int = 0) -> Message:
+    """The operation that reads a key, or the first `limit` of those from it up to `end`. It is linearizable."""
+    return {"request_range": {"key": key, "range_end": end, "limit": limit}}
+
+
+def put(key: bytes, value: bytes) -> Message:
+    """The operation that writes a key."""
+    return {"request_put": {"key": key, "value": value}}
+
+
+def delete(key: bytes, end: bytes) -> Message:
+    """The operation that deletes the keys from `key` up to `end`, exclusive."""
+    return {"request_delete_range": {"key": key, "range_end": end}}
+
+
+def has_value(key: bytes, value: bytes | None) -> Message:
+    """The condition that a key has this value; with None, that it does not exist."""
+    if value is None:
+        return {"key": key, "target": "CREATE", "result": "EQUAL", "create_revision": 0}
+    return {"key": key, "target": "VALUE", "result": "EQUAL", "value": value}
+
+
+class _Empty(msgspec.Struct, frozen=True):
+    """A response whose content does not matter."""
+
+
+class _Header(msgspec.Struct, frozen=True):
+    revision: int = 0
+
+
+class _Range(msgspec.Struct, frozen=True):
+    kvs: list[KeyValue] = []
+
+
+class _Operation(msgspec.Struct, frozen=True):
+    response_range: _Range | None = None
+
+
+class _Transaction(msgspec.Struct, frozen=True):
+    header: _Header
+    succeeded: bool = False
+    responses: list[_Operation] = []
+
+
+class _Event(msgspec.Struct, frozen=True):
+    kv: KeyValue
+
+
+class _Events(msgspec.Struct, frozen=True):
+    canceled: bool = False
+    events: list[_Event] = []
+
+
+class _Watched(msgspec.Struct, frozen=True):
+    result: _Events | None = None
+
+
+class _Alarms(msgspec.Struct, frozen=True):
+    alarms: list[dict[str, str]] = []
+
+
+class _Login(msgspec.Struct, frozen=True):
+    token: str
+
+
+class _Failure(msgspec.Struct, frozen=True):
+    code: int = 0
+    message: str = ""
+
+
+class EtcdClient:
+    """It stays with one member until that fails. `section` is the key of `settings`, for messages.
+
+    Raises ConfigError if the files for TLS cannot be used. Its methods raise EtcdError, within `timeout_s`.
+    """
+
+    def __init__(self, settings: EtcdSettings, section: str, timeout_s: float) -> None:
+        self.endpoint = settings.endpoints[0]
+        """The member that gets the next request."""
+        self._settings = settings
+        self._section = section
+        self._timeout_s = timeout_s
+        self._tls = _tls_context(settings, section)
+        self._session: aiohttp.ClientSession | None = None
+        self._token = ""
+        self._logging_in = asyncio.Lock()
+
+    async def transact(
+        self, operations: Sequence[Message], condition: Message | None = None, otherwise: Sequence[Message] = ()
+    ) -> TransactionResult:
+        """Execute the operations atomically if the condition holds, and else those of `otherwise`."""
+        request = {"compare": [condition] if condition else [], "success": operations, "failure": otherwise}
+        response, was_repeated = await self._call("kv/txn", request, _Transaction)
+        found = [each.response_range.kvs for each in response.responses if each.response_range is not None]
+        return TransactionResult(response.succeeded, found, response.header.revision, was_repeated)
+
+    async def write(self, key: bytes, value: bytes) -> None:
+        """Write a key, perhaps more than once. The gateway parses a large value faster outside a transaction."""
+        await self._call("kv/put", {"key": key, "value": value}, _Empty)
+
+    async def watch(self, key: bytes) -> AsyncGenerator[list[KeyValue], None]:
+        """Yields an empty list once the watch has begun, and then the key's new values. It ends with its connection."""
+        endpoint, timeout = self.endpoint, aiohttp.ClientTimeout(connect=self._timeout_s, sock_read=WATCH_SILENCE_S)
+        request = msgspec.json.encode({"create_request": {"key": key}})
+        try:
+            async with self._opened().post(
+                f"{endpoint}/v3/watch", data=request, headers=self._headers(), timeout=timeout
+            ) as stream:
+                async for line in stream.content:
+                    result = msgspec.json.decode(line, type=_Watched).result
+                    if result is None or result.canceled:
+                        return
+                    yield [event.kv for event in result.events]
+        except (*_BROKEN, ValueError, msgspec.DecodeError):
+            return
+
+    async def compact(self, revision: int, *, waits: bool = False) -> None:
+        """Discard the history of all keys before this revision. Unless it `waits`, the space is freed afterwards."""
+        await self._call("kv/compaction", {"revision": revision, "physical": waits}, _Empty)
+
+    async def reclaim_space(self) -> None:
+        """Compact all history, defragment the members that can be reached, and clear the alarms about the quota."""
+        await self.compact((await self.transact([])).revision, waits=True)
+        for endpoint in self._settings.endpoints:
+            try:
+                await self._attempt(endpoint, "maintenance/defragment", b"{}", _Empty, self._timeout_s)
+            except EtcdDenied:
+                raise
+            except EtcdError:
+                continue  # if it is still too large, it raises its alarm again
+        for alarm in (await self._call("maintenance/alarm", {"action": "GET"}, _Alarms))[0].alarms:
+            if alarm.get("alarm") == "NOSPACE":
+                await self._call("maintenance/alarm", {**alarm, "action": "DEACTIVATE"}, _Alarms)
+
+    async def aclose(self) -> None:
+        if self._session is not None:
+            await self._session.close()
+
+    async def _call(self, target: str, request: Message, kind: type[T]) -> tuple[T, bool]:
+        """The response, and whether an earlier attempt is in doubt."""
+        endpoints, clock, body = self._settings.endpoints, asyncio.get_running_loop().time, msgspec.json.encode(request)
+        attempt_s = self._timeout_s / min(len(endpoints), ATTEMPTS_IN_TIMEOUT)
+        end_s, is_in_doubt, failures = clock() + self._timeout_s, False, dict[str, EtcdError]()
+        while (left_s := end_s - clock()) > 0:
+            if (endpoint := self.endpoint) in failures:
+                if len(failures) == len(endpoints) and not any(each.is_in_doubt for each in failures.values()):
+                    break  # no member takes connections, so no election is worth waiting for
+                await asyncio.sleep(RETRY_INTERVAL_S)
+            try:
+                return await self._attempt(endpoint, target, body, kind, min(attempt_s, left_s)), is_in_doubt
+            except (EtcdDenied, EtcdFull) as error:
+                error.is_in_doubt |= is_in_doubt
+                raise
+            except EtcdError as error:
+                failures[endpoint] = error
+                is_in_doubt |= error.is_in_doubt
+            if self.endpoint == endpoint:  # or a concurrent request has moved on already
+                self.endpoint = endpoints[(endpoints.index(endpoint) + 1) % len(endpoints)]
+        causes = "; ".join(f"{urlsplit(endpoint).netloc}: {error}" for endpoint, error in failures.items())
+        raise EtcdError(
+            f"etcd does not answer: {causes}; check {self._section}.endpoints, or start it", is_in_doubt=is_in_doubt
+        )
+
+    async def _attempt(self, endpoint: str, target: str, body: bytes, kind: type[T], timeout_s: float) -> T:
+        try:
+            async with asyncio.timeout(timeout_s):
+                if token := self._token:
+                    try:
+                        return await self._post(endpoint, target, body, kind)
+                    except EtcdDenied:
+                        pass  # the token may have expired
+                if self._settings.username:
+                    await self._log_in(endpoint, token)
+                return await self._post(endpoint, target, body, kind)
+        except aiohttp.ClientConnectorError as error:
+            raise EtcdError(str(error.os_error)) from None
+        except _BROKEN as error:
+            raise EtcdError(str(error) or f"no response in {timeout_s:.2g} s", is_in_doubt=True) from None
+
+    async def _log_in(self, endpoint: str, expired: str) -> None:
+        async with self._logging_in:
+            if self._token == expired:
+                self._token = ""
+                request = msgspec.json.encode({"name": self._settings.username, "password": self._settings.password})
+                self._token = (await self._post(endpoint, "auth/authenticate", request, _Login)).token
+
+    async def _post(self, endpoint: str, target: str, body: bytes, kind: type[T]) -> T:
+        async with self._opened().post(f"{endpoint}/v3/{target}", data=body, headers=self._headers()) as response:
+            status, content = response.status, await response.read()
+        try:
+            if status == 200:
+                return msgspec.json.decode(content, type=kind, strict=False)
+            failure = msgspec.json.decode(content, type=_Failure)
+        except msgspec.DecodeError:
+            failure = _Failure(0, f"HTTP status {status} and {content[:200]!r}, unlike etcd 3.4 or later")
+        where, text = f"etcd at {urlsplit(endpoint).netloc}", failure.message[:300]
+        if failure.code == OUT_OF_RANGE and target == "kv/compaction":
+            return msgspec.json.decode(b"{}", type=kind)  # it has been compacted already
+        if failure.code == RESOURCE_EXHAUSTED and "space exceeded" in text:
+            raise EtcdFull(f"{where} has reached its space quota", is_in_doubt=True)
+        if failure.code in _DENIALS:
+            remedy = f"check {self._section}.username and password, and that user's permissions"
+            raise EtcdDenied(f"{where} denied access: {text}; {remedy}")
+        raise EtcdError(text, is_in_doubt=True)
+
+    def _headers(self) -> dict[str, str]:
+        """A member without a leader then refuses at once, instead of holding the request."""
+        return {"grpc-metadata-hasleader": "true"} | ({"authorization": self._token} if self._token else {})
+
+    def _opened(self) -> aiohttp.ClientSession:
+        if self._session is None:
+            self._session = aiohttp.ClientSession(
+                connector=aiohttp.TCPConnector(keepalive_timeout=KEEP_ALIVE_S, ssl=self._tls or True),
+                timeout=aiohttp.ClientTimeout(),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                headers={"content-type": "application/json"},
+            )
+        return self._session
+
+
+def _tls_context(settings: EtcdSettings, section: str) -> ssl.SSLContext | None:
+    if settings.ca_file is None and settings.certificate_file is None:
+        return None
+    files = f"ca_file is {settings.ca_file}"
+    try:
+        context = ssl.create_default_context(cafile=settings.ca_file)
+        files = f"certificate_file is {settings.certificate_file}, and key_file {settings.key_file}"
+        if settings.certificate_file is not None:
+            context.load_cert_chain(settings.certificate_file, settings.key_file, password="")
+    except OSError as error:
+        raise ConfigError(f"{section}.{files}: {error.strerror}; use readable PEM, without a password") from None
+    return context

@@ -1,1 +1,0 @@
-"""Moves objects to the origin and back."""

@@ -1,0 +1,50 @@
+"""Pages in the byte order of their keys, from a store that may list them as it walks a tree, like SeaweedFS.
+
+Such a store lists `a/1` before `a.txt`: to it, a slash sorts before all other characters. Merged lists and transfers
+continue after a key, and so would pass over objects. The two orders differ only around the ends of a page, where
+further lists fill the gaps. At a store that has S3's order, these add nothing.
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from impl.origin.bucket.interface import ArchiveEntry, ArchivePage
+from impl.origin.definition import has_dot_segment
+
+_AFTER_FOLDER: Final = "/\U0010ffff"
+
+ListObjects = Callable[[str, str | None, int], Awaitable[ArchivePage]]
+
+
+async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str, limit: int) -> ArchivePage:
+    """The next objects after a key, or after "" the first ones. Raises what `list_objects` does."""
+    found: dict[str, ArchiveEntry] = {}
+    ends: list[str] = []
+    scans = [(prefix, after)]
+    if after.startswith(prefix) and after:  # the walk is past `a/` when it reaches `a.txt`
+        passed = (after[:at] for at in range(len(prefix), len(after) + 1) if after[at:] < "/")
+        scans += ((f"{name}/", "") for name in passed if not has_dot_segment(name))
+    for within, start in scans:  # it grows
+        if "//" in f"/{within}" or (ends and within >= min(ends)):
+            continue
+        while True:
+            page = await _page(list_objects, within, start, limit)
+            found |= {each.key: each for each in page.objects if each.key > after}
+            if page.next_token is None or (start := page.next_token) > after:
+                break
+        if page.next_token is not None:  # a walk that ends within `a/` has not reached `a.txt`
+            ends.append(start)
+            folders = (start[:at] for at in range(len(within), len(start)) if start[at] == "/")
+            beside = [(name, name + _AFTER_FOLDER) for name in folders if not after.startswith(f"{name}/")]
+            scans += [each for each in beside if each not in scans]
+    keys = sorted(key for key in found if not ends or key <= min(ends))
+    objects = tuple(found[key] for key in keys[:limit])
+    return ArchivePage(objects, objects[-1].key if ends or len(keys) > limit else None)
+
+
+async def _page(list_objects: ListObjects, prefix: str, after: str, limit: int) -> ArchivePage:
+    """Asked for the prefix `a` after `a/1`, SeaweedFS stops at the end of that folder. So it gets a shorter prefix."""
+    is_in_folder = after.startswith(f"{prefix}/") and not prefix.endswith("/")
+    page = await list_objects(prefix[:-1] if is_in_folder else prefix, after or None, limit)
+    objects = tuple(each for each in page.objects if each.key.startswith(prefix))
+    return page if objects == page.objects else ArchivePage(objects, None)

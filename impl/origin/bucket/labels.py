@@ -1,0 +1,407 @@
+"""The metadata of archived objects: what clients expect to read there, and what Amberio needs.
+
+An object has the content type, headers and user metadata of its head, as every S3 client knows them, and some names of
+ours: the head's generation, the trace event that shipped it (and of which node), the cluster it belongs to, its etag in
+Amberio, and its ACL and tags, if it has any. Its tags are also set as real ones, where nodes have the right to. Its ACL
+is not: nobody should be able to read an object directly in the archive because of its ACL here.
+
+An encrypted object is its ciphertext followed by its envelope, so the archive and the master keys are all that a new
+cluster needs. The envelope of an upload with many parts would not fit into the metadata, which says where it begins.
+
+A recovered site needs every object exactly as it was, and so does one that has evicted its register. So a label also
+has whatever else is missing, or refers to a record (`records.py`) if there is no space.
+"""
+
+import binascii
+import re
+from base64 import b64decode, b64encode
+from email.errors import HeaderParseError
+from email.header import decode_header
+from typing import Final
+from urllib.parse import quote, unquote
+from zlib import crc32
+
+import msgspec
+
+from impl.base.errors import ArchiveRefused, InvalidArgument
+from impl.base.model import (
+    ARCHIVED_ETAG,
+    ARCHIVED_SHA256,
+    ENVELOPE,
+    FOREIGN,
+    NULL_VERSION,
+    PART_CHECKSUMS,
+    STATE_START,
+    STORED_BYTES,
+    Attributes,
+    Head,
+    attribute,
+    with_attribute,
+)
+from impl.origin.bucket import records
+from impl.origin.bucket.interface import (
+    CONTENT_TYPE,
+    HEADERS,
+    Archive,
+    ArchivedObject,
+    ObjectLabel,
+    check_headers,
+    check_metadata,
+)
+from impl.origin.definition import UNPACKING
+from impl.protocol.tiering import EVICT_AFTER, Seen, write_of
+from impl.protocol.versions import ENTRY, has_history, is_register
+
+ENCRYPTED: Final = "amberio-encrypted"
+"""The name of the metadata with the sizes of the plaintext and the ciphertext, and the etag that clients see."""
+ENVELOPE_BYTES_MAX: Final = 512 * 1024
+_LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<etag>[0-9a-f-]{1,64})")
+
+
+class Imported(msgspec.Struct, frozen=True):
+    """An archived object as clients will see it. `name` and `version` are set if it is known to be a version."""
+
+    etag: str
+    size_bytes: int
+    attributes: Attributes = ()
+    content_type: str = ""
+    updated_at_ms: int = 0
+    name: str = ""
+    version: int = NULL_VERSION
+
+    @property
+    def stored_bytes(self) -> int:
+        """As `Head.stored_bytes`."""
+        return int(attribute(self.attributes, STORED_BYTES) or self.size_bytes)
+
+
+def trailer(head: Head) -> bytes:
+    """What follows the body in the archive; nothing if it is not encrypted, or has its envelope in a record."""
+    envelope = "" if is_register(head) else attribute(head.attributes, ENVELOPE)
+    return envelope.encode()
+
+
+def object_bytes(head: Head) -> int:
+    """The size of a head's object in the archive."""
+    return head.stored_bytes + len(trailer(head))
+
+
+def is_marked_as(head: Head, about: ArchivedObject) -> bool:
+    """Does the object of an encrypted head have the metadata that an import needs to decrypt it?"""
+    return not trailer(head) or about.metadata.get(ENCRYPTED) == _sizes_and_etag(head)
+
+
+async def imported(archive: Archive, key: str, about: ArchivedObject) -> Imported:
+    """Describe an object, encrypted or not, for its import. Raises what the archive does.
+
+    Real tags win over those in the metadata.
+    """
+    described = await _described(archive, key, about)
+    found = (*attributes(about), *described.attributes)
+    if about.has_tags:
+        try:
+            found = with_attribute(with_attribute(found, TAGS_LOST, ""), TAGS, await archive.tags(key))
+        except ArchiveRefused:  # reading tags needs a permission of its own
+            found = found if attribute(found, TAGS) else with_attribute(found, TAGS_LOST, "true")
+    return Imported(described.etag, described.size_bytes, found, about.content_type, about.modified_at_ms)
+
+
+def as_shipped(found: Imported, about: ArchivedObject, record: records.Record | None) -> Imported:
+    """What `imported` has found, as the site that shipped it had it. `record` is the one that its label refers to."""
+    local = tuple(pair for pair in with_attribute(found.attributes, ARCHIVED_ETAG, about.etag) if pair[0] in _IMPLIED)
+    if record is not None:
+        kept = tuple(pair for pair in record.attributes if pair[0] not in _IMPLIED) + local
+        name = record.name if record.position else ""
+        return Imported(record.etag, found.size_bytes, kept, record.content_type, record.updated_at_ms, name, record.id)
+    time_ms, _, encoded = about.metadata.get(EXACT, "").partition(" ")
+    etag = about.metadata.get(ETAG, "")
+    try:
+        updated_at_ms, rest = int(time_ms), msgspec.json.decode(b64decode(encoded) or b"{}", type=dict[str, str | None])
+    except (ValueError, msgspec.DecodeError):
+        kept = tuple(pair for pair in found.attributes if pair[0] not in _IMPLIED) + local
+        name = _version_in(about)[0]
+        return msgspec.structs.replace(found, etag=unquote(etag) or found.etag, attributes=kept, name=name)
+    content_type = rest.pop(_CONTENT_TYPE, about.content_type) or ""
+    merged = dict(attributes(msgspec.structs.replace(about, etag=etag))) | rest
+    kept = tuple((name, value) for name, value in merged.items() if value is not None and name not in _IMPLIED)
+    return Imported(unquote(etag), found.size_bytes, kept + local, content_type, updated_at_ms, *_version_in(about))
+
+
+async def _described(archive: Archive, key: str, about: ArchivedObject) -> Imported:
+    """One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext."""
+    if ENCRYPTED not in about.metadata:
+        return Imported(about.etag, about.size_bytes, with_attribute((), ARCHIVED_SHA256, about.sha256 or ""))
+    label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
+    if label is None or not 0 < about.size_bytes - int(label["stored"]) <= ENVELOPE_BYTES_MAX:
+        return Imported(about.etag, about.size_bytes, ((ENVELOPE, ""),))
+    envelope = await _text_from(archive, key, about, int(label["stored"]))
+    attributes = ((ENVELOPE, envelope), (STORED_BYTES, label["stored"]), (ARCHIVED_ETAG, about.etag))
+    return Imported(label["etag"], int(label["size"]), attributes)
+
+
+async def _text_from(archive: Archive, key: str, about: ArchivedObject, start: int) -> str:
+    fetched = await archive.get(key, start, about.size_bytes, if_match=about.etag)
+    return b"".join([chunk async for chunk in fetched.chunks]).decode(errors="replace")
+
+
+def _sizes_and_etag(head: Head) -> str:
+    return f"{head.size_bytes} {head.stored_bytes} {head.etag}"
+
+
+CLUSTER: Final = "amberio-cluster"
+"""See `site_name`."""
+GENERATION: Final = "amberio-generation"
+SHIP: Final = "amberio-ship"
+ETAG: Final = "amberio-etag"
+WRITE: Final = "amberio-write"
+"""`write_of` the head's last write, and the object's size: some tools keep the metadata of an object that they edit."""
+KEY: Final = "amberio-key"
+"""A checksum of the object's key: a copy that someone makes at the origin has the metadata of its source."""
+_ANY_SIZE: Final = "any"
+VERSION: Final = "amberio-version"
+"""`records.name_of` the version whose record, body or ordinary object this is. For the latter, _NULL may follow."""
+_NULL: Final = " null"
+LINK: Final = "amberio-link"
+"""That of a record."""
+EXACT: Final = "amberio-exact"
+"""The time of an ordinary object and, as JSON in base64, where it differs from the rest of its label; or _IN_RECORD."""
+_IN_RECORD: Final = "record"
+_CONTENT_TYPE: Final = "content type"
+_IMPLIED: Final = records.LOCAL | {ENVELOPE, STORED_BYTES}
+KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-redirect-location")}
+"""Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
+_TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
+TAGS: Final = "x-amz-tagging"
+TAGS_LOST: Final = f"{STATE_START}tags-lost"
+"""The attribute of an imported object whose tags did not fit into the metadata. A policy may have depended on them."""
+_DESCRIPTIVE: Final = (_IMPLIED - {FOREIGN, ENTRY}) | {PART_CHECKSUMS, TAGS_LOST, EVICT_AFTER}
+RIGHTS: Final = {
+    "amberio-acl": ("x-amz-acl", re.compile("public-read")),
+    "amberio-tags": (TAGS, re.compile(f"{_TAG}(?:&{_TAG}){{0,9}}")),
+    "amberio-tags-lost": (TAGS_LOST, re.compile("true")),
+}
+"""Metadata names for the ACL and the tags, the attributes that hold them, and what these look like."""
+CHECKSUM: Final = "amberio-checksum"
+"""The algorithm and value of the checksum of the whole body. It counts only while the object has its head's etag."""
+_CHECKSUM: Final = re.compile(
+    r"(?=[a-z0-9]+ [A-Za-z0-9+/]+=+$)(crc32c? [^=]{6}=|crc64nvme [^=]{11}|sha1 [^=]{27}|sha256 [^=]{43})="
+)
+_CHECKSUM_START: Final = "x-amz-checksum-"
+_OF_WHOLE_BODY: Final = ("x-amz-checksum-type", "FULL_OBJECT")
+SHIP_CHARS_MAX: Final = 128
+OURS: Final = frozenset(
+    (CHECKSUM, CLUSTER, GENERATION, SHIP, ETAG, WRITE, KEY, VERSION, LINK, EXACT, ENCRYPTED, *KEPT, *RIGHTS)
+)
+USER: Final = "x-amz-meta-"
+"""The prefix of attributes that are user metadata, as in S3's headers."""
+_ENCODED_WORDS: Final = re.compile(r"=\?[!-~]+\?=(?: +=\?[!-~]+\?=)*")
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
+
+
+def label(head: Head, site: str, ship: str, with_checksum: bool = False, *, key: str = "") -> ObjectLabel:
+    """The label of the archived object that holds this head's body.
+
+    Non-ASCII user metadata is encoded as S3 does it (RFC 2047). What exceeds an archive's limits is dropped: user
+    metadata first, starting with the last names.
+    """
+    metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
+    metadata |= {WRITE: _write(head), KEY: _checksum(key)}
+    if trailer(head):
+        metadata[ENCRYPTED] = _sizes_and_etag(head)
+    if has_history(head):
+        metadata[VERSION] = records.name_of(head) + (_NULL if head.version == NULL_VERSION else "")
+    metadata[EXACT] = _IN_RECORD
+    made = _label(metadata, head.content_type, dict(head.attributes), with_checksum and not trailer(head))
+    _add(metadata, EXACT, _exact(head, made))
+    return msgspec.structs.replace(made, metadata=metadata)
+
+
+def needs_record(head: Head, site: str, with_checksum: bool) -> bool:
+    """May the label of this head's object refer to a record? That must then be written first."""
+    if head.deleted or is_register(head):
+        return False
+    return label(head, site, "0" * SHIP_CHARS_MAX, with_checksum).metadata.get(EXACT) == _IN_RECORD
+
+
+def record_name(head: Head) -> str:
+    """The name of that record, as in `Seen.record`."""
+    return f"{head.generation}-{write_of(head.recent[-1])}"
+
+
+def record_label(head: Head, site: str, ship: str, link: str, *, key: str) -> ObjectLabel:
+    """The label of the record that a version's register becomes."""
+    metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, KEY: _checksum(key)}
+    metadata |= {WRITE: f"{write_of(head.recent[-1])}-{_ANY_SIZE}", VERSION: records.name_of(head)}
+    return ObjectLabel(CONTENT_TYPE, metadata | ({LINK: link} if link else {}))
+
+
+def body_label(head: Head) -> ObjectLabel:
+    """The label of its separate body."""
+    return ObjectLabel(CONTENT_TYPE, {VERSION: records.name_of(head)})
+
+
+def _label(metadata: dict[str, str], content_type: str, attributes: dict[str, str], with_checksum: bool) -> ObjectLabel:
+    headers: dict[str, str] = {}
+    for kept_as, (name, form) in RIGHTS.items():
+        if form.fullmatch(value := attributes.get(name, "")):
+            _add(metadata, kept_as, value)
+    if attributes.get(TAGS) and "amberio-tags" not in metadata:
+        metadata["amberio-tags-lost"] = "true"
+    for kept_as, name in KEPT.items():
+        if value := attributes.get(name, ""):
+            try:
+                check_headers({**headers, name: value})
+                headers[name] = value
+            except InvalidArgument:
+                _add(metadata, kept_as, quote(value, safe=" ", errors="replace").strip())
+    for name, value in attributes.items():
+        if name.startswith(USER) and name.removeprefix(USER) not in OURS and name != UNPACKING:
+            _add(metadata, name.removeprefix(USER), _encoded(value))
+    for name, value in attributes.items() if with_checksum else ():
+        if _CHECKSUM.fullmatch(checksum := f"{name.removeprefix(_CHECKSUM_START)} {value}"):
+            _add(metadata, CHECKSUM, checksum)
+    return ObjectLabel(_content_type(content_type), metadata, headers, attributes.get(TAGS, ""))
+
+
+def has_state(attributes: Attributes) -> bool:
+    """Do these attributes hold what only a register may decide, such as a lock or a replication in progress?"""
+    return any(name.startswith(STATE_START) and name not in _DESCRIPTIVE for name, _ in attributes)
+
+
+def _attributes_in(sent: ObjectLabel) -> Attributes:
+    etag, headers = sent.metadata[ETAG], dict(sent.headers)
+    return attributes(ArchivedObject("", 0, etag, 0, sent.content_type, dict(sent.metadata), None, headers))
+
+
+def _exact(head: Head, sent: ObjectLabel) -> str:
+    wanted = {name: value for name, value in head.attributes if name not in _IMPLIED}
+    wanted[_CONTENT_TYPE] = head.content_type
+    found = dict(_attributes_in(sent)) | {_CONTENT_TYPE: sent.content_type}
+    rest = {name: wanted.get(name) for name in wanted | found if wanted.get(name) != found.get(name)}
+    return f"{head.updated_at_ms} {b64encode(msgspec.json.encode(rest)).decode() if rest else ''}".strip()
+
+
+def _version_in(about: ArchivedObject) -> tuple[str, int]:
+    """The name and the id of the version in an ordinary object."""
+    text = about.metadata.get(VERSION, "")
+    position = text.partition("-")[0]
+    has_id = position.isascii() and position.isdigit() and not text.endswith(_NULL)
+    return text.removesuffix(_NULL), int(position) if has_id else NULL_VERSION
+
+
+def _epoch(site: str) -> int:
+    text = site.partition("@")[2]
+    return int(text) if text.isascii() and text.isdigit() else 0
+
+
+def body_id_in(about: ArchivedObject) -> str:
+    """As `body_id`, for an object."""
+    write = about.metadata.get(WRITE, "").partition("-")[0]
+    return f"{write}-{about.size_bytes} {about.metadata.get(GENERATION)}"
+
+
+def body_id(head: Head) -> str:
+    """Identifies the object that a shipment of this head makes, whose etag at the archive is not recorded."""
+    return f"{_write(head)} {head.generation}"
+
+
+def seen(about: ArchivedObject, site: str) -> Seen:
+    """Convert an archived object for the protocol. Objects shipped by another cluster count as foreign."""
+    metadata = about.metadata
+    generation = metadata.get(GENERATION, "")
+    write, _, size = metadata.get(WRITE, "").partition("-")
+    is_intact = CLUSTER in metadata and size in (str(about.size_bytes), _ANY_SIZE)
+    if not is_intact or not (generation.isascii() and generation.isdigit()):
+        return Seen(True, 0, about.etag, modified_at_ms=about.modified_at_ms)
+    is_in_place = metadata.get(KEY) in (None, _checksum(about.key))  # earlier releases wrote none
+    record = f"{generation}-{write}" if is_in_place and write.isalnum() and metadata.get(EXACT) == _IN_RECORD else ""
+    name, version = _version_in(about)
+    is_ours = metadata[CLUSTER] == site
+    return Seen(
+        is_present=True,
+        generation=int(generation) if is_ours else 0,
+        etag=about.etag,
+        ship=metadata.get(SHIP, "") if is_ours else "",
+        write=write,
+        modified_at_ms=about.modified_at_ms,
+        labelled=int(generation) if is_ours and is_in_place else 0,
+        is_inherited=is_in_place and _epoch(metadata[CLUSTER]) < _epoch(site),
+        record=record,
+        name=name,
+        link=metadata.get(LINK, ""),
+        version=version,
+        native=about.version,
+    )
+
+
+def attributes(about: ArchivedObject) -> Attributes:
+    """The attributes of an object that is imported from the archive."""
+    headers = dict(about.headers)
+    for kept_as, name in KEPT.items():
+        value = unquote(about.metadata.get(kept_as, ""))
+        if value and not _CONTROL.search(value):
+            headers[name] = value
+    if _CHECKSUM.fullmatch(checksum := about.metadata.get(CHECKSUM, "")) and about.metadata.get(ETAG) == about.etag:
+        algorithm, value = checksum.split()
+        headers |= ((_CHECKSUM_START + algorithm, value), _OF_WHOLE_BODY)
+    user = ((USER + name, _decoded(value)) for name, value in sorted(about.metadata.items()) if name not in OURS)
+    rights = ((name, form, about.metadata.get(kept_as, "")) for kept_as, (name, form) in RIGHTS.items())
+    return (*sorted(headers.items()), *user, *((name, value) for name, form, value in rights if form.fullmatch(value)))
+
+
+def _checksum(key: str) -> str:
+    return f"{crc32(key.encode()):08x}"
+
+
+def _write(head: Head) -> str:
+    return f"{write_of(head.recent[-1]) if head.recent else ''}-{object_bytes(head)}"
+
+
+def _add(metadata: dict[str, str], name: str, value: str) -> None:
+    """Add it if every archive accepts it and there is space."""
+    try:
+        check_metadata(CONTENT_TYPE, {**metadata, name: value})
+    except InvalidArgument:
+        return
+    metadata[name] = value
+
+
+def _encoded(value: str) -> str:
+    """Encode a header's text (one character per byte) as ASCII. Text that already looks encoded is encoded again."""
+    if value.isascii() and value.isprintable() and value == value.strip() and not _ENCODED_WORDS.fullmatch(value):
+        return value
+    return encoded_word(value)
+
+
+def encoded_word(value: str) -> str:
+    """A header's text (one character per byte) as an encoded word of RFC 2047."""
+    try:
+        content = value.encode("latin-1")
+    except UnicodeEncodeError:
+        content = value.encode(errors="replace")
+    try:
+        content.decode()
+        charset = "UTF-8"
+    except UnicodeDecodeError:
+        charset = "ISO-8859-1"
+    return f"=?{charset}?B?{b64encode(content).decode()}?="
+
+
+def _decoded(value: str) -> str:
+    """Decode what `_encoded`, or S3 itself, encoded; any other value is returned as it is."""
+    if not _ENCODED_WORDS.fullmatch(value):
+        return value
+    try:
+        pieces = [piece for piece, _ in decode_header(value)]
+    except (HeaderParseError, binascii.Error, ValueError):
+        return value
+    text = "".join(piece if isinstance(piece, str) else piece.decode("latin-1") for piece in pieces)
+    return value if _CONTROL.search(text) else text
+
+
+def _content_type(content_type: str) -> str:
+    try:
+        check_metadata(content_type, {})
+    except InvalidArgument:
+        return CONTENT_TYPE
+    return content_type

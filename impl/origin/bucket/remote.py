@@ -1,0 +1,404 @@
+"""An archive built on a bucket: splits large bodies into parts, checks digests both ways, and resolves lost responses.
+
+This module decides which requests to send, and `requests.py` when. It knows nothing of S3's wire format: the bucket is
+passed in.
+"""
+
+import asyncio
+import copy
+import hashlib
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import aclosing, asynccontextmanager, suppress
+from functools import partial
+from typing import Final
+
+import msgspec
+import structlog
+
+from impl.base.environment import Clock, Random
+from impl.base.errors import (
+    ArchiveChanged,
+    ArchiveCorrupted,
+    ArchiveError,
+    ArchiveUnavailable,
+    BodyCutShort,
+    InvalidArgument,
+    NotInArchive,
+    TooLarge,
+)
+from impl.origin.bucket.interface import (
+    ALWAYS,
+    CONTENT_TYPE,
+    DIGEST_NAME,
+    NO_METADATA,
+    PAGE_MAX,
+    ArchiveBucket,
+    ArchiveCondition,
+    ArchivedObject,
+    ArchivePage,
+    Body,
+    Fetched,
+    Guard,
+    ObjectLabel,
+    UploadedPart,
+    VersionedBucket,
+    check_digest,
+    check_headers,
+    check_key,
+    check_metadata,
+    check_page,
+    check_range,
+)
+from impl.origin.bucket.native import NativeRequests, NativeVersion
+from impl.origin.bucket.requests import ArchiveRequests, GuardedRequests, InDoubt
+from impl.origin.bucket.retries import ArchiveLimits
+from impl.protocol.retention import NO_LOCK, ObjectLock
+
+PARTS_MAX: Final = 10_000
+"""The most parts that S3 accepts per object."""
+INLINE_HASH_BYTES_MAX: Final = 64 * 1024
+"""Hashing less than this is faster than handing it to a thread."""
+
+log = structlog.get_logger(__name__)
+
+
+class RemoteArchive:
+    """See `interface.Archive`. Each chunk of a body is read by one request, of at most `ArchiveLimits.part_bytes`."""
+
+    def __init__(self, bucket: ArchiveBucket, limits: ArchiveLimits, clock: Clock, random: Random) -> None:
+        self._bucket = bucket
+        self._versioned = bucket if isinstance(bucket, VersionedBucket) else None
+        self._limits = limits
+        self._unguarded = ArchiveRequests(limits, clock, random)
+        self._requests: ArchiveRequests | GuardedRequests = self._unguarded
+        self.metrics = self._unguarded.metrics
+        self._threads = ThreadPoolExecutor(1, "archive-digests")
+        self._aborts: set[asyncio.Task[None]] = set()
+
+    async def put(
+        self,
+        key: str,
+        body: Body,
+        *,
+        content_type: str = CONTENT_TYPE,
+        metadata: Mapping[str, str] = NO_METADATA,
+        headers: Mapping[str, str] = NO_METADATA,
+        sha256: str | None = None,
+        size_bytes: int | None = None,
+        if_match: str | None = None,
+        if_absent: bool = False,
+        tags: str = "",
+        lock: ObjectLock = NO_LOCK,
+    ) -> str:
+        check_key(key)
+        check_metadata(content_type, metadata)
+        check_headers(headers)
+        check_digest(sha256)
+        if if_match is not None and if_absent:
+            raise InvalidArgument("an object cannot both have an etag and be absent; give one condition")
+        label = ObjectLabel(content_type, metadata, headers, tags, lock)
+        condition = ArchiveCondition(if_match, if_absent)
+        reading = _Reading(key, sha256, size_bytes)
+        async with aclosing(cut(body, self.part_bytes(size_bytes or 0))) as parts:
+            first, is_last = await anext(parts)
+            digest = await self._digest(reading, first)
+            if is_last:
+                self._check_put(reading)
+                return await self._put_object(key, first, digest, label, condition)
+            label = label if sha256 is None else _labelled(label, sha256)
+            async with self._uploading(key, label) as upload:
+                sent = await self._put_parts(key, upload, first, digest, parts, reading)
+                return await self._complete(key, upload, sent, condition, label, reading.size_bytes)
+
+    def part_bytes(self, size_bytes: int) -> int:
+        return max(self._limits.part_bytes, -(-size_bytes // PARTS_MAX))
+
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
+        check_key(key)
+        return await self._requests.ask("create_upload", partial(self._bucket.create_upload, key, label))
+
+    async def upload_part(self, key: str, upload: str, number: int, body: bytes) -> UploadedPart:
+        return await self._upload_part(key, upload, number, body, await self._digest(_Reading(key, None, None), body))
+
+    async def complete_upload(
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+    ) -> str:
+        complete = partial(self._bucket.complete_upload, key, upload, parts, condition)
+        return await self._requests.ask("complete_upload", complete)
+
+    async def abort_upload(self, key: str, upload: str) -> None:
+        try:
+            await self._requests.ask("abort_upload", partial(self._bucket.abort_upload, key, upload))
+        except ArchiveError as error:
+            self.metrics.uploads_left += 1
+            log.warning("an upload was not aborted; let the bucket expire it", key=key, upload=upload, error=str(error))
+            raise
+
+    async def tags(self, key: str) -> str:
+        return await self._requests.ask("get_tags", partial(self._bucket.get_tags, key))
+
+    async def get(
+        self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None, version: str = ""
+    ) -> Fetched:
+        check_key(key)
+        check_range(start, stop)
+        first_stop = start + self._limits.part_bytes
+        first_stop = first_stop if stop is None else min(stop, first_stop)
+        about, piece = await self._get_object(key, start, first_stop, if_match, version)
+        about = _with_digest(about)
+        end = about.size_bytes if stop is None else min(stop, about.size_bytes)
+        return Fetched(about, start, end, self._pieces(about, start, end, piece, version))
+
+    async def head(self, key: str, version: str = "") -> ArchivedObject:
+        check_key(key)
+        if version:
+            head = partial(self._with_versions().head_version, key, version)
+            return _with_digest(await self._requests.ask("head_object", head))
+        return _with_digest(await self._requests.ask("head_object", partial(self._bucket.head_object, key)))
+
+    async def delete(self, key: str, *, if_match: str | None = None) -> None:
+        check_key(key)
+        await self._requests.ask("delete_object", partial(self._bucket.delete_object, key, if_match))
+
+    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> ArchivePage:
+        check_page(token, limit)
+        return await self._requests.ask("list_objects", partial(self._bucket.list_objects, prefix, token, limit))
+
+    @property
+    def native(self) -> NativeRequests | None:
+        return self._versioned and _Native(self._versioned, self._requests)
+
+    def guarded(self, guard: Guard) -> "RemoteArchive":
+        view = copy.copy(self)
+        view._requests = GuardedRequests(self._unguarded, guard)
+        return view
+
+    async def close(self) -> None:
+        """Wait for aborts of uploads, then release all resources."""
+        while self._aborts:
+            await asyncio.wait(self._aborts)
+        await self._bucket.close()
+        await asyncio.to_thread(self._threads.shutdown)
+
+    # -- writing
+
+    async def _put_object(
+        self, key: str, body: bytes, digest: str, label: ObjectLabel, condition: ArchiveCondition
+    ) -> str:
+        put = partial(self._bucket.put_object, key, body, digest, _labelled(label, digest), condition)
+        etag = await self._requests.ask("put_object", put)
+        self.metrics.sent_bytes += len(body)
+        return etag
+
+    @asynccontextmanager
+    async def _uploading(self, key: str, label: ObjectLabel) -> AsyncIterator[str]:
+        """A new upload, which is aborted if it fails."""
+        upload = await self.create_upload(key, label)
+        try:
+            yield upload
+        except (Exception, asyncio.CancelledError) as error:
+            abort = asyncio.ensure_future(self._try_to_abort(key, upload))
+            self._aborts.add(abort)
+            abort.add_done_callback(self._aborts.discard)
+            if not isinstance(error, asyncio.CancelledError):
+                await asyncio.shield(abort)
+            if isinstance(error, NotInArchive):
+                raise ArchiveUnavailable(f"the upload of {key} is gone; begin again") from error
+            raise
+
+    async def _put_parts(
+        self,
+        key: str,
+        upload: str,
+        body: bytes,
+        digest: str,
+        rest: AsyncIterator[tuple[bytes, bool]],
+        reading: "_Reading",
+    ) -> Sequence[UploadedPart]:
+        sent = [await self._upload_part(key, upload, 1, body, digest)]
+        async for body, _ in rest:
+            if len(sent) == PARTS_MAX:
+                raise TooLarge(f"{key} has more than {PARTS_MAX} parts of {len(body)} bytes; state its size beforehand")
+            sent.append(await self._upload_part(key, upload, len(sent) + 1, body, await self._digest(reading, body)))
+        self._check_put(reading)
+        return sent
+
+    async def _upload_part(self, key: str, upload: str, number: int, body: bytes, digest: str) -> UploadedPart:
+        send = partial(self._bucket.upload_part, key, upload, number, body, digest)
+        part = await self._requests.ask("upload_part", send)
+        self.metrics.sent_bytes += len(body)
+        return part
+
+    async def _complete(
+        self,
+        key: str,
+        upload: str,
+        parts: Sequence[UploadedPart],
+        condition: ArchiveCondition,
+        label: ObjectLabel,
+        size_bytes: int,
+    ) -> str:
+        try:
+            return await self.complete_upload(key, upload, parts, condition)
+        except InDoubt as in_doubt:
+            # equal bytes do not prove who wrote them, and a condition exists to tell writers apart
+            if condition != ALWAYS or DIGEST_NAME not in label.metadata:
+                raise
+            return await self._is_there_after_all(key, size_bytes, label, in_doubt)
+
+    async def _is_there_after_all(self, key: str, size_bytes: int, label: ObjectLabel, in_doubt: InDoubt) -> str:
+        """Return the object's etag if it is exactly what was to be written: an earlier attempt has completed it."""
+        try:
+            there = await self._requests.ask("head_object", partial(self._bucket.head_object, key))
+        except ArchiveError:
+            raise in_doubt from None
+        if (there.size_bytes, there.content_type, there.metadata) != (size_bytes, label.content_type, label.metadata):
+            raise in_doubt
+        return there.etag
+
+    async def _try_to_abort(self, key: str, upload: str) -> None:
+        with suppress(ArchiveError):
+            await self.abort_upload(key, upload)
+
+    # -- reading
+
+    def _with_versions(self) -> VersionedBucket:
+        if self._versioned is None:
+            raise NotInArchive("a directory has no native versions")
+        return self._versioned
+
+    async def _get_object(
+        self, key: str, start: int, stop: int, if_match: str | None, version: str
+    ) -> tuple[ArchivedObject, bytes]:
+        get = partial(self._bucket.get_object, key, start, stop, if_match)
+        if version:
+            get = partial(self._with_versions().get_version, key, start, stop, version)
+        about, piece = await self._requests.ask("get_object", get)
+        self.metrics.received_bytes += len(piece)
+        return about, piece
+
+    async def _pieces(
+        self, about: ArchivedObject, start: int, stop: int, piece: bytes, version: str
+    ) -> AsyncIterator[bytes]:
+        is_whole = start == 0 and stop == about.size_bytes
+        reading = _Reading(about.key, about.sha256 if is_whole else None, stop - start)
+        at = start
+        while True:
+            at += len(piece)
+            await self._digest(reading, piece)
+            if at >= stop:
+                break
+            yield piece
+            try:
+                _, piece = await self._get_object(
+                    about.key, at, min(stop, at + self._limits.part_bytes), about.etag, version
+                )
+            except NotInArchive:
+                raise ArchiveChanged(f"{about.key} was deleted while it was read") from None
+        if reading.mismatch() is not None:
+            self.metrics.corrupted += 1
+            raise ArchiveCorrupted(f"{about.key} in the archive: {reading.mismatch()}")
+        if piece:
+            yield piece
+
+    # -- digests
+
+    async def _digest(self, reading: "_Reading", piece: bytes) -> str:
+        """Add a piece to the digest of the whole body, and return the piece's own digest."""
+        if len(piece) <= INLINE_HASH_BYTES_MAX:
+            return reading.take(piece)
+        return await asyncio.get_running_loop().run_in_executor(self._threads, reading.take, piece)
+
+    def _check_put(self, reading: "_Reading") -> None:
+        mismatch = reading.mismatch()
+        if mismatch is None:
+            return
+        if reading.is_of_another_size:
+            raise BodyCutShort(f"the body for {reading.key}: {mismatch}; nothing was written")
+        self.metrics.corrupted += 1
+        raise ArchiveCorrupted(f"the body for {reading.key}: {mismatch}; nothing was written")
+
+
+class _Native:
+    """See `NativeRequests`; with retries."""
+
+    def __init__(self, bucket: NativeRequests, requests: ArchiveRequests | GuardedRequests) -> None:
+        self._bucket = bucket
+        self._ask = requests.ask
+
+    async def get_versioning(self) -> bool:
+        return await self._ask("get_settings", self._bucket.get_versioning)
+
+    async def get_lock_configuration(self) -> bool:
+        return await self._ask("get_settings", self._bucket.get_lock_configuration)
+
+    async def get_noncurrent_rules(self) -> list[str]:
+        return await self._ask("get_settings", self._bucket.get_noncurrent_rules)
+
+    async def list_versions(self, prefix: str) -> list[NativeVersion]:
+        return await self._ask("list_versions", partial(self._bucket.list_versions, prefix))
+
+    async def delete_version(self, key: str, version: str) -> None:
+        await self._ask("delete_version", partial(self._bucket.delete_version, key, version))
+
+    async def put_retention(self, key: str, version: str, lock: ObjectLock, bypass: bool) -> None:
+        await self._ask("put_lock", partial(self._bucket.put_retention, key, version, lock, bypass))
+
+    async def put_hold(self, key: str, version: str, is_on: bool) -> None:
+        await self._ask("put_lock", partial(self._bucket.put_hold, key, version, is_on))
+
+
+class _Reading:
+    """The digest and size of a body so far, and what they must be at the end."""
+
+    def __init__(self, key: str, sha256: str | None, size_bytes: int | None) -> None:
+        self.key = key
+        self.sha256 = sha256
+        self.size_bytes = 0
+        self._wanted_bytes = size_bytes
+        self._digest = hashlib.sha256()
+
+    def take(self, piece: bytes) -> str:
+        """Add the next piece, and return its own digest."""
+        is_first = not self.size_bytes
+        self.size_bytes += len(piece)
+        self._digest.update(piece)
+        return self._digest.hexdigest() if is_first else hashlib.sha256(piece).hexdigest()
+
+    @property
+    def is_of_another_size(self) -> bool:
+        return self._wanted_bytes is not None and self.size_bytes != self._wanted_bytes
+
+    def mismatch(self) -> str | None:
+        """What is wrong with the whole body, or None."""
+        if self.is_of_another_size:
+            return f"it has {self.size_bytes} bytes, but {self._wanted_bytes} were declared"
+        if self.sha256 is not None and self._digest.hexdigest() != self.sha256:
+            return f"it has the SHA-256 {self._digest.hexdigest()}, but {self.sha256} was declared"
+        return None
+
+
+async def cut(body: Body, part_bytes: int) -> AsyncGenerator[tuple[bytes, bool], None]:
+    """Split a body into parts of `part_bytes`, each with whether it is the last. An empty body is one empty part."""
+    if isinstance(body, bytes):
+        for start in range(0, max(len(body), 1), part_bytes):
+            yield body[start : start + part_bytes], start + part_bytes >= len(body)
+        return
+    buffer = bytearray()
+    async for chunk in body:
+        buffer += chunk
+        while len(buffer) > part_bytes:
+            yield bytes(memoryview(buffer)[:part_bytes]), False
+            del buffer[:part_bytes]
+    yield bytes(buffer), True
+
+
+def _labelled(label: ObjectLabel, digest: str) -> ObjectLabel:
+    return msgspec.structs.replace(label, metadata={**label.metadata, DIGEST_NAME: digest})
+
+
+def _with_digest(about: ArchivedObject) -> ArchivedObject:
+    """Move the digest from the metadata, where only this module expects it, to its own field."""
+    metadata = {name: value for name, value in about.metadata.items() if name != DIGEST_NAME}
+    return msgspec.structs.replace(about, metadata=metadata, sha256=about.metadata.get(DIGEST_NAME))

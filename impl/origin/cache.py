@@ -1,0 +1,129 @@
+"""One node's cache of clean data, which an origin has too: builds its parts, and answers the calls of other nodes."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from prometheus_client import Metric
+
+from impl.base import metrics
+from impl.base.background import Job
+from impl.base.budget import Budget
+from impl.node.context import NodeContext
+from impl.node.interface import ObjectWriter
+from impl.origin.client.client import Traffic
+from impl.origin.connections import Origins
+from impl.origin.definition import Origin
+from impl.origin.disk.store import SHRINK_BYTES, CacheStore, delete_cache
+from impl.origin.pages import calls
+from impl.origin.pages.blocks import Blocks, FetchRange, Pieces, fetch_range
+from impl.origin.pages.calls import CacheCall, CacheCalls
+from impl.origin.pages.pages import Pages
+from impl.origin.shared.bucket import SharedBucket
+from impl.origin.shared.entries import Entries
+from impl.origin.shared.misses import Misses
+from impl.origin.shared.owners import Owners
+from impl.origin.shared.trace import CacheTrace
+from impl.storage.layout import CACHE_START
+from impl.storage.reserve import PLENTY_BYTES, RESERVE_SHARE
+from impl.tracing.tracer import open_shared_trace
+
+
+class Cache(Job):
+    """It does nothing, and opens nothing, until a bucket with an origin is used."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        registers: ObjectWriter,
+        store: CacheStore,
+        origins: Origins,
+        read_budget: Budget,
+        fetch_exclusive: FetchRange,
+    ) -> None:
+        self._fetch_exclusive = fetch_exclusive
+        self.store = store
+        self._context = context
+        self.origins = origins
+        self._calls = CacheCalls(context, self.respond)
+        self.pages = Pages(context, self._calls, read_budget)
+        self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced)
+        events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
+        self._trace = CacheTrace(events, context.random)
+        self.owners = Owners(registers, self._calls, context.clock, context.random, self._trace)
+        misses = Misses(context.topology.node_id, blocks, self.pages)
+        self.entries = Entries(
+            context,
+            store,
+            self._trace,
+            calls=self._calls,
+            origins=origins,
+            owners=self.owners,
+            blocks=blocks,
+            misses=misses,
+        )
+
+    def shared(self, bucket: str, origin: Origin) -> SharedBucket:
+        """A bucket in shared mode, for one request."""
+        return SharedBucket(bucket, origin, self.origins, self.owners, self.pages, self._trace)
+
+    def traffic(self, bucket: str) -> Traffic:
+        """This node's counters for a bucket with an origin."""
+        return self.origins.links[bucket].traffic
+
+    async def close(self) -> None:
+        await self._calls.close()
+        await self.origins.close()
+        await self.store.close()
+
+    async def relocate(self, first: Path, others: Sequence[Path]) -> None:
+        """Move the cache's files to the node's `first` disk, unless `cache.directory` names a place for them."""
+        if self._context.settings.cache.directory is None:
+            await self.store.move_to(first, self._context.environment.disk_at(first))
+
+    def collect(self) -> Iterator[Metric]:
+        yield from self.origins.collect()
+        yield metrics.CACHE_USED_BYTES.of(self.store.used_bytes)
+        yield metrics.CACHE_EVICTED_BYTES.of(self.store.evicted_bytes)
+
+    def _fetch(self, body: calls.Body, start: int, stop: int) -> Pieces:
+        return self._fetch_exclusive(body, start, stop) if body.path else fetch_range(self.origins, body, start, stop)
+
+    async def respond(self, call: CacheCall) -> object:
+        """Return this node's response to a call. Raises AmberioError."""
+        match call:
+            case calls.Lookup():
+                return await self.entries.lookup(call)
+            case calls.ReadPages():
+                return await self._blocks.read(call)
+            case calls.TakeNote():
+                return self.entries.note(call)
+            case calls.Publish():
+                await self.entries.publish(call)
+            case calls.Invalidate():
+                await self.entries.invalidate(call)
+            case calls.PutPages():
+                await self._blocks.put(call)
+        return None
+
+
+def open_store(context: NodeContext) -> CacheStore:
+    """Return the store for the cache's files, and delete the outdated files that other disks may have."""
+    table = context.found_table
+    own, name = context.settings.cache.directory, f"{CACHE_START}{context.topology.node_id}.db"
+    for each in context.directories.serving.values() if own is None and table else ():
+        # the cache on any other disk, and on one that was out of service, has missed changes
+        if each is not context.first_directory or (table and table.disk(each.number).excluded_at):
+            with suppress(OSError):
+                delete_cache(each.path / name, each.disk)
+
+    def free_bytes() -> int:
+        first = context.first_directory
+        if own is None and not first.reserve.has_space_for_parts():
+            return -SHRINK_BYTES
+        space = context.environment.space_at(own or first.path)
+        return space.free_bytes() - min(PLENTY_BYTES, int(RESERVE_SHARE * space.total_bytes()))
+
+    directory = own or context.first_directory.path
+    disk = context.environment.disk_at(directory)
+    return CacheStore(directory / name, disk, context.settings.cache.size_bytes, free_bytes, context.settings.advanced)

@@ -1,0 +1,1 @@
+"""Signs, sends and counts the HTTP requests to origins."""

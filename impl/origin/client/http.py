@@ -1,0 +1,157 @@
+"""The `Transport` of the program: aiohttp for requests, and botocore for the machine's credentials."""
+
+import asyncio
+import os
+import ssl
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any, Final
+
+import aiohttp
+import botocore.session
+from aiohttp.connector import Connection
+from botocore.exceptions import BotoCoreError, ClientError
+from botocore.utils import get_environ_proxies
+from yarl import URL
+
+from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
+from impl.origin.definition import AccessKey
+
+CONNECT_S: Final = 5.0
+SILENCE_S: Final = 60.0
+"""How long an origin may neither take nor send a byte."""
+READ_ANSWER_S: Final = 30.0
+"""How long it may take to begin its answer to a read. Clients give up after 60 s, and should get a 503 before."""
+HEADERS_MAX: Final = 1200
+"""S3's 2 KiB of metadata can be about a thousand headers."""
+KEEP_ALIVE_S: Final = 4.0
+"""Less than servers keep an idle connection: a write that meets its closing has an unknown outcome."""
+BUFFER_BYTES: Final = 256 * 1024
+_FAILURES: Final = (aiohttp.ClientError, OSError, TimeoutError)
+_UNSENT: Final = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, aiohttp.InvalidURL)
+
+
+class HttpTransport:
+    """See `Transport`. Like AWS's clients, it honours AWS_CA_BUNDLE, HTTPS_PROXY and NO_PROXY."""
+
+    def __init__(self) -> None:
+        """This blocks. Raises TransportError."""
+        try:
+            self._tls = ssl.create_default_context(cafile=os.environ.get("AWS_CA_BUNDLE") or None)
+        except OSError as error:
+            raise TransportError(f"AWS_CA_BUNDLE cannot be read: {error}", was_sent=False) from None
+        self._session: aiohttp.ClientSession | None = None
+        self._credentials: Any = None
+
+    async def send(self, request: HttpRequest) -> HttpResponse:
+        url = URL(request.url, encoded=True)
+        try:
+            async with asyncio.timeout(READ_ANSWER_S if request.method in ("GET", "HEAD") else SILENCE_S) as silence:
+                body = request.body if isinstance(request.body, bytes) else _watched(request.body, silence)
+                response = await self._opened().request(
+                    request.method,
+                    url,
+                    headers=request.headers,
+                    data=body or None,
+                    allow_redirects=False,
+                    proxy=_proxy_for(url.origin()),
+                )
+        except _FAILURES as error:
+            raise _translated(error) from error
+        return _Response(response)
+
+    async def default_key(self) -> AccessKey | None:
+        try:
+            if self._credentials is None:
+                self._credentials = await asyncio.to_thread(lambda: botocore.session.Session().get_credentials())
+            if (found := self._credentials) is None:
+                return None
+            blocks = hasattr(found, "refresh_needed") and found.refresh_needed()
+            key = await asyncio.to_thread(found.get_frozen_credentials) if blocks else found.get_frozen_credentials()
+        except (BotoCoreError, ClientError) as error:
+            raise TransportError(f"the credentials of this machine cannot be had: {error}", was_sent=False) from error
+        return AccessKey(key.access_key, key.secret_key, key.token)
+
+    async def close(self) -> None:
+        if self._session is not None:
+            await self._session.close()
+
+    def _opened(self) -> aiohttp.ClientSession:
+        if self._session is None:
+            self._session = aiohttp.ClientSession(
+                # no limit of its own: requests of clients and fetches are bounded where they begin
+                connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=KEEP_ALIVE_S, ssl=self._tls),
+                timeout=aiohttp.ClientTimeout(connect=CONNECT_S, sock_read=SILENCE_S),
+                cookie_jar=aiohttp.DummyCookieJar(),
+                headers={"User-Agent": "amberio"},
+                skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
+                auto_decompress=False,
+                read_bufsize=BUFFER_BYTES,
+                max_headers=HEADERS_MAX,
+                response_class=_ClosingAfterRefusal,
+                middlewares=(_without_retry,),
+            )
+        return self._session
+
+
+class _Response:
+    def __init__(self, response: aiohttp.ClientResponse) -> None:
+        self._response = response
+        self.status = response.status
+        self.headers = {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in response.raw_headers}
+
+    async def read(self) -> bytes:
+        try:
+            return await self._response.content.readany()
+        except _FAILURES as error:
+            raise _translated(error) from error
+
+    def close(self) -> None:
+        self._response.release()
+
+
+class _ClosingAfterRefusal(aiohttp.ClientResponse):
+    """MinIO closes the connection after refusing a write, without saying so. The next write on it would be lost."""
+
+    async def start(self, connection: Connection) -> aiohttp.ClientResponse:
+        protocol = connection.protocol
+        await super().start(connection)
+        if protocol is not None and self.status >= 400 and self.method in ("PUT", "POST"):
+            self.content.on_eof(protocol.close)
+        return self
+
+
+async def _without_retry(request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType) -> aiohttp.ClientResponse:
+    """aiohttp repeats a PUT or DELETE whose connection was lost, but only after errors of its own."""
+    try:
+        return await send(request)
+    except _FAILURES as error:
+        raise _translated(error) from error
+
+
+async def _watched(body: AsyncIterator[bytes], silence: asyncio.Timeout) -> AsyncIterator[bytes]:
+    """The body; only the time for which the origin does not take a piece counts as silence."""
+
+    def watch(is_origins_turn: bool) -> None:
+        with suppress(RuntimeError):  # the origin has answered early
+            silence.reschedule(asyncio.get_running_loop().time() + SILENCE_S if is_origins_turn else None)
+
+    watch(False)
+    async for piece in body:
+        watch(True)
+        yield piece
+        watch(False)
+    watch(True)
+
+
+@lru_cache
+def _proxy_for(endpoint: URL) -> str | None:
+    proxies: dict[str, str] = get_environ_proxies(str(endpoint))
+    return proxies.get(endpoint.scheme)
+
+
+def _translated(error: Exception) -> TransportError:
+    return TransportError(
+        str(error).replace(" ssl:default", "") or "it did not answer in time", was_sent=not isinstance(error, _UNSENT)
+    )

@@ -1,0 +1,154 @@
+"""A request to an origin: its URL and signature, and the errors that its response may stand for. No I/O."""
+
+import hashlib
+import re
+from base64 import b64encode
+from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
+from datetime import UTC, datetime
+from html import unescape
+from http import HTTPStatus
+from typing import Final
+from urllib.parse import quote, urlsplit
+from xml.etree.ElementTree import Element, ParseError
+
+import msgspec
+from defusedxml.ElementTree import fromstring
+
+from impl.base.errors import AmberioError, InvalidArgument, OriginUnavailable, OutcomeUnknown
+from impl.base.s3_errors import OriginRefusal
+from impl.origin.client.transport import HttpRequest
+from impl.origin.definition import AccessKey, Location
+
+PAYLOAD_HASH: Final = "x-amz-content-sha256"
+_ABOUT_OUR_KEY: Final = frozenset(
+    {"ExpiredToken", "InvalidToken", "TokenRefreshRequired", "AuthorizationHeaderMalformed"}
+)
+_CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
+"""For responses without a body."""
+_STATUSES: Final = frozenset(HTTPStatus)
+_TOO_DEEP: Final = "/".join("*" * 16)
+_ROOT: Final = re.compile(rb"<(\w+)")
+_OF_ERRORS: Final = ("x-amz-delete-marker", "x-amz-version-id", "x-amz-bucket-region", "content-range", "retry-after")
+
+
+class OriginRequest(msgspec.Struct, frozen=True):
+    """A request for our `key`, which lacks the origin's prefix, or for the bucket if that is None.
+
+    Names of `headers` are in lower case. A streamed `body` needs content-length among them.
+    """
+
+    method: str
+    key: str | None = None
+    query: Mapping[str, str] = {}
+    headers: Mapping[str, str] = {}
+    body: bytes | AsyncIterator[bytes] = b""
+
+    @property
+    def is_read(self) -> bool:
+        """Whether it has no effect, and so may be repeated."""
+        return self.method in ("GET", "HEAD")
+
+    @property
+    def creates_etag(self) -> bool:
+        """Whether it writes an object or a part, so that only a response with an ETag confirms it."""
+        return self.method in ("PUT", "POST") and self.key is not None and (not self.query or "uploadId" in self.query)
+
+
+def signed(request: OriginRequest, location: Location, key: AccessKey | None, now_ms: int) -> HttpRequest:
+    """The request as it is sent: with Signature Version 4, unless there is no key."""
+    url = _bucket_url(location) + ("/" if request.key is None else "/" + quote(location.prefix + request.key))
+    if request.query:
+        url += "?" + "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
+    digest = hashlib.sha256(request.body).hexdigest() if isinstance(request.body, bytes) else "UNSIGNED-PAYLOAD"
+    headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: digest, **request.headers}
+    if isinstance(request.body, bytes) and request.method in ("PUT", "POST"):
+        headers["content-length"] = str(len(request.body))
+    if key is not None:
+        headers["x-amz-date"] = f"{datetime.fromtimestamp(now_ms // 1000, UTC):%Y%m%dT%H%M%SZ}"
+        headers |= {"x-amz-security-token": key.session_token} if key.session_token else {}
+        headers["authorization"] = _authorization(request.method, url, headers, key, location.region)
+    return HttpRequest(request.method, url, headers, request.body)
+
+
+def check_host(location: Location) -> None:
+    """Raises InvalidArgument unless the endpoint, with the bucket if it is addressed so, is a name or an address."""
+    url = _bucket_url(location)
+    with suppress(ValueError):
+        if ".[" not in url and (urlsplit(url).hostname or "").encode("idna"):
+            return
+    raise InvalidArgument(f"{url} has no valid host; check the endpoint, or use the addressing `path`")
+
+
+def content_md5(body: bytes) -> dict[str, str]:
+    """The header that S3 requires for most documents, and for all bodies in a bucket with object lock."""
+    return {"content-md5": b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()}
+
+
+def error_of(request: OriginRequest, status: int, headers: Mapping[str, str], body: bytes) -> AmberioError:
+    """What a client is to get for an error response of the origin. It is never a 500, and names no credentials."""
+    code = text_of("Code", body) or _CODES.get(status, f"Status{status}")
+    shown = tuple((name, headers[name]) for name in _OF_ERRORS if name in headers)
+    if code == "SlowDown" or status == 429:
+        return OriginRefusal(503, "SlowDown", "The origin asks to reduce the request rate.", shown)
+    if status in (301, 307, 401, 403) or code in _ABOUT_OUR_KEY:
+        ours = code if code == "InvalidObjectState" else "AccessDenied"
+        return OriginRefusal(403, ours, f"The origin refuses this request of the cache: {code}.", shown)
+    if 400 <= status < 500 or status == 501:
+        text = text_of("Message", body) or f"The origin answers {status}."
+        return OriginRefusal(status if status in _STATUSES else 400, code, text, shown)
+    return failure_of(request, f"the origin answers {status} {code}", was_sent=True)
+
+
+def failure_of(request: OriginRequest, reason: str, *, was_sent: bool) -> AmberioError:
+    """The error for a request without a definite response."""
+    if was_sent and not request.is_read:
+        return OutcomeUnknown(f"{reason}, and the write may have taken effect there; read the object to find out")
+    return OriginUnavailable(f"{reason}; try again")
+
+
+def parse(document: bytes) -> Element:
+    """A document of the origin, without namespaces. Raises OriginUnavailable."""
+    try:
+        root = fromstring(document.strip())
+    except (ParseError, ValueError, LookupError) as error:
+        raise OriginUnavailable(f"the origin's response is no valid XML: {error}") from None
+    if root.find(_TOO_DEEP) is not None:
+        raise OriginUnavailable("the origin's response is nested more deeply than any of S3")
+    for element in root.iter():
+        element.tag = element.tag.rpartition("}")[2]
+    return root
+
+
+def root_of(document: bytes) -> str:
+    """The name of the first element; "" if there is none."""
+    return found[1].decode() if (found := _ROOT.search(document)) else ""
+
+
+def text_of(name: str, document: bytes) -> str:
+    """The text of the first element with this name, in a document that may be cut short or no XML at all; or ""."""
+    found = re.search(f"<{name}>([^<]{{1,2000}})</".encode(), document)
+    return unescape(found[1].decode(errors="replace")) if found else ""
+
+
+def _bucket_url(location: Location) -> str:
+    domain = "amazonaws.com.cn" if location.region.startswith("cn-") else "amazonaws.com"
+    endpoint = (location.endpoint_url or f"https://s3.{location.region}.{domain}").rstrip("/")
+    suits_host = location.endpoint_url is None and re.fullmatch("[a-z0-9-]+", location.bucket)
+    if location.addressing == "virtual" or (location.addressing == "auto" and suits_host):
+        return endpoint.replace("://", f"://{location.bucket}.", 1)
+    return f"{endpoint}/{location.bucket}"
+
+
+def _authorization(method: str, url: str, headers: Mapping[str, str], key: AccessKey, region: str) -> str:
+    """By botocore's steps, as its `add_auth` would read the machine's clock."""
+    from botocore.auth import S3SigV4Auth  # lazy import: it is slow, and a node may have no origin
+    from botocore.awsrequest import AWSRequest
+    from botocore.credentials import Credentials
+
+    signer = S3SigV4Auth(Credentials(key.access_key_id, key.secret), "s3", region)
+    request = AWSRequest(method, url, headers)
+    request.context["timestamp"] = headers["x-amz-date"]
+    signature = signer.signature(signer.string_to_sign(request, signer.canonical_request(request)), request)
+    names = signer.signed_headers(signer.headers_to_sign(request))
+    return f"AWS4-HMAC-SHA256 Credential={signer.scope(request)}, SignedHeaders={names}, Signature={signature}"

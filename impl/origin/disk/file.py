@@ -1,0 +1,331 @@
+"""The SQLite file that indexes a node's clean data, and its eviction. Blocking; for one thread only.
+
+An item is a cache entry, or an extent: consecutive bytes of a body that arrived together. A small item is in its row. A
+large one is in a file (`cache_extents.py`), and its row has the checksums. That file is written after its row is
+committed, and removed before the row's deletion is, so a kill leaves no file that the limit misses. A power cut may;
+the first changes after each start sweep those away.
+
+Eviction is S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023). New items enter a small
+queue, and most leave the cache from there, so a scan does not displace the main queue. Those that are used again, or
+that come back while a ghost queue remembers them, enter the main one. Reading a part of an item counts as that
+fraction of a use. So a scan by small ranges is one use, and a page in occasional use does not keep a whole extent. The
+queues are an index, so eviction reads no more than it needs. The limit includes all of SQLite's overhead.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import IntEnum
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+import apsw
+import msgspec
+import xxhash
+
+from impl.origin.disk.extents import ExtentFiles, checksums_of, disk_bytes
+
+FILE_PAGE_BYTES: Final = 8192
+LOG_BYTES: Final = 8 * 1024 * 1024
+"""The size at which SQLite's log is copied back. One transaction may exceed it."""
+SPARE_BYTES_MAX: Final = 8 * 1024 * 1024
+"""By how much SQLite's free pages may exceed the limit."""
+SMALL_SHARE: Final = 0.1
+PROMOTION_HITS: Final = 2
+HITS_MAX: Final = 3
+ROW_BYTES: Final = 128
+"""An estimate of what an item needs besides its key and value."""
+STEP_FILES_MAX: Final = 128
+"""The most files that one step of a sweep or a drop removes. Reads wait meanwhile."""
+_ABOVE: Final = b"\xff"
+"""Sorts after all UTF-8."""
+_SCHEMA: Final = """
+create table if not exists items(
+    id integer primary key, origin text, key blob, version text, start integer, length integer,
+    queue integer, position integer, hit_bytes integer, size integer, file_size integer,
+    unique(origin, key, version, start));
+create index if not exists queues on items(queue, position);
+create table if not exists contents(id integer primary key, checksum integer, value blob);
+create table if not exists ghosts(position integer primary key, digest integer unique);
+create table if not exists pins(origin text primary key, prefixes blob);
+create table if not exists totals(
+    origin text, queue integer, items integer, size integer, file_size integer, primary key(origin, queue))
+    without rowid;
+create trigger if not exists added after insert on items begin
+    insert into totals values(new.origin, new.queue, 1, new.size, new.file_size)
+        on conflict do update set items = items + 1, size = size + new.size, file_size = file_size + new.file_size;
+end;
+create trigger if not exists changed after update of queue, size on items begin
+    update totals set items = items - 1, size = size - old.size, file_size = file_size - old.file_size
+        where origin = old.origin and queue = old.queue;
+    insert into totals values(new.origin, new.queue, 1, new.size, new.file_size)
+        on conflict do update set items = items + 1, size = size + new.size, file_size = file_size + new.file_size;
+end;
+create trigger if not exists removed after delete on items begin
+    update totals set items = items - 1, size = size - old.size, file_size = file_size - old.file_size
+        where origin = old.origin and queue = old.queue;
+    delete from contents where id = old.id;
+end;
+"""
+_OF_BODY: Final = "origin = ?1 and key = ?2 and version = ?3"
+_NAMED: Final = f"{_OF_BODY} and start = ?4"
+_OVERLAPPING: Final = f"""{_OF_BODY} and start < ?5 and start + length > ?4
+    and start >= (select coalesce(max(start), ?4) from items where {_OF_BODY} and start <= ?4)"""
+"""The items with bytes from a name's `start` up to a fifth parameter. Items never overlap each other."""
+_BELOW: Final = "origin = ? and key >= ? and key < ?"
+
+
+class Name(NamedTuple):
+    """Names the bytes from `start` on of a version of a key, in UTF-8, at an origin. The defaults name its entry."""
+
+    origin: str
+    key: bytes
+    version: str = ""
+    start: int = -1
+
+    def at(self, start: int) -> "Name":
+        """Another offset in the same body."""
+        return Name(self.origin, self.key, self.version, start)
+
+
+class Usage(msgspec.Struct, frozen=True):
+    """What a node has cached of one origin."""
+
+    cached_bytes: int = 0
+    pinned_bytes: int = 0
+
+
+class _Queue(IntEnum):
+    SMALL = 0
+    MAIN = 1
+    PINNED = 2
+
+
+class CacheFile:
+    """The open file. Extents of more than `row_bytes_max` go to `files`.
+
+    Every method may raise apsw.Error or OSError, after which the file must be deleted.
+    """
+
+    def __init__(self, connection: apsw.Connection, files: ExtentFiles, row_bytes_max: int) -> None:
+        self._files = files
+        self._row_bytes_max = row_bytes_max
+        self._unswept = files.items()
+        self._connection = connection
+        self._execute = connection.execute
+        connection.pragma("locking_mode", "exclusive")
+        connection.pragma("page_size", FILE_PAGE_BYTES)
+        connection.pragma("auto_vacuum", "incremental")
+        connection.pragma("journal_mode", "wal")
+        connection.pragma("synchronous", "normal")  # a power cut may undo the last transactions, and no more
+        connection.pragma("temp_store", "memory")
+        connection.pragma("wal_autocheckpoint", LOG_BYTES // FILE_PAGE_BYTES)
+        connection.pragma("journal_size_limit", 2 * LOG_BYTES)
+        with connection:
+            self._execute(_SCHEMA)
+        last = "select coalesce(max(position), 0) from items where queue = ?"
+        self._position = max(self._value(last, queue) for queue in _Queue)
+        self._pins = {
+            origin: msgspec.msgpack.decode(prefixes, type=tuple[bytes, ...])
+            for origin, prefixes in self._execute("select origin, prefixes from pins")
+        }
+        self.evicted_bytes = 0
+        self.is_swept = False
+        self.trouble: str | None = None
+        """Why the last extent could not be written."""
+        self.used_bytes = self.spare_bytes = 0
+        """The space of all items, and that of SQLite's free pages."""
+        self._measure()
+
+    def usage(self, origin: str) -> Usage:
+        """What is cached of an origin."""
+        sizes = dict(self._execute("select queue, size from totals where origin = ?", (origin,)))
+        return Usage(sum(sizes.values()), sizes.get(_Queue.PINNED, 0))
+
+    def get(self, names: Iterable[Name]) -> dict[Name, bytes]:
+        """The values of those entries that are here and match their checksums."""
+        found = {}
+        for name in names:
+            row = self._value(f"select checksum, value from items join contents using(id) where {_NAMED}", *name)
+            if row is not None and isinstance(row[1], bytes) and row[0] == _checksum(name, row[1]):
+                found[name] = row[1]
+        return found
+
+    def read(self, name: Name, stop: int) -> dict[Name, bytes]:
+        """The pieces that are here of the bytes from `name` up to `stop`. Corrupt extents are deleted."""
+        pieces = {}
+        query = "select id, start, length, file_size, checksum, value from items join contents using(id)"
+        rows: list[Any] = self._execute(f"{query} where {_OVERLAPPING}", (*name, stop)).fetchall()
+        for item, start, length, has_file, checksum, value in rows:
+            span, piece = range(max(name.start - start, 0), min(stop - start, length)), None
+            if checksum == _checksum(name.at(start), value):
+                piece = self._files.read(item, span, value) if has_file else value[span.start : span.stop]
+            if piece is not None and len(piece) == len(span):
+                pieces[name.at(start + span.start)] = piece
+            else:
+                self._delete("id = ?", item)
+        return pieces
+
+    def change(
+        self, values: Mapping[Name, bytes | None], hit_bytes: Mapping[Name, int], limit_bytes: int, is_durable: bool
+    ) -> list[Name]:
+        """Record hits, store these values or for None delete the item, and evict. Returns what was evicted.
+
+        An entry replaces the earlier one. Bodies never change, so of an extent only the missing bytes are stored.
+        """
+        self._sweep()
+        if is_durable:
+            self._connection.pragma("synchronous", "full")
+        with self._connection:
+            self._connection.executemany(
+                f"update items set hit_bytes = min(hit_bytes + ?6, {HITS_MAX} * length) where {_OVERLAPPING}",
+                ((*name, name.start + 1, size_bytes) for name, size_bytes in hit_bytes.items()),
+            )
+            unwritten = [file for name, value in values.items() for file in self._put(name, value)]
+            evicted = self._evict(limit_bytes)
+            if shrinks := self.used_bytes + self.spare_bytes > limit_bytes + SPARE_BYTES_MAX:
+                self._execute("pragma incremental_vacuum").fetchall()
+                self._measure()
+            if is_durable:  # an empty transaction would not sync an earlier eviction of the same item
+                self._execute("pragma user_version = 1")
+        if is_durable:
+            self._connection.pragma("synchronous", "normal")
+        if shrinks:  # only this shortens the files
+            self._execute("pragma wal_checkpoint(truncate)").fetchall()
+        for item, content in unwritten:
+            if self._has_file(item):  # else it is evicted already
+                self._write(item, content)
+        return evicted
+
+    def drop(self, origin: str, prefix: bytes, start: bytes, with_pages: bool, limit: int) -> tuple[int, bytes | None]:
+        """Delete up to `limit` entries, or unpinned items of both kinds, with a prefix and a key from `start` on.
+
+        Returns their bytes, and the next `start` if there may be more.
+        """
+        wanted = f"queue != {_Queue.PINNED:d}" if with_pages else "start < 0"
+        chosen = f"select id from items where {_BELOW} and {wanted} order by key limit ?"
+        rows = self._delete(f"id in ({chosen})", origin, start, prefix + _ABOVE, limit)
+        return sum(size for _, size in rows), max(rows)[0] if len(rows) == limit else None
+
+    def pin(self, origin: str, prefixes: tuple[bytes, ...]) -> None:
+        """Replace the prefixes of an origin's keys that are evicted only if nothing else is left."""
+        if prefixes == (before := self._pins.get(origin, ())):
+            return
+        with self._connection:
+            for queue, moved in ((_Queue.MAIN, sorted({*before} - {*prefixes})), (_Queue.PINNED, prefixes)):
+                bounds = ((queue, queue, origin, prefix, prefix + _ABOVE) for prefix in moved)
+                self._connection.executemany(f"update items set queue = ? where queue != ? and {_BELOW}", bounds)
+            self._execute("replace into pins values(?, ?)", (origin, msgspec.msgpack.encode(prefixes)))
+        self._pins[origin] = prefixes
+
+    def _put(self, name: Name, value: bytes | None) -> Iterator[tuple[int, bytes]]:
+        """Change the rows. Yields the items whose files are to be written, with their contents."""
+        if value is None:
+            self._delete(_NAMED, *name)
+        elif name.start < 0:
+            self._insert(name, len(value), value)
+        else:
+            for gap in self._gaps(name, name.start + len(value)):
+                part, content = name.at(gap.start), value[gap.start - name.start : gap.stop - name.start]
+                if len(gap) <= self._row_bytes_max:
+                    self._insert(part, len(gap), content)
+                else:
+                    yield self._insert(part, len(gap), checksums_of(content), disk_bytes(content)), content
+
+    def _gaps(self, name: Name, stop: int) -> Iterator[range]:
+        at, query = name.start, f"select start, start + length from items where {_OVERLAPPING} order by start"
+        for start, end in [*self._execute(query, (*name, stop)), (stop, stop)]:
+            if at < start:
+                yield range(at, start)
+            at = end
+
+    def _insert(self, name: Name, length: int, value: bytes, file_bytes: int = 0) -> int:
+        was_ghost = self._value("delete from ghosts where digest = ? returning 1", _checksum(name))
+        is_pinned = name.key.startswith(self._pins.get(name.origin, ()))
+        queue = _Queue.PINNED if is_pinned else _Queue.MAIN if was_ghost else _Queue.SMALL
+        self._position += 1
+        size_bytes = file_bytes + len(value) + 2 * len(name.key) + ROW_BYTES
+        item: int = self._value(
+            "insert into items values(null, ?, ?, ?, ?, max(?, 1), ?, ?, 0, ?, ?) "
+            "on conflict do update set length = excluded.length, size = excluded.size returning id",
+            *(*name, length, queue, self._position, size_bytes, file_bytes),
+        )
+        self._execute("replace into contents values(?, ?, ?)", (item, _checksum(name, value), value))
+        return item
+
+    def _write(self, item: int, content: bytes) -> None:
+        try:
+            self._files.write(item, content)
+            self.trouble = None
+        except OSError as error:
+            self.trouble = f"pages cannot be stored: {error}"
+            self._delete("id = ?", item)
+
+    def _delete(self, condition: str, *bindings: int | str | bytes) -> list[tuple[bytes, int]]:
+        """Delete items with their files. Returns their keys and sizes."""
+        with self._connection:
+            query = f"delete from items where {condition} returning id, file_size, key, size"
+            rows: list[Any] = self._execute(query, bindings).fetchall()
+            for item, has_file, *_ in rows:
+                if has_file:
+                    self._files.remove(item)
+        self._measure()
+        return [row[2:] for row in rows]
+
+    def _sweep(self) -> None:
+        items = list(islice(self._unswept, STEP_FILES_MAX))
+        self.is_swept = len(items) < STEP_FILES_MAX
+        for item in items:
+            if not self._has_file(item):
+                self._files.remove(item)
+
+    def _has_file(self, item: int) -> bool:
+        return bool(self._value("select file_size from items where id = ?", item))
+
+    def _measure(self) -> None:
+        self.spare_bytes = self._value("pragma freelist_count") * FILE_PAGE_BYTES
+        rows_bytes = self._value("pragma page_count") * FILE_PAGE_BYTES - self.spare_bytes
+        self.used_bytes = rows_bytes + self._value("select coalesce(sum(file_size), 0) from totals")
+
+    def _evict(self, limit_bytes: int) -> list[Name]:
+        evicted = []
+        self._measure()
+        while self.used_bytes > limit_bytes and (queue := self._queue_to_shorten()) is not None:
+            queued = "select id, hit_bytes / length, size, origin, key, version, start from items where queue = ?"
+            item, hits, size_bytes, *name = self._value(f"{queued} order by position limit 1", queue)
+            if (queue is _Queue.SMALL and hits >= PROMOTION_HITS) or (queue is _Queue.MAIN and hits):
+                self._position += 1
+                requeued = (_Queue.MAIN, self._position, hits - 1 if queue is _Queue.MAIN else 0, item)
+                self._execute("update items set queue = ?, position = ?, hit_bytes = ? * length where id = ?", requeued)
+                continue
+            self.evicted_bytes += size_bytes
+            evicted.append(Name(*name))
+            if queue is _Queue.SMALL:
+                self._remember(evicted[-1])
+            self._delete("id = ?", item)
+        return evicted
+
+    def _queue_to_shorten(self) -> _Queue | None:
+        sizes = dict(self._execute("select queue, sum(size) from totals group by queue"))
+        small_bytes, main_bytes, pinned_bytes = (sizes.get(queue, 0) for queue in _Queue)
+        if small_bytes > SMALL_SHARE * (small_bytes + main_bytes):
+            return _Queue.SMALL
+        return _Queue.MAIN if main_bytes else _Queue.PINNED if pinned_bytes else None
+
+    def _remember(self, name: Name) -> None:
+        """Add a ghost, and keep as many of them as there are items."""
+        position = self._value("replace into ghosts values(null, ?) returning position", _checksum(name))
+        self._execute("delete from ghosts where position <= ? - (select sum(items) from totals)", (position,))
+
+    def _value(self, query: str, *bindings: int | str | bytes) -> Any:
+        """The only row of a query, or its only column; None if there is no row."""
+        return self._execute(query, bindings).get
+
+
+def files_of(database: Path) -> Sequence[Path]:
+    """A database and its logs."""
+    return [Path(f"{database}{end}") for end in ("", "-wal", "-journal")]
+
+
+def _checksum(name: Name, value: bytes = b"") -> int:
+    """63 bits, which also cover the name: a damaged index must not lead to another item's bytes."""
+    return xxhash.xxh3_64_intdigest(value, xxhash.xxh3_64_intdigest(msgspec.msgpack.encode(name))) >> 1

@@ -1,0 +1,273 @@
+"""A node's clean pages and cache entries, for the event loop: recent ones in memory, all in `cache_file.py`.
+
+Operations take effect in the order of their calls, and never fail. Anything may be lost at any time, as the origin has
+it; but a replaced value never comes back while the process runs. So after any error, the file is deleted.
+"""
+
+import asyncio
+from collections import Counter, OrderedDict
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import Final, TypeVar
+
+import apsw
+import structlog
+
+from impl.base.environment import Disk
+from impl.config.limits import AdvancedSettings
+from impl.origin.disk.extents import ExtentFiles
+from impl.origin.disk.file import STEP_FILES_MAX, CacheFile, Name, Usage, files_of
+
+UNRECORDED_HITS_MAX: Final = 4096
+"""Hits are written with the next change, or once this many items have some."""
+PUTS_BEHIND_MAX: Final = 8
+ITEM_MEMORY_BYTES: Final = 400
+SHRINK_BYTES: Final = 16 * 1024 * 1024
+"""How much one change frees beyond its own size, if the limit has fallen or the disk is nearly full."""
+
+T = TypeVar("T")
+log = structlog.get_logger(__name__)
+
+
+class CacheStore:
+    """The file is opened at its first use. `reserved_bytes` of the limit are left to data that is kept elsewhere.
+
+    `free_bytes` blocks, and says how much more of its disk the cache may take; if negative, what it must give back.
+    """
+
+    def __init__(
+        self, file: Path, disk: Disk, limit_bytes: int, free_bytes: Callable[[], int], advanced: AdvancedSettings
+    ) -> None:
+        self.limit_bytes = limit_bytes
+        self.reserved_bytes = 0
+        self.used_bytes = 0
+        self.evicted_bytes = 0
+        self.trouble: str | None = None
+        """Why the last operation on the file failed."""
+        self.has_outdated_file = False
+        """Whether a file that has missed changes could not be deleted, so that the next process may read it."""
+        self._path = file
+        self._disk = disk
+        self._extents = ExtentFiles(file.with_suffix(""), disk)
+        self._free_bytes = free_bytes
+        self._advanced = advanced
+        self._thread = ThreadPoolExecutor(1, "cache")
+        self._connection: apsw.Connection | None = None
+        self._file: CacheFile | None = None
+        self._is_used = self._has_more_to_free = self._is_closed = False
+        self._pins: dict[str, tuple[bytes, ...]] = {}
+        self._recent: OrderedDict[Name, bytes] = OrderedDict()
+        self._recent_bytes = self._puts = 0
+        self._reading: dict[Name, object] = {}
+        self._hit_bytes: Counter[Name] = Counter()
+
+    async def get(self, names: Sequence[Name], *, is_hit: bool = True) -> dict[Name, bytes]:
+        """The values of those entries that are here. With `is_hit`, eviction counts this as a use of them."""
+        if len(names) == 1:
+            found = await self._get_one(names[0], lambda file: file.get(names))
+        else:
+            found = await self._run(lambda file: file.get(names), {}) if names else {}
+        self._forget([name for name in names if name not in found])  # or memory would have what is reported as gone
+        if is_hit:
+            self._count_hits(found)
+        return found
+
+    async def read(self, name: Name, stop: int, *, is_hit: bool = True) -> dict[Name, bytes]:
+        """The same for the whole pages from `name` up to the offset `stop`. A piece that it returns may be several."""
+        read = partial(CacheFile.read, name=name, stop=stop)
+        if stop - name.start <= self._advanced.cache_page_bytes:
+            found = await self._get_one(name, read)
+        else:
+            found = await self._run(read, {})
+        if is_hit:
+            self._count_hits(found)
+        return found
+
+    def put(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> Awaitable[object]:
+        """Store these entries or runs of whole pages, or for None delete the item, and evict.
+
+        Later calls see it at once. It survives the process once the result is awaited; a power cut if `is_durable`.
+        """
+        self._forget(list(values))
+        for name, value in values.items():
+            if value is not None and len(value) <= self._advanced.cache_page_bytes and not is_durable:
+                self._remember(name, value)
+        hit_bytes, self._hit_bytes = self._hit_bytes, Counter()
+
+        def change(file: CacheFile) -> list[Name]:
+            fitting_bytes = file.used_bytes + file.spare_bytes + self._free_bytes()
+            wanted_bytes = max(min(self.limit_bytes - self.reserved_bytes, fitting_bytes), 0)
+            step_bytes = max(wanted_bytes, file.used_bytes - SHRINK_BYTES)
+            evicted = file.change(values, hit_bytes, step_bytes, is_durable)
+            self._has_more_to_free = (bool(evicted) and step_bytes > wanted_bytes) or not file.is_swept
+            return evicted
+
+        changed = self._run(change, list[Name]())
+        changed.add_done_callback(self._changed)
+        self._puts += 1
+        return changed
+
+    async def put_behind(self, values: Mapping[Name, bytes | None], *, is_durable: bool = False) -> None:
+        """The same for a client's request, which waits for the disk only if `is_durable`, or if that is behind."""
+        stored = self.put(values, is_durable=is_durable)
+        if is_durable or self._puts > PUTS_BEHIND_MAX:
+            await stored
+
+    async def drop(self, origin: str, prefix: str, *, with_pages: bool) -> int:
+        """Delete the entries below a prefix or, `with_pages`, all that is not pinned there. Returns the bytes."""
+        start: bytes | None = prefix.encode()
+        dropped_bytes, limit = 0, min(self._advanced.job_page_rows, STEP_FILES_MAX)
+        nothing: tuple[int, bytes | None] = (0, None)
+        while start is not None:
+            drop = partial(CacheFile.drop, origin=origin, prefix=prefix.encode(), with_pages=with_pages, limit=limit)
+            size_bytes, start = await self._run(partial(drop, start=start), nothing)
+            dropped_bytes += size_bytes
+        self._forget([name for name in (*self._recent, *self._reading) if name.origin == origin])
+        await self.put({}, is_durable=True)
+        return dropped_bytes
+
+    def pin(self, origin: str, prefixes: Sequence[str]) -> None:
+        """Replace the pinned prefixes of an origin."""
+        if (encoded := tuple(prefix.encode() for prefix in prefixes)) != self._pins.get(origin):
+            self._pins = self._pins | {origin: encoded}  # a new one, as the thread may be reading the old
+            self._run(lambda file: file.pin(origin, encoded), None)
+
+    async def usage(self, origin: str) -> Usage:
+        """What is cached of an origin."""
+        return await self._run(lambda file: file.usage(origin), Usage())
+
+    async def move_to(self, directory: Path, disk: Disk) -> None:
+        """Go on in another directory, with an empty cache. The old one is deleted, unless its disk has failed."""
+        file = directory / self._path.name
+
+        def move() -> None:
+            self._close_file()
+            with suppress(OSError):
+                delete_cache(self._path, self._disk)
+            self._path, self._disk, self._extents = file, disk, ExtentFiles(file.with_suffix(""), disk)
+            self.used_bytes, self.trouble = 0, None
+            delete_cache(file, disk)
+
+        if file != self._path and not self._is_closed:
+            self._forget([*self._recent, *self._reading])
+            await asyncio.get_running_loop().run_in_executor(self._thread, move)
+
+    async def close(self) -> None:
+        """Finish all operations, and close the file. Later ones find nothing."""
+        self._is_closed = True
+        if self._is_used:
+            await asyncio.get_running_loop().run_in_executor(self._thread, self._close_file)
+        self._thread.shutdown(wait=False)
+
+    def abandon(self) -> None:
+        """Close the file without writing, as a kill does; for a simulator."""
+        self._is_closed = True
+        if self._connection is not None:
+            self._connection.config(apsw.SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1)
+        self._close_file()
+
+    async def _get_one(self, name: Name, load: Callable[[CacheFile], dict[Name, bytes]]) -> dict[Name, bytes]:
+        if name in self._recent:
+            self._recent.move_to_end(name)
+            return {name: self._recent[name]}
+        read = self._reading.setdefault(name, object())
+        try:
+            found = await self._run(load, dict[Name, bytes]())
+        finally:
+            if is_current := self._reading.get(name) is read:
+                del self._reading[name]
+        if name in found and is_current:
+            self._remember(name, found[name])
+        return found
+
+    def _count_hits(self, found: Mapping[Name, bytes]) -> None:
+        for name, value in found.items():
+            self._hit_bytes[name] += len(value)
+        if len(self._hit_bytes) >= UNRECORDED_HITS_MAX:
+            self.put({})
+
+    def _changed(self, evicted: asyncio.Future[list[Name]]) -> None:
+        self._puts -= 1
+        self._forget([] if evicted.cancelled() else evicted.result())
+        if self._has_more_to_free and not self._puts:
+            self._has_more_to_free = False
+            self.put({})
+
+    def _remember(self, name: Name, value: bytes) -> None:
+        self._recent[name] = value
+        self._recent_bytes += _memory_bytes(name, value)
+        while self._recent_bytes > self._advanced.cache_memory_bytes:
+            self._recent_bytes -= _memory_bytes(*self._recent.popitem(last=False))
+
+    def _forget(self, names: Sequence[Name]) -> None:
+        for name in names:
+            self._reading.pop(name, None)
+            if name in self._recent:
+                self._recent_bytes -= _memory_bytes(name, self._recent.pop(name))
+
+    def _run(self, operation: Callable[[CacheFile], T], if_lost: T) -> asyncio.Future[T]:
+        """Queue an operation. It runs even if the caller is cancelled, as it may be an invalidation."""
+        loop, self._is_used = asyncio.get_running_loop(), True
+        if self._is_closed:
+            (ended := loop.create_future()).set_result(if_lost)
+            return ended
+        return asyncio.shield(loop.run_in_executor(self._thread, self._execute, operation, if_lost))
+
+    # -- on the thread
+
+    def _execute(self, operation: Callable[[CacheFile], T], if_lost: T) -> T:
+        try:
+            file = self._file or self._open()
+            result = operation(file)
+            self.used_bytes, self.trouble = file.used_bytes, file.trouble
+            self.evicted_bytes, file.evicted_bytes = self.evicted_bytes + file.evicted_bytes, 0
+            return result
+        except (apsw.Error, OSError, ValueError, TypeError) as error:  # the last two come from damaged rows
+            if self.trouble is None:
+                log.error("the cache's file has failed, and is emptied", file=str(self._path), reason=str(error))
+            self.used_bytes, self.trouble = 0, f"{self._path}: {error}"
+            self._close_file()
+            with suppress(OSError):  # `_open` tries again
+                self._delete_file()
+            return if_lost
+
+    def _open(self) -> CacheFile:
+        if self.trouble is not None:
+            self._delete_file()
+        self._connection = apsw.Connection(str(self._path), vfs=self._disk.vfs)
+        self._file = file = CacheFile(self._connection, self._extents, self._advanced.cache_row_bytes_max)
+        for origin, prefixes in self._pins.items():
+            file.pin(origin, prefixes)
+        return file
+
+    def _close_file(self) -> None:
+        connection, self._connection, self._file = self._connection, None, None
+        if connection is not None:
+            with suppress(apsw.Error):
+                connection.close(True)
+
+    def _delete_file(self) -> None:
+        self.has_outdated_file = True
+        for file in files_of(self._path):
+            with suppress(FileNotFoundError):
+                self._disk.remove(file)
+        self._disk.keep_names(self._path.parent)
+        self.has_outdated_file = False
+        for item in islice(self._extents.items(), STEP_FILES_MAX):  # makes space for a new index, which sweeps the rest
+            self._extents.remove(item)
+
+
+def delete_cache(file: Path, disk: Disk) -> None:
+    """Delete a cache that is not open, if there is one. Blocks; raises OSError."""
+    if disk.size_bytes(file) is not None:
+        for each in (file.with_suffix(""), *files_of(file)):
+            disk.remove_all(each)
+        disk.keep_names(file.parent)
+
+
+def _memory_bytes(name: Name, value: bytes) -> int:
+    return len(name.key) + len(value) + ITEM_MEMORY_BYTES

@@ -1,0 +1,115 @@
+"""Gives a head the origin that its path has now, which queues it for shipping there on every replica.
+
+A head without an origin gets one in place. An object that has one moves by a new generation, which no record calls
+archived, and which a replica accepts only with the whole body on its disk (impl/node/replica/part_pinning.py).
+"""
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from impl.base.errors import Overloaded
+from impl.base.model import NULL_VERSION, Head, version_id_of
+from impl.config.tiers import DEFAULT_START
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.node.parts.uploads import Uploads
+from impl.origin.exclusive.fetcher import Fetcher
+from impl.origin.exclusive.resolver import Resolver
+from impl.protocol.change import Result
+from impl.protocol.operations import Admit, Amend, Assign, Condition, Put, Write, with_terms
+from impl.protocol.origin_fields import OriginTerms
+
+ATTEMPTS_MAX: Final = 10
+
+
+class Assigner:
+    """Assigns heads to origins. Any node may do so at any time."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        reader: Reader,
+        coordinator: Coordinator,
+        uploads: Uploads,
+        fetcher: Fetcher,
+    ) -> None:
+        self._context = context
+        self._resolver = resolver
+        self._reader = reader
+        self._coordinator = coordinator
+        self._uploads = uploads
+        self._fetcher = fetcher
+
+    async def assign(self, path: str, *, on_demand: bool = False, follows: str = "") -> None:
+        """Bring a path's head in line with its route; `on_demand`, even in the mode `none`.
+
+        In that mode, a version `follows` the origin of its object.
+        An imported head stays: `Node.restore` moves it. Raises what reading the body and writing the head do.
+        """
+        for _ in range(ATTEMPTS_MAX):
+            head = await self._reader.head(path)  # before the route, which then is not older than the head's origin
+            if head is None or head.is_only_at_origin:
+                return
+            if (
+                origin := await self._wanted(path, head, on_demand or follows.startswith(DEFAULT_START))
+            ) == head.origin:
+                return
+            if head.origin and not head.deleted:
+                await self._move(path, head, origin)
+            else:
+                await self._coordinator.run(path, Assign(origin, head.generation))
+        raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def flush(self, path: str, change: Write, confirm: Callable[[], Awaitable[None]] | None) -> Result:
+        """Make a change of a version's register, and queue it. `change.terms.origin` is that of its object's head.
+
+        Raises what `assign` does.
+        """
+        may_be_evicted = (
+            change.terms.origin and isinstance(change, Put) and change.parts and version_id_of(path) == NULL_VERSION
+        )
+        if not may_be_evicted:  # or else only that origin may have the body
+            change = with_terms(change, origin=(await self._resolver.route(path)).origin_for(path, change.terms.origin))
+        result = (await self._coordinator.run(path, change, confirm=confirm)).result
+        if (head := result.head) and not head.deleted and head.origin != await self._wanted(path, head, False):
+            await self.assign(path)  # a transfer may have passed this path
+        return result
+
+    async def detached(self, path: str, change: Write) -> Write:
+        """The change, so that it is not shipped to an origin that is being detached. Raises NoQuorum.
+
+        An amended head may still need the body there, and the successor of an imported one inherits no origin.
+        """
+        head = await self._reader.head(path)
+        if head is None or head.is_imported or change.operation == "amend":
+            return change
+        return with_terms(change, reassigns=head.generation)
+
+    async def admit(self, path: str, etag: str) -> None:
+        """Let shipments of a path replace the origin's object with this etag. Raises what a write does."""
+        await self._coordinator.run(path, Admit(etag))
+
+    async def _wanted(self, path: str, head: Head, on_demand: bool) -> str:
+        """A deletion stays with the origin that has the object: at another, the key may be somebody else's."""
+        route = await self._resolver.route(path)
+        if head.deleted and await self._resolver.find(path, head) is not None:
+            return head.origin
+        if on_demand and route.target is not None:
+            return route.target.id
+        return "" if head.deleted else route.origin_for(path, head.origin)
+
+    async def _move(self, path: str, head: Head, origin: str) -> None:
+        context, source = self._context, self._fetcher.source(path, head)
+        for ref in head.parts:
+            await self._uploads.spread_again(*context.topology.locate(path), ref, source)
+        change = Amend(
+            write_id=context.random.token(),
+            condition=Condition("generation_is", generation=head.generation),
+            updated_at_ms=context.clock.now_ms(),
+            version=head.version,
+            attributes=head.attributes,
+            terms=OriginTerms(origin=origin, reassigns=head.generation),
+        )
+        await self._coordinator.run(path, change)

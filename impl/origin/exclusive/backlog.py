@@ -1,0 +1,152 @@
+"""What the origins lack of the whole cluster, from the queues of its nodes.
+
+An acknowledged write is in the queues of a write quorum until it is shipped. So it is enough to ask a read quorum of
+each slot. A barrier compares generations, not times: an overwrite gives an entry a new time, and hides how old it is.
+"""
+
+from collections.abc import AsyncIterator, Collection
+from typing import Final
+from zlib import crc32
+
+from impl.base.errors import NoQuorum, NotReady, NotShipped, Overloaded
+from impl.base.model import NOTHING_AFTER, RECENT_WRITES_MAX, Register, object_of
+from impl.node.context import NodeContext
+from impl.origin.exclusive.shipper import ShipmentTotals, is_removal
+from impl.origin.pages.calls import Barrier, BarrierState, ListBacklog, NodeBacklog, NodeCalls
+
+PATHS_MAX: Final = 200_000
+"""The longest queue for which a node keeps a barrier."""
+BARRIERS_MAX: Final = 64
+LISTED_MAX: Final = 1000
+POLL_FIRST_S: Final = 0.05
+POLL_MOST_S: Final = 1.0
+
+
+class Backlogs:
+    """Asks the nodes for their queues, and responds for this node. Its shipper adds to `totals`."""
+
+    def __init__(self, context: NodeContext) -> None:
+        self._context = context
+        self._store = context.store
+        self._calls = NodeCalls(context, self.respond)
+        self.totals = ShipmentTotals()
+        self._barriers: dict[str, list[tuple[str, int]]] = {}
+
+    async def drain(
+        self, bucket: str, needed: tuple[str, ...], *, with_removals: bool = False
+    ) -> dict[str, BarrierState]:
+        """Wait until the origins have all writes so far; with a `bucket`, only its own, by default no deletions.
+
+        Raises NoQuorum; NotShipped if an object with one of the prefixes `needed` is quarantined.
+        """
+        call, wait_s = Barrier(self._context.random.token(), bucket, needed, with_removals), POLL_FIRST_S
+        passed: dict[str, BarrierState] = {}
+        while True:
+            asked = {node: call for node in self._calls.nodes() if node not in passed}
+            states, failures = await self._calls.ask_each(asked, BarrierState)
+            if not self.sees_all(passed | states):
+                raise NoQuorum(f"too few nodes report what is not shipped: {'; '.join(failures.values())}")
+            if refused := next(filter(None, (state.quarantined for state in states.values())), ""):
+                raise NotShipped(f"{refused!r} is quarantined; see `amberio origin status`")
+            passed |= {node: state for node, state in states.items() if state.is_passed}
+            if all(state.is_passed for state in states.values()):
+                return passed
+            await self._context.clock.sleep(wait_s)
+            wait_s = min(2 * wait_s, POLL_MOST_S)
+
+    async def overtaken(self, bucket: str) -> dict[str, int]:
+        """`BarrierState.overtaken` of each node that answers."""
+        states, _ = await self._calls.ask_each(
+            dict.fromkeys(self._calls.nodes(), Barrier("", bucket, ())), BarrierState
+        )
+        return {node: state.overtaken for node, state in states.items()}
+
+    async def of_nodes(self) -> tuple[dict[str, NodeBacklog], dict[str, str]]:
+        """The backlog of each node, and why the others report none."""
+        return await self._calls.ask_each(dict.fromkeys(self._calls.nodes(), ListBacklog()), NodeBacklog)
+
+    def sees_all(self, nodes: Collection[str]) -> bool:
+        """Does one of these nodes have each acknowledged write?"""
+        groups = set(self._context.topology.groups)
+        return all(group.is_quorum(nodes, lambda side: side.overlapping(side.write_quorum)) for group in groups)
+
+    async def respond(self, call: Barrier | ListBacklog) -> BarrierState | NodeBacklog:
+        """Answer a call. Raises NotReady, Overloaded, InternalError."""
+        if self._context.slots_behind():
+            raise NotReady(f"{self._calls.node_id} is recovering its disk")
+        if not self._store.records.is_backfilled:
+            raise NotReady(f"{self._calls.node_id} is queuing the versions from before its upgrade")
+        return await (self._barrier(call) if isinstance(call, Barrier) else self._listed())
+
+    async def _barrier(self, call: Barrier) -> BarrierState:
+        waiting = self._barriers.pop(call.token, None)
+        if waiting is None:
+            waiting = [(path, one.generation) async for path, one in self._queue(call.bucket)] if call.token else []
+        while waiting and await self._is_passed(call, *waiting[-1]):
+            waiting.pop()
+        if waiting:
+            if len(self._barriers) >= BARRIERS_MAX:
+                del self._barriers[next(iter(self._barriers))]
+            self._barriers[call.token] = waiting
+            return BarrierState(is_passed=False)
+        refused = [path async for path, is_dropped in self._quarantined() if call.bucket or not is_dropped]
+        refused = [path for path in refused if not _is_exempt(call, await self._store.registers.read(path))]
+        needed = next((path for path in map(object_of, refused) if path.startswith(call.needed)), "")
+        return BarrierState(True, needed, await self._overtaken(call.bucket) if call.bucket else 0, self.totals.objects)
+
+    async def _is_passed(self, call: Barrier, path: str, generation: int) -> bool:
+        register = await self._store.registers.read(path)
+        if register.head is None or not register.waits_for_origin or register.archived >= generation:
+            return True
+        return _is_exempt(call, register)
+
+    async def _overtaken(self, bucket: str) -> int:
+        # in this order, as a deletion may move from the queue into quarantine
+        registers = {path: register async for path, register in self._queue(bucket)}
+        async for path, _ in self._quarantined():
+            if object_of(path).startswith(f"{bucket}/"):
+                registers[path] = await self._store.registers.read(path)
+        digest = 0
+        for path, register in registers.items():
+            if register.head and is_removal(register.head) and register.generation > register.archived + 1:
+                digest += crc32(f"{path} {register.generation}".encode())
+        return digest
+
+    async def _listed(self) -> NodeBacklog:
+        backlog, queries = self._store.registers.backlog, self._store.queries
+        waiting = [row.path for row in await queries.unshipped(NOTHING_AFTER, LISTED_MAX)]
+        refused = [path for path, _ in await queries.quarantined("", LISTED_MAX)]
+        registers = {path: await self._store.registers.read(path) for path in (*waiting, *refused)}
+        return NodeBacklog(
+            {path: _since_ms(registers[path]) for path in waiting if registers[path].waits_for_origin},
+            {path: _since_ms(registers[path]) for path in refused},
+            max(0, backlog.registers - LISTED_MAX),
+            max(0, backlog.quarantined - LISTED_MAX),
+        )
+
+    async def _queue(self, bucket: str) -> AsyncIterator[tuple[str, Register]]:
+        # in one query: between two pages, an entry could move to an earlier one
+        rows = await self._store.queries.unshipped(NOTHING_AFTER, PATHS_MAX)
+        if len(rows) == PATHS_MAX:
+            raise Overloaded(f"{PATHS_MAX} objects or more wait for origins on {self._calls.node_id}")
+        for row in rows:
+            if not bucket or object_of(row.path).startswith(f"{bucket}/"):
+                yield row.path, await self._store.registers.read(row.path)
+
+    async def _quarantined(self) -> AsyncIterator[tuple[str, bool]]:
+        after = ""
+        while page := await self._store.queries.quarantined(after, self._context.settings.advanced.scan_page_rows):
+            for after, why in page:
+                yield after, why.is_dropped
+
+
+def _is_exempt(call: Barrier, register: Register) -> bool:
+    """A deletion waits for the checkpoint of its bucket's tables, so that must not wait for the deletion."""
+    return bool(call.bucket) and not call.with_removals and register.head is not None and is_removal(register.head)
+
+
+def _since_ms(register: Register) -> int:
+    """The time of the first write that is not shipped; 0 if the head no longer has it."""
+    recent = register.head.recent if register.head else ()
+    waiting = [write for write in recent if write.generation > register.archived] or recent[-1:]
+    return waiting[0].at_ms if 0 < len(waiting) < RECENT_WRITES_MAX else 0

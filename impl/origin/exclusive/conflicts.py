@@ -1,0 +1,233 @@
+"""Conflicts: someone else has replaced or deleted an object at the origin of an exclusive bucket. Spec: IsConflict.
+
+A shipment finds one by its probe (`shipper.py`), and a read when the origin no longer has an evicted body. Either way
+the head is quarantined (`refusals.py`), and both sides stay as they are until an operator has chosen one.
+"""
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+
+import structlog
+from msgspec.structs import replace
+
+from impl.base.errors import (
+    AmberioError,
+    ArchiveChanged,
+    ArchiveCorrupted,
+    ChecksumMismatch,
+    Conflict,
+    NeverWritten,
+    NotInArchive,
+    OriginConflict,
+    RangeNotSatisfiable,
+    ReplacedMeanwhile,
+)
+from impl.base.model import (
+    FOREIGN,
+    NULL_VERSION,
+    WHOLE_OBJECT,
+    Head,
+    StreamedBody,
+    is_version,
+    object_of,
+    version_id_of,
+    with_attribute,
+)
+from impl.node.context import NodeContext
+from impl.node.coordinator import locks
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.node.parts.uploads import Uploads
+from impl.origin.bucket import labels
+from impl.origin.exclusive.refusals import OriginQuarantine
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.shipper import Shipper
+from impl.protocol.messages import Read, State
+from impl.protocol.operations import Admit, Amend, Condition, Delete, Import, Mark, Put, Write
+from impl.protocol.origin_fields import OriginTerms
+from impl.protocol.retention import Clearance
+from impl.protocol.tiering import Seen, is_conflict
+from impl.protocol.versions import has_history
+
+Body = AsyncGenerator[bytes | memoryview, None]
+
+log = structlog.get_logger(__name__)
+
+
+class Conflicts:
+    """Reports the conflicts that reads find, and resolves all."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        shipper: Shipper,
+        quarantine: OriginQuarantine,
+        *,
+        reader: Reader,
+        coordinator: Coordinator,
+        uploads: Uploads,
+    ) -> None:
+        self._context = context
+        self._locate = context.topology.locate
+        self._reads = context.topology.read_ids("k")
+        self._resolver = resolver
+        self._shipper = shipper
+        self.quarantine = quarantine
+        self._reader = reader
+        self._coordinator = coordinator
+        self._uploads = uploads
+
+    async def watching(self, path: str, head: Head, body: Body) -> Body:
+        """Yield a body that may come from the origin, and find out why if that does not have it.
+
+        Raises ReplacedMeanwhile after a write of this cluster. If someone else has replaced the object, raises
+        OriginConflict, and if deleted, NotInArchive.
+        """
+        try:
+            async with aclosing(body):
+                async for piece in body:
+                    yield piece
+        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable, ReplacedMeanwhile) as error:
+            if head.is_imported:
+                await self.report(path, head)
+            raise _replaced(path) from error
+        except (ChecksumMismatch, ArchiveCorrupted):
+            await self.report(path, head)
+            raise
+
+    async def keep_ours(self, path: str) -> int:
+        """Ship a path over what another writer has left at the origin; returns its generation.
+
+        Raises NeverWritten if there is no conflict, Conflict if our body is gone, and what a shipment does.
+        """
+        head, seen = await self._in_conflict(path)
+        gone = Conflict(f"only the origin had the body of {path!r}; take theirs, or first write the object again")
+        if head.is_only_at_origin:
+            raise gone
+        try:
+            for ref in head.parts:
+                await self._uploads.spread_again(*self._locate(path), ref, None)
+        except ChecksumMismatch:
+            raise gone from None
+        if head.deleted:
+            await self._coordinator.run(path, Admit(seen.etag or "", head.generation))
+        else:  # a new generation, as this one may be recorded as shipped
+            terms = OriginTerms(origin_etag=seen.etag or "")
+            await self._run(path, head, Amend(version=head.version, attributes=head.attributes, terms=terms))
+        return (await self.quarantine.retry(path)).generation
+
+    async def take_theirs(self, path: str) -> int:
+        """Make the origin's object, or its absence, the current version; returns the new generation.
+
+        A version of ours that has an id is kept. Raises NeverWritten if there is no conflict, Locked, ArchiveError.
+        """
+        head, seen = await self._in_conflict(path)
+        is_versioned = head.version != NULL_VERSION
+        if not seen.is_present:
+            deletion = Mark(versioned=True) if is_versioned else Delete(version=WHOLE_OBJECT)
+            return await self._run(path, head, deletion)
+        tier = await self._resolver.holding(path, head)
+        about = await tier.archive.head(tier.key_of(path))
+        theirs = await labels.imported(tier.archive, about.key, about)
+        change = (Put if has_history(head) else Import)(
+            etag=theirs.etag,
+            size_bytes=theirs.size_bytes,
+            content_type=about.content_type,
+            updated_at_ms=about.modified_at_ms,
+            attributes=with_attribute(theirs.attributes, FOREIGN, "true"),
+            versioned=is_versioned,
+            terms=OriginTerms(origin_etag=about.etag),
+        )
+        if has_history(head):  # the version needs a record of its own
+            size_bytes = theirs.stored_bytes
+            fetched = await tier.archive.get(about.key, 0, size_bytes or None, if_match=about.etag)
+            stored = await self._uploads.store(StreamedBody(fetched.chunks, size_bytes), *self._locate(path), 0, path)
+            change = replace(change, body=stored.body, parts=stored.parts)
+        return await self._run(path, head, change)
+
+    async def report(self, path: str, head: Head) -> None:
+        """If a body is missing because of another writer, quarantine its head, and raise what the reader gets."""
+        if is_version(path):
+            if head.is_imported and await self._reader.head(path) == head:
+                log.error(
+                    "a body is lost: its origin no longer has it", path=object_of(path), version=version_id_of(path)
+                )
+                raise ChecksumMismatch(f"the origin has lost a version of {object_of(path)!r}; delete that version")
+            return
+        if has_history(head) or await self._resolver.find(path, head) is None:
+            return
+        was_shipped = await self._was_shipped(path, head)
+        seen = await self._shipper.seen(path, head)
+        now = await self._reader.head(path)  # after the probe, which a later write of ours would explain
+        if now is None or now.generation != head.generation:
+            raise _replaced(path)
+        if now.version != head.version or not _has_changed(now, seen, was_shipped):
+            return
+        reason = f"someone else has {'replaced' if seen.is_present else 'deleted'} the origin's object"
+        with suppress(AmberioError):  # the next read reports it again
+            await self.quarantine.quarantined(path, head.generation, reason, is_conflict=True)
+        message = f"{path!r} is not cached, and {reason}; an operator can accept that: amberio origin take-theirs"
+        raise OriginConflict(message) if seen.is_present else NotInArchive(message)
+
+    async def _in_conflict(self, path: str) -> tuple[Head, Seen]:
+        head = await self._reader.head(path)
+        if head is not None and head.origin:
+            was_shipped = await self._was_shipped(path, head)
+            if _has_changed(head, seen := await self._shipper.seen(path, head), was_shipped):
+                return head, seen
+        raise NeverWritten(f"{path!r} has no conflict; `amberio origin conflicts` lists those that have")
+
+    async def _was_shipped(self, path: str, head: Head) -> bool:
+        """Is the origin known to have held this head, or an earlier one that differs only in its attributes?"""
+        context, is_moving = self._context, (await self._resolver.route(path)).transfer  # a move amends it, too
+        generation = head.generation if is_moving else _generation_of_body(head)
+        if head.is_imported or (await context.store.registers.read_or_bypass(path)).archived >= generation:
+            return True
+        for node in self._locate(path)[1].nodes:
+            if node != context.topology.node_id:
+                state = await context.peers.ask(node, Read(path, next(self._reads)), context.timing.step_s)
+                if isinstance(state, State) and state.archived >= generation:
+                    return True
+        return False
+
+    async def _run(self, path: str, head: Head, change: Write) -> int:
+        """Apply a change to this very head; returns the new generation."""
+        context = self._context
+        change = replace(
+            change,
+            write_id=context.random.token(),
+            condition=Condition("generation_is", generation=head.generation),
+            updated_at_ms=change.updated_at_ms or context.clock.now_ms(),
+            clearance=Clearance(context.liveness.clocks.quorum_time().earliest_ms, False),
+            terms=replace(change.terms, origin=head.origin),
+        )
+        result = (await self._coordinator.run(path, change)).result
+        if result.is_forbidden:
+            raise locks.refusal(path, change, result.lock)
+        if result.outcome == "refused" or result.head is None:
+            raise Conflict(f"{path!r} was written meanwhile; nothing was changed: look at it again")
+        return result.head.generation
+
+
+def _has_changed(head: Head, seen: Seen, was_shipped: bool) -> bool:
+    """Has another writer replaced or deleted the object? Putting back the admitted one counts once ours was there."""
+    if head.is_imported:
+        return seen.etag != head.origin_etag
+    return is_conflict(head, seen) or (was_shipped and not head.deleted and not seen.generation)
+
+
+def _generation_of_body(head: Head) -> int:
+    """The first generation, among those that it remembers, since which a head without versions was only amended."""
+    if head.version != NULL_VERSION or head.deleted:
+        return head.generation
+    generation = head.generation
+    for write in reversed(head.recent):
+        generation = write.generation
+        if write.is_put or write.deleted or write.version != NULL_VERSION:
+            break
+    return generation
+
+
+def _replaced(path: str) -> ReplacedMeanwhile:
+    return ReplacedMeanwhile(f"{path!r} was replaced while its body was read; try again")

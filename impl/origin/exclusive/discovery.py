@@ -1,0 +1,104 @@
+"""Finds the buckets in the default origin, once, for a cluster with `init_scan`. Objects are looked up (lookup.py).
+
+The list skips from each top-level folder to the next, so it takes at most a request for each, whatever they hold. It
+does no harm if two nodes do this, or one does it twice.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Final
+
+from impl.base.background import BackgroundTask, Job
+from impl.base.model import LOGS_START
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.origin.exclusive.tier import DISCOVERED_START, OriginTier
+from impl.origin.interface import DiscoveryState
+from impl.protocol.operations import Condition, Put
+
+AGAIN_S: Final = 2.0
+AFTER_SLASH: Final = chr(ord("/") + 1)
+
+OnBucket = Callable[[str], Awaitable[object]]
+"""Creates a bucket for a folder, if its name allows that, and there is none."""
+
+
+class Discovery:
+    """The search for buckets, as one node runs it or waits for it."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        tier: OriginTier | None,
+        reader: Reader,
+        coordinator: Coordinator,
+    ) -> None:
+        self._context = context
+        self._tier = tier
+        self._reader = reader
+        self._coordinator = coordinator
+        self.is_done = not context.settings.init_scan.enabled or context.settings.site.epoch > 0
+
+    def job(self, on_bucket: OnBucket) -> Job | None:
+        """Return the task that runs the search or waits for it, or None if no search is needed."""
+        task = BackgroundTask("discovery", partial(self.run_pass, on_bucket), self._wait, waits_first=False)
+        return None if self.is_done else task
+
+    @property
+    def state(self) -> DiscoveryState:
+        """The progress, as far as this node knows."""
+        if not self._context.settings.init_scan.enabled:
+            return "off"
+        return "done" if self.is_done else "running"
+
+    async def may_find(self, prefix: str) -> bool:
+        """Whether the search is unfinished, and the origin has an object with this prefix. Raises ArchiveError."""
+        if self.is_done or self._tier is None:
+            return False
+        return bool((await self._tier.archive.list(self._tier.key_of(prefix), None, 1)).objects)
+
+    async def run_pass(self, on_bucket: OnBucket) -> None:
+        """Search if that is not done, and this node is responsible. Raises AmberioError."""
+        assert self._tier is not None, "init_scan needs an origin"
+        topology, done = self._context.topology, DISCOVERED_START + self._tier.id
+        if not await self._tier.exclusive_since_ms(self._reader):
+            if self._context.liveness.first_live(topology.locate(done)[1].nodes) != topology.node_id:
+                return
+            await self._record(done, await self._search(self._tier, on_bucket))
+            await self._tier.exclusive_since_ms(self._reader)  # from now on, lookups do not depend on that slot
+        self.is_done = True
+
+    async def _search(self, tier: OriginTier, on_bucket: OnBucket) -> int:
+        """Returns the latest Last-Modified that it has seen, as the origin's clock may be ahead."""
+        settings, start, token, latest_ms = self._context.settings, tier.settings.key_prefix, None, 0
+        while True:
+            page = await tier.archive.list(start, token, settings.init_scan.page_size)
+            latest_ms = max([latest_ms, *(each.modified_at_ms for each in page.objects)])
+            paths = [each.key.removeprefix(start) for each in page.objects]
+            for name in dict.fromkeys(path.partition("/")[0] for path in paths if "/" in path):
+                if settings.log.backend != "none" and f"{name}/" == settings.log.prefix:
+                    # the cluster must miss this log if it is ever taken out (impl/services/stores.py)
+                    await self._record(LOGS_START + settings.log.name)
+                elif settings.s3.enabled:
+                    await on_bucket(name)
+            if page.next_token is None:
+                return latest_ms
+            name, slash, _ = paths[-1].partition("/")
+            token = start + name + AFTER_SLASH if slash else page.next_token
+
+    async def _record(self, path: str, not_before_ms: int = 0) -> None:
+        change = Put(
+            write_id=self._context.random.token(),
+            condition=Condition("absent"),
+            etag="discovered",
+            updated_at_ms=max(self._context.clock.now_ms(), not_before_ms),
+            body=b"",
+        )
+        await self._coordinator.run(path, change)
+
+    async def _wait(self) -> None:
+        if self.is_done:
+            await asyncio.get_running_loop().create_future()  # forever
+        await self._context.clock.sleep(AGAIN_S)

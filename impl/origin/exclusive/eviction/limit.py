@@ -1,0 +1,224 @@
+"""Divides `cache.size_bytes` among what a node keeps of objects at origins, and holds writes back when it is full.
+
+An object of an exclusive bucket is written to its replicas, and stays there while there is space. Once it is clean, it
+can be evicted: its parts by `parts.py`, an inline body and the register by `rows.py`. After that it is read through the
+page cache, which keeps one copy in the cluster, and so gets all that the others do not use.
+
+The registers' shares are fixed. Parts give way as the page cache grows.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final
+
+from prometheus_client import Metric
+
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job
+from impl.base.errors import Overloaded
+from impl.base.model import PART_BYTES, VERSIONS_START, Register, object_of, replicated
+from impl.node.context import NodeContext
+from impl.node.coordinator.lister import Lister
+from impl.origin.disk.store import CacheStore
+from impl.origin.exclusive.eviction.confirmation import Confirmation
+from impl.origin.exclusive.eviction.parts import BACKOFF_FACTOR, BACKOFF_S_MAX, LOW_MARK, PartEvictor
+from impl.origin.exclusive.eviction.rows import PAGE_PAUSE_S, Kind, RowEvictor
+from impl.origin.exclusive.eviction.usage import ReplicaUsage
+from impl.origin.exclusive.resolver import Resolver
+from impl.storage.footprint import Footprint
+
+INLINE_SHARE: Final = 0.25
+METADATA_SHARE: Final = 0.125
+PARTS_SHARE_MIN: Final = 0.25
+PAGES_SHARE_MIN: Final = 0.1
+"""The page cache can always grow by this much."""
+FULL_BYTES_MIN: Final = PART_BYTES
+"""However low the limit, writes may use this much."""
+EVERY_S: Final = 1.0
+WRITE_WAIT_S: Final = 2.0
+"""How long a write waits for eviction to catch up."""
+RECOUNT_FACTOR: Final = 100
+"""While the totals stay too high, they are counted again after this many times as long as a count takes."""
+
+
+class CacheLimit(Job):
+    """The limit of one node. Its tasks are idle until a cached object is used."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        confirmation: Confirmation,
+        rows: RowEvictor,
+        lister: Lister,
+        pages: CacheStore,
+    ) -> None:
+        self._context = context
+        self._clock = context.clock
+        self._resolver = resolver
+        self._limit_bytes = context.settings.cache.size_bytes
+        self._full_bytes = max(self._limit_bytes, FULL_BYTES_MIN)
+        self._pages = pages
+        self._rows = rows
+        self.parts = PartEvictor(
+            context,
+            lister,
+            bounds=self._bounds_of_parts,
+            confirm=confirmation.confirm,
+            may_evict=lambda path, register: confirmation.may_evict(path, register) and not self._stays_pinned(path),
+        )
+        self.usage = ReplicaUsage(context, self._is_pinned)
+        self._footprint = Footprint(context.settings.archive.is_cache, self._changed)
+        self.begin = self._footprint.is_needed.set
+        context.store.registers.follow(self._footprint.change)
+        if context.settings.archive.evict:
+            self.begin()
+        self._count_again_s: float | None = None
+        self._paused_until_s: dict[Kind, float] = {"bodies": 0.0, "registers": 0.0}
+        self._is_behind = asyncio.Event()
+        self._has_passed = asyncio.Event()
+        self._is_stuck = False
+        self.tasks = (BackgroundTask("evicting", self.run_pass, self._until_due, waits_first=True),)
+
+    async def admit_write(self) -> None:
+        """Wait for eviction if writes have outrun it. Raises Overloaded while dirty data fills the cache."""
+        if (dirty_bytes := self._footprint.totals.dirty_bytes) > self._full_bytes:
+            raise Overloaded(
+                f"{dirty_bytes} bytes cannot be evicted, as their origins do not have them yet, and "
+                f"cache.size_bytes is {self._limit_bytes}; nothing was written; try again later"
+            )
+        with suppress(TimeoutError):
+            async with asyncio.timeout(WRITE_WAIT_S):
+                while self._is_over() and not self._is_stuck:
+                    self._is_behind.set()
+                    await self._has_passed.wait()
+
+    async def evict_below(self, prefix: str) -> int:
+        """Evict the clean bodies below a prefix that are not pinned; returns their bytes. Raises AmberioError."""
+
+        def select(path: str) -> bool:
+            return object_of(path).startswith(prefix) and not self._is_pinned(path)
+
+        await self._resolver.route(prefix)  # for its latest pins
+        before_bytes = self._evicted_bytes
+        for start in (prefix, VERSIONS_START + prefix):
+            await self._rows.evict_below(start, lambda path: select(path) and self._is_first(path))
+        while await self.parts.evict_selected(lambda path, _: select(path)):
+            pass
+        return self._evicted_bytes - before_bytes
+
+    async def forget_imports(self, prefix: str) -> None:
+        """Have the objects below a prefix looked up again, unless they were changed here. Raises AmberioError."""
+        if (await self._resolver.route(prefix)).transfer:
+            raise Overloaded("the bucket's objects are being transferred; try again when that has ended")
+        await self._rows.forget_imports(prefix, self._is_first)  # all nodes do this at once
+        await self._rows.forget_imports(prefix, lambda path: True)
+
+    async def run_pass(self) -> None:
+        """Evict what exceeds its share. Raises InternalError."""
+        before = self._evicted_bytes, self._rows.evicted["registers"]
+        try:
+            await self._count_if_due()
+            await self._reserve()
+            await self._evict_rows("bodies", INLINE_SHARE * self._limit_bytes)
+            least_bytes = self._context.settings.advanced.cache_metadata_bytes_min
+            await self._evict_rows("registers", max(METADATA_SHARE * self._limit_bytes, least_bytes))
+            await self.parts.run_pass_if_due()
+        finally:
+            self._is_stuck = self._is_over() and before == (self._evicted_bytes, self._rows.evicted["registers"])
+            self._context.parts.uses.is_short_of_space = self._is_stuck and self._parts_bytes > self._full_bytes
+            self._is_behind.clear()
+            self._has_passed.set()
+            self._has_passed = asyncio.Event()
+
+    def collect(self) -> Iterator[Metric]:
+        yield from self.parts.collect()
+        yield metrics.EVICTED_BYTES.of(self._evicted_bytes)
+        yield metrics.EVICTED_REGISTERS.of(self._rows.evicted["registers"])
+        yield metrics.DIRTY_BYTES.of(self._footprint.totals.dirty_bytes)
+
+    @property
+    def _evicted_bytes(self) -> int:
+        return self.parts.evicted_bytes + self._rows.evicted_bytes
+
+    @property
+    def _rows_bytes(self) -> int:
+        return self._footprint.totals.inline_bytes + self._footprint.totals.metadata_bytes
+
+    @property
+    def _parts_bytes(self) -> int:
+        """If the default origin is a cache, the whole node is one."""
+        other_bytes = 0 if self._context.settings.archive.evict else self._footprint.totals.other_part_bytes
+        return max(self._context.parts.used_bytes - other_bytes, 0)
+
+    def _is_over(self) -> bool:
+        return self._rows_bytes > self._full_bytes / 2 or self._rows_bytes + self._parts_bytes > self._full_bytes
+
+    def _bounds_of_parts(self) -> tuple[int, int]:
+        left_bytes = (1 - PAGES_SHARE_MIN) * self._limit_bytes - self._pages.used_bytes - self._rows_bytes
+        return self._parts_bytes, int(max(left_bytes, PARTS_SHARE_MIN * self._limit_bytes))
+
+    async def _reserve(self) -> None:
+        """Leave the rest to the page cache."""
+        most_bytes = int((1 - PAGES_SHARE_MIN) * self._limit_bytes)
+        self._pages.reserved_bytes = min(self._rows_bytes + self._parts_bytes, most_bytes)
+        if self._pages.used_bytes > self._limit_bytes - self._pages.reserved_bytes:
+            await self._pages.put({})
+
+    async def _evict_rows(self, kind: Kind, share_bytes: float) -> None:
+        def is_within(mark: float = LOW_MARK) -> bool:
+            totals = self._footprint.totals
+            return (totals.inline_bytes if kind == "bodies" else totals.metadata_bytes) <= mark * share_bytes
+
+        began_s, evicted = self._clock.monotonic_s(), self._rows.evicted[kind]
+        if is_within(1.0) or began_s < self._paused_until_s[kind]:
+            return
+        # Replicas fill up together, so each begins with its own share of the paths.
+        await self._rows.evict(kind, is_within, lambda path: self._is_first(path) and not self._stays_pinned(path))
+        if evicted == self._rows.evicted[kind]:
+            await self._rows.evict(kind, is_within, lambda path: not self._stays_pinned(path))
+        if evicted == self._rows.evicted[kind]:
+            took_s = self._clock.monotonic_s() - began_s
+            self._paused_until_s[kind] = began_s + min(BACKOFF_FACTOR * took_s, BACKOFF_S_MAX)
+
+    async def _count_if_due(self) -> None:
+        began_s = self._clock.monotonic_s()
+        is_too_high = self._is_stuck or self._footprint.totals.dirty_bytes > self._full_bytes
+        if self._count_again_s is not None and (began_s < self._count_again_s or not is_too_high):
+            return
+        queries, rows = self._context.store.queries, self._context.settings.advanced.scan_page_rows
+        after: str | None = ""
+        while after is not None:
+            page = await queries.footprint_page(after, rows)
+            self._footprint.count(after, ((row.path, row.register) for row in page.intact), page.next_after)
+            after = page.next_after
+            await self._clock.sleep(PAGE_PAUSE_S)
+        self._count_again_s = began_s + RECOUNT_FACTOR * (self._clock.monotonic_s() - began_s)
+
+    async def _until_due(self) -> None:
+        await self._footprint.is_needed.wait()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(EVERY_S):
+                await self._is_behind.wait()
+
+    def _changed(self, path: str, before: Register, after: Register) -> None:
+        self._rows.changed(path, after)
+        if before.head is not None and before.head.parts and before.generation != after.generation:
+            kept = {ref for version in after.head.versions for ref in version.parts} if after.head else set()
+            slot = self._context.topology.locate(path)[0]
+            gone = [(slot, ref.digest) for ref in replicated(before.head.parts) if ref not in kept]
+            self._context.parts.uses.replaced(gone, self._clock.monotonic_s())
+
+    def _is_first(self, path: str) -> bool:
+        topology = self._context.topology
+        return self._context.liveness.first_live(topology.locate(path)[1].nodes) == topology.node_id
+
+    def _is_pinned(self, path: str) -> bool:
+        tier, path = self._resolver.latest(path), object_of(path)
+        return tier is not None and tier.origin is not None and path.partition("/")[2].startswith(tier.origin.pins)
+
+    def _stays_pinned(self, path: str) -> bool:
+        """A pin gives way only if the cache is full, and nothing else is left."""
+        is_full = self._is_stuck and self._rows_bytes + self._parts_bytes > self._limit_bytes
+        return not is_full and self._is_pinned(path)

@@ -1,0 +1,256 @@
+"""Evicts what clean objects take in the registers: first their inline bodies, then the registers themselves.
+
+Both are changes of the register, so they free space on all replicas. A body becomes a reference to a part that no disk
+has, in the same generation; from then on it is like any evicted part (spec: Evict of Tiering.tla). A register becomes a
+tombstone that does not hide the origin's object, and is collected at once (spec: Forget of Lookup.tla).
+
+Each kind has a hand that goes round the paths, as in CLOCK, and stops as soon as enough is freed. It needs no reference
+bits: what is read again returns to the page cache, which knows what is popular.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final, Literal
+
+from impl.base.errors import AmberioError
+from impl.base.model import FOREIGN, NULL_VERSION, Head, Register, attribute, is_version
+from impl.base.summary import STORAGE_CLASS
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.origin.bucket import labels
+from impl.origin.bucket.interface import ArchiveEntry
+from impl.origin.exclusive.eviction.confirmation import Confirmation
+from impl.origin.exclusive.eviction.usage import heads_below
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.tier import OPAQUE_START, OriginTier
+from impl.protocol.lineage import is_multipart, only_creates, own_operations
+from impl.protocol.operations import Condition, Evict, Forget, Put
+from impl.protocol.tiering import eviction_of
+from impl.protocol.versions import has_history
+from impl.storage.footprint import PART_REF_BYTES, inline_bytes, is_clean
+
+Kind = Literal["bodies", "registers"]
+Select = Callable[[str], bool]
+
+PAGE_PAUSE_S: Final = 0.005
+
+
+class RowEvictor:
+    """Evicts from the registers that this node replicates. `evicted` counts bodies and registers."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        confirmation: Confirmation,
+        reader: Reader,
+        coordinator: Coordinator,
+    ) -> None:
+        self._context = context
+        self._advanced = context.settings.advanced
+        self._resolver = resolver
+        self._confirmation = confirmation
+        self._reader = reader
+        self._coordinator = coordinator
+        self._hands: dict[Kind, str] = {"bodies": "", "registers": ""}
+        self._final_since: dict[str, tuple[int, float]] = {}
+        self.evicted: dict[Kind, int] = {"bodies": 0, "registers": 0}
+        self.evicted_bytes = 0
+
+    async def evict(self, kind: Kind, is_enough: Callable[[], bool], select: Select) -> None:
+        """Evict among the selected paths until it is enough, for at most one turn. Raises InternalError."""
+        began_at, has_wrapped = self._hands[kind], False
+        while not is_enough() and not (has_wrapped and self._hands[kind] >= began_at):
+            after = await self._evict_page(kind, self._hands[kind], is_enough, select)
+            self._hands[kind] = after or ""
+            if after is None and has_wrapped:
+                return
+            has_wrapped |= after is None
+
+    async def evict_below(self, prefix: str, select: Select) -> None:
+        """Evict all selected bodies, which have this prefix. Raises InternalError."""
+        after: str | None = prefix[:-1]
+        while after is not None and (after < prefix or after.startswith(prefix)):
+            after = await self._evict_page("bodies", after, lambda: False, select)
+
+    async def forget_imports(self, prefix: str, select: Select) -> None:
+        """Evict the selected registers below a prefix that hold only what a lookup has found. Raises AmberioError."""
+
+        def is_import(path: str, head: Head) -> bool:
+            return head.is_imported and not head.deleted and head.lineage is None and self._comes_back(path, head)
+
+        async def forget(path: str) -> None:
+            if (head := await self._reader.head(path)) is not None and is_import(path, head):
+                await self._drop(path, head, None)
+
+        async for page in heads_below(self._context, prefix, self._advanced.job_concurrency):
+            due = [path for path, head in page if select(path) and is_import(path, head)]
+            for error in filter(None, await asyncio.gather(*map(forget, due), return_exceptions=True)):
+                raise error
+
+    def changed(self, path: str, register: Register) -> None:
+        """Note when a head is finalized."""
+        if register.head is None or not _is_final(register):
+            self._final_since.pop(path, None)
+        elif (known := self._final_since.get(path)) is None or known[0] != register.generation:
+            self._final_since.pop(path, None)
+            if len(self._final_since) < self._advanced.grace_timers_max and self._comes_back(path, register.head):
+                self._final_since[path] = register.generation, self._context.clock.monotonic_s()
+
+    async def _evict_page(self, kind: Kind, after: str, is_enough: Callable[[], bool], select: Select) -> str | None:
+        """Returns the path after which to continue; None at the end."""
+        page = await self._context.store.queries.footprint_page(after, self._advanced.scan_page_rows)
+        may_go = self._has_body if kind == "bodies" else self._may_drop
+        due = {
+            row.path: _identity(row.register.head)
+            for row in page.intact
+            if self._is_candidate(row.path, row.register) and select(row.path) and may_go(row.path, row.register)
+        }
+        heads: dict[str, Head] = {}
+
+        async def read(path: str) -> None:  # ours may be a head of the same generation that was not chosen
+            if (head := await self._reader.head(path)) is not None and _identity(head) == due[path]:
+                heads[path] = head
+
+        await self._for_each(list(due), read, is_enough)
+        objects = {path: head for path, head in heads.items() if not head.deleted}
+        confirmed = await self._confirmation.confirm(objects, trusts_recent=False)
+
+        async def evict(path: str) -> None:
+            if isinstance(entry := confirmed.get(path), str):
+                return
+            await (self._evict_body(path, heads[path]) if kind == "bodies" else self._drop(path, heads[path], entry))
+
+        stopped_at = await self._for_each(sorted(heads), evict, is_enough)
+        await self._context.clock.sleep(PAGE_PAUSE_S)
+        return stopped_at or page.next_after
+
+    async def _for_each(
+        self, paths: list[str], work: Callable[[str], Awaitable[None]], is_enough: Callable[[], bool]
+    ) -> str | None:
+        """Returns the last path done, if that was enough."""
+
+        async def attempt(path: str) -> None:
+            with suppress(AmberioError):  # one path must not hold up the others, and the hand comes round again
+                await work(path)
+
+        for first in range(0, len(paths), self._advanced.job_concurrency):
+            batch = paths[first : first + self._advanced.job_concurrency]
+            await asyncio.gather(*map(attempt, batch))
+            if is_enough():
+                return batch[-1]
+        return None
+
+    def _is_candidate(self, path: str, register: Register) -> bool:
+        """A slot without a quorum is passed over, as each of its paths would take a whole time-out."""
+        context, head = self._context, register.head
+        if head is None or has_history(head) or register.quarantined is not None:
+            return False
+        group = context.topology.locate(path)[1]
+        has_quorum = group.is_quorum({node for node in group.nodes if context.liveness.first_live((node,))})
+        is_safe = head.is_imported or self._confirmation.may_evict(path, register)
+        return context.settings.archive.is_cache(head.origin) and is_safe and has_quorum
+
+    def _has_body(self, path: str, register: Register) -> bool:
+        """With a code, the part would be fetched again, to become a stripe."""
+        is_coded = self._context.settings.bodies.code_of(path) is not None
+        return register.head is not None and inline_bytes(register.head) > PART_REF_BYTES and not is_coded
+
+    def _may_drop(self, path: str, register: Register) -> bool:
+        """The register must outlast the lookups before its last shipment (spec: Forget of Lookup.tla), and those of
+        its requests that could replace an object (spec: NamesNoBytes of TieringMC.tla).
+        """
+        head, settings = register.head, self._context.settings.archive
+        if head is None or attribute(head.attributes, FOREIGN):
+            return False
+        if head.is_imported and head.lineage is None:
+            return self._comes_back(path, head)
+        self.changed(path, register)  # it may be older than this process
+        if path not in self._final_since:
+            return False
+        is_harmless = only_creates(head) and self._confirmation.checks_conditions(path, head, own_operations(head))
+        wait_s = settings.lookup_lifetime_s + (0 if is_harmless else settings.request_lifetime_s)
+        return self._context.clock.monotonic_s() - self._final_since[path][1] >= wait_s
+
+    def _comes_back(self, path: str, head: Head) -> bool:
+        """Would a lookup make the same head, if the origin has the object that was shipped or imported?"""
+        tier = self._resolver.latest(path)
+        is_own = tier is not None and bool(tier.bucket)
+        if not (is_own or self._context.settings.looks_up_archive):
+            return False
+        if tier is not None and tier.is_probe(path):
+            return False
+        if head.index is not None or is_version(path):
+            return False
+        if head.deleted or head.version_ids != (NULL_VERSION,):
+            return not head.version_ids
+        if head.is_imported:  # later changes of it are not shipped
+            return head.recent[-1].is_put
+        return not labels.has_state(head.attributes)
+
+    async def _evict_body(self, path: str, head: Head) -> None:
+        if head.body is None or has_history(head):
+            return
+        if head.is_imported or await self._context.store.registers.inspect(path, partial(self._lets_go, path, head)):
+            await self._coordinator.run(path, Evict(head.generation))
+            self.evicted["bodies"] += 1
+            self.evicted_bytes += len(head.body)
+
+    async def _drop(self, path: str, head: Head, entry: ArchiveEntry | None) -> None:
+        """`entry` is the origin's; None for a tombstone, or if the head is to be looked up again in any case."""
+        context, route = self._context, await self._resolver.route(path)
+        tier = route.lookup if route.lookup and route.lookup.id == head.origin and not route.transfer else None
+        if tier is None or not self._comes_back(path, head) or (entry and not _stands_for(tier, entry, head)):
+            self._final_since.pop(path, None)  # for those that can use a timer
+            return
+        if entry and tier.bucket and not _is_listed_as(entry, head) and not is_multipart(entry.etag):
+            await self._record_opaque_entries(tier)
+        if head.is_imported or await context.store.registers.inspect(path, partial(self._lets_go, path, head)):
+            same = Condition("generation_is", generation=head.generation)
+            write_id = f"evict-{context.random.token()}"
+            change = Evict(head.generation) if head.deleted else Forget(write_id, same, context.clock.now_ms())
+            left = (await self._coordinator.run(path, change)).result.head
+            self.evicted["registers"] += left is not None and left.is_dropped
+
+    async def _record_opaque_entries(self, tier: OriginTier) -> None:
+        if not await tier.has_opaque_entries(self._reader):
+            write_id, now_ms = self._context.random.token(), self._context.clock.now_ms()
+            put = Put(write_id, Condition("absent"), etag="opaque", updated_at_ms=now_ms, body=b"")
+            await self._coordinator.run(OPAQUE_START + tier.id, put)
+
+    def _lets_go(self, path: str, head: Head, register: Register) -> bool:
+        if register.head is None or register.head.recent != head.recent:
+            return False
+        if not self._confirmation.may_evict(path, register):
+            return False
+        self._context.tracer.emit(eviction_of(path, register, is_uploading=False))
+        return True
+
+
+def _stands_for(tier: OriginTier, entry: ArchiveEntry, head: Head) -> bool:
+    """Do lookups and lists make this head of the origin's object? They trust only the labels of this attachment."""
+    if head.is_imported and _is_listed_as(entry, head):
+        return True
+    return tier.may_be_own(entry.modified_at_ms) and not tier.has_other_bytes(
+        entry.etag, head.etag or "", head.attributes
+    )
+
+
+def _is_listed_as(entry: ArchiveEntry, head: Head) -> bool:
+    is_plain = not labels.trailer(head) and not attribute(head.attributes, STORAGE_CLASS)
+    return entry.etag == head.etag and is_plain
+
+
+def _identity(head: Head | None) -> tuple[int, str] | None:
+    """A replica may have missed an admission, which keeps the generation."""
+    return None if head is None else (head.generation, head.origin_etag)
+
+
+def _is_final(register: Register) -> bool:
+    """An import has no record. It waits only if it has replaced a write of ours."""
+    if register.head is not None and register.head.is_imported:
+        return register.head.lineage is not None
+    return register.is_finalized and is_clean(register)

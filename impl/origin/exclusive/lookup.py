@@ -1,0 +1,320 @@
+"""Looks up at the origin a path that has no register, and imports the object's head. Spec: Lookup.tla.
+
+The registers are an overlay over the origin. They are forgotten again, so "no register" does not show that nothing has
+happened since the origin was asked. But a register outlasts the last change of its object at the origin by a lookup
+lifetime. So a response is still true if, less than that after the request began, the path is found without a register.
+
+A plain PUT looks nothing up: its shipment finds out what it replaces. A foreign object is admitted (Tiering.tla) only
+by a client's read, or by a change that refers to it. Any other lookup, as for a quota, imports it as unread.
+"""
+
+import asyncio
+import math
+from collections import OrderedDict
+from contextlib import suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.base.errors import AmberioError, ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive
+from impl.base.model import (
+    FOREIGN,
+    INLINE_BODY_BYTES_MAX,
+    Head,
+    Register,
+    is_version,
+    present,
+    with_attribute,
+)
+from impl.base.requester import current_read, note_miss
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Chosen, Coordinator
+from impl.node.coordinator.reader import Reader
+from impl.origin.bucket import labels
+from impl.origin.bucket.interface import ArchivedObject
+from impl.origin.exclusive.fetcher import body_at
+from impl.origin.exclusive.importer import Importer, described
+from impl.origin.exclusive.resolver import Resolver, Route
+from impl.origin.exclusive.tier import OriginTier
+from impl.origin.pages.calls import LookUpPath
+from impl.origin.pages.pages import Pages
+from impl.protocol.change import adds_version, is_overwrite
+from impl.protocol.operations import Admit, Condition, Import, Put, Write, with_terms
+from impl.protocol.tiering import is_foreign
+
+ATTEMPTS_MAX: Final = 5
+OPTIONAL_S: Final = 3.0
+"""How long a request waits for a lookup that it can do without."""
+FORWARD_S: Final = 10.0
+"""How long it waits for the lookup of another node, before it fetches the same bytes itself."""
+FIRST_BYTES: Final = 1024 * 1024
+"""How much of an object comes with its lookup, if a client reads all of it."""
+
+
+def decides(route: Route, head: Head | None) -> bool:
+    """Does this head hide what the origin has? A deletion from before the origin was attached does not.
+
+    Such a tombstone can appear at any time, if only some replicas have forgotten it.
+    """
+    if head is None or head.is_dropped:
+        return False
+    if head.version_ids or route.lookup is None or not route.lookup.bucket:
+        return True
+    return any(tier.id == head.origin for tier in route.tiers) or (route.transfer == "fetch" and not head.origin)
+
+
+class Lookup:
+    """Reads and changes paths as if every object of their origin had a register."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        reader: Reader,
+        coordinator: Coordinator,
+        pages: Pages,
+        importer: Importer,
+    ) -> None:
+        self.importer = importer
+        self._pages = pages
+        self._resolver = resolver
+        self._reader = reader
+        self._coordinator = coordinator
+        self._clock = context.clock
+        self._site = context.site_name
+        self._random = context.random
+        self._missing_max = context.settings.advanced.grace_timers_max
+        log_tier = context.settings.log
+        self._reserved = () if log_tier.backend == "none" else (log_tier.prefix,)  # its files are not objects
+        self.valid_s = context.settings.archive.lookup_lifetime_s / 2
+        """For how long a response counts, from before its request. The other half allows for the rates of clocks."""
+        self._missing_since_s: OrderedDict[tuple[str, str], float] = OrderedDict()
+        self._asking: dict[str, asyncio.Event] = {}
+
+    def may_have(self, tier: OriginTier, path: str) -> bool:
+        """Can an origin have an object for this path?"""
+        return tier.can_hold(path) and not path.startswith(self._reserved) and not is_version(path)
+
+    async def head(self, path: str) -> Head | None:
+        """The head of a path. For a GET, a small body comes with it. Raises NoQuorum, ArchiveError."""
+        if is_version(path):
+            return await self.importer.register(path)
+        head = None if self._resolver.is_in_memory(path) else await self._reader.head(path)
+        if head and head.version_ids and not head.is_unread:
+            return head  # it does not depend on the slot of its bucket
+        read, body_bytes = current_read(), 0
+        if read is not None and read.method == "GET":
+            body_bytes = FIRST_BYTES if read.reads_all else INLINE_BODY_BYTES_MAX
+        return (await self._find(path, body_bytes=body_bytes, admits=read is not None))[0]
+
+    async def with_first_pages(self, path: str) -> float:
+        """Look a path up for a client of another node. Returns for how many more seconds it counts as missing, or 0."""
+        _, missing_until_s = await self._find(path, body_bytes=FIRST_BYTES, admits=True, may_forward=False)
+        return missing_until_s - self._clock.monotonic_s() if math.isfinite(missing_until_s) else 0.0
+
+    async def listed(self, tier: OriginTier, path: str) -> Head | None:
+        """As `head`, for a path that an origin has just listed."""
+        self._missing_since_s.pop((tier.id, path), None)
+        return (await self._find(path))[0]
+
+    async def has_opaque_entries(self, tier: OriginTier) -> bool:
+        """See `OriginTier.has_opaque_entries`."""
+        return await tier.has_opaque_entries(self._reader)
+
+    def forget_missing(self, prefix: str) -> None:
+        """Ask again for the paths with this prefix that their origin did not have."""
+        for known in [each for each in self._missing_since_s if each[1].startswith(prefix)]:
+            del self._missing_since_s[known]
+
+    async def run(self, path: str, change: Write) -> Chosen:
+        """Make a change that may depend on the origin's object. Raises what `head` and `Coordinator.run` do."""
+        route = await self._resolver.route(path)
+        if route.lookup is None:
+            return await self._coordinator.run(path, change)
+        for _ in range(ATTEMPTS_MAX):
+            with suppress(LookupExpired):
+                if is_overwrite(change) and not adds_version(change) and not await self.importer.sources_of(path):
+                    return await self._overwrite(route, route.lookup, path, change)
+                _, missing_until_s = await self._find(path, admits=not (is_overwrite(change) or change.terms.is_blind))
+                return await self._coordinator.run(path, change, absent_until_s=missing_until_s)
+        raise self.too_slow(path)
+
+    async def _overwrite(self, route: Route, tier: OriginTier, path: str, change: Write) -> Chosen:
+        """It needs a lookup only if it is not shipped to this origin, as over the tombstone of a former one."""
+        head, is_for_tier = await self._reader.head(path), change.terms.origin == tier.id
+        if not is_for_tier or (head and head.origin and not decides(route, head)):
+            await self.try_to_find(tier, path)
+        return await self._coordinator.run(path, with_terms(change, is_blind=is_for_tier))
+
+    async def may_forget(self, path: str, tombstone: Register) -> bool:
+        """Would a lookup find nothing without this tombstone? Raises NoQuorum, ArchiveError.
+
+        One that is shipped to the origin is forgotten only once it is finalized there (impl/protocol/garbage.py).
+        """
+        if present(tombstone.head) is None:
+            return True
+        route = await self._resolver.route(path)
+        if route.former is not None:
+            return False
+        tier = route.lookup
+        if tier is None or tier.id == tombstone.origin or not decides(route, tombstone.head):
+            return True
+        return not self.may_have(tier, path) or (not tier.monitor.trouble and await _ask(tier, path, 0) is None)
+
+    def too_slow(self, path: str) -> ArchiveUnavailable:
+        """The error for a path or prefix whose responses keep expiring."""
+        return ArchiveUnavailable(f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again")
+
+    async def try_to_find(self, tier: OriginTier, path: str) -> tuple[Head | None, float] | None:
+        """As `_find`, for a write that must go on in an outage: None if the origin does not respond."""
+        if tier.monitor.trouble is None:
+            with suppress(ArchiveError):
+                return await self._find(path, is_optional=True)
+        return None
+
+    async def _find(
+        self,
+        path: str,
+        *,
+        body_bytes: int = 0,
+        admits: bool = False,
+        is_optional: bool = False,
+        may_forward: bool = True,
+    ) -> tuple[Head | None, float]:
+        """The head, and until when the path has no object if it is found without a register."""
+        asked: dict[str, float] = {}
+        for attempt in range(ATTEMPTS_MAX):
+            route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
+            concurrent = self._asking.get(path)  # its import may come too late for the read, and yet end before it
+            head = await self._reader.head(path)
+            if (tier := route.lookup) is None or not self.may_have(tier, path):
+                return head, math.inf
+            if admits and head is not None and head.is_unread:
+                await self._admit(path, head)
+            if decides(route, head):
+                return head, -math.inf
+            since_s = self._missing_since_s.get((tier.id, path), asked.get(tier.id, -math.inf))
+            if self._clock.monotonic_s() - since_s < self.valid_s:
+                return head, since_s + self.valid_s
+            note_miss()
+            if (concurrent := concurrent or self._asking.get(path)) and not attempt and not is_optional:
+                await concurrent.wait()
+                continue
+            if attempt or tier.monitor.trouble:  # the link may be too slow for more
+                body_bytes = min(body_bytes, INLINE_BODY_BYTES_MAX)
+            asking = self._asking.setdefault(path, asyncio.Event())
+            try:
+                with suppress(LookupExpired, ArchiveChanged):
+                    if not (body_bytes == FIRST_BYTES and may_forward and await self._forward(tier, path)):
+                        await self._import(tier, path, head, body_bytes, admits, is_optional)
+                # other lookups may displace the entry before the next attempt
+                asked[tier.id] = self._missing_since_s.get((tier.id, path), -math.inf)
+            finally:
+                asking.set()
+                if self._asking.get(path) is asking:
+                    del self._asking[path]
+        raise self.too_slow(path)
+
+    async def _forward(self, tier: OriginTier, path: str) -> bool:
+        """Leave a lookup to the node that keeps its pages, so that they are fetched once. False if that is this one."""
+        node, calls = self._pages.nodes_for(body_at(tier, path, "", 0), 0)[0], self._pages.calls
+        if node == calls.node_id:
+            return False
+        asked_s = self._clock.monotonic_s()
+        with suppress(AmberioError, TimeoutError):  # the next attempt is made here
+            async with asyncio.timeout(min(FORWARD_S, self.valid_s)):
+                if (missing_s := await calls.ask_other(node, LookUpPath(path), float)) > 0:
+                    self._note_missing(tier, path, asked_s + min(missing_s - self.valid_s, 0))
+        return True
+
+    def _note_missing(self, tier: OriginTier, path: str, since_s: float) -> None:
+        self._missing_since_s[tier.id, path] = since_s
+        self._missing_since_s.move_to_end((tier.id, path))
+        if len(self._missing_since_s) > self._missing_max:
+            self._missing_since_s.popitem(last=False)
+
+    async def _admit(self, path: str, head: Head) -> None:
+        await self._coordinator.run(path, Admit(head.origin_etag, head.generation))
+
+    async def _import(
+        self, tier: OriginTier, path: str, found: Head | None, body_bytes: int, admits: bool, is_optional: bool
+    ) -> None:
+        """Write the head of the origin's object in the place of `found`, or remember that there is none."""
+        asked_s, has_records = self._clock.monotonic_s(), await self.importer.sources_of(path)
+        asked, tier = tier, await self._moved_to(path) or tier
+        about, body = await _ask(tier, path, body_bytes, OPTIONAL_S if is_optional else None) or (None, None)
+        if about is not None and self._resolver.hides(tier, labels.seen(about, self._site)):
+            about = None
+        if about is not None and await self._resolver.is_stale(tier, path, labels.seen(about, self._site)):
+            about = None
+        plain = None if about is None else await described(tier, path, about, self._site)
+        is_theirs = about is not None and await self._is_foreign(tier, path, about)
+        change = await self.importer.head_from_records(tier, path, about, plain, is_theirs) if has_records else None
+        if change is None and about is not None and plain is not None:
+            if body is not None and (about.size_bytes > INLINE_BODY_BYTES_MAX or labels.ENCRYPTED in about.metadata):
+                await self._pages.put(
+                    body_at(tier, path, about.etag, plain.stored_bytes), 0, body[: plain.stored_bytes]
+                )
+                body = None
+            change = with_terms(_import_of(plain, body, is_theirs), is_blind=is_theirs and not admits)
+        if change is None:
+            self._note_missing(asked, path, asked_s)
+            return
+        if isinstance(change, Put) and change.parts:  # fetching them may have taken any time
+            asked_s = self._clock.monotonic_s()
+            if (again := await _ask(tier, path, 0)) is None or again[0].etag != change.terms.origin_etag:
+                return
+        change = replace(
+            change,
+            write_id=f"import-{about.etag if about and found is None else self._random.token()}",
+            condition=Condition("generation_is", generation=found.generation if found else 0),
+            terms=replace(change.terms, origin=tier.id),
+        )
+        if await self._is_source(asked, path):
+            await self._coordinator.run(path, change, absent_until_s=asked_s + self.valid_s)
+
+    async def _moved_to(self, path: str) -> OriginTier | None:
+        """The target of a move, if a site that was lost meanwhile has shipped the path or its deletion there."""
+        tier = (await self._resolver.route(path)).inherited
+        about = await tier.find(tier.key_of(path)) if tier and tier.can_hold(path) else None
+        if about and labels.seen(about, self._site).is_inherited:
+            return tier
+        return tier if tier and await tier.find(tier.deletion_key(path)) else None
+
+    async def _is_foreign(self, tier: OriginTier, path: str, about: ArchivedObject) -> bool:
+        since_ms = 0 if tier.mode_of(path) == "none" else await tier.exclusive_since_ms(self._reader)
+        return is_foreign(labels.seen(about, self._site), since_ms)
+
+    async def _is_source(self, tier: OriginTier, path: str) -> bool:
+        """The origin may have been detached while it was asked."""
+        source = (await self._resolver.route(path)).lookup
+        return source is not None and source.id == tier.id
+
+
+def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> Write:
+    return Import(
+        etag=plain.etag,
+        size_bytes=plain.size_bytes,
+        content_type=plain.content_type,
+        updated_at_ms=plain.updated_at_ms,
+        body=body,
+        attributes=with_attribute(plain.attributes, FOREIGN, "true" if is_theirs else ""),
+    )
+
+
+async def _ask(
+    tier: OriginTier, path: str, body_bytes: int, timeout_s: float | None = None
+) -> tuple[ArchivedObject, bytes | None] | None:
+    """A path's object, and up to `body_bytes` of it unless that is 0; None if there is no object."""
+    try:
+        async with asyncio.timeout(timeout_s):
+            if not body_bytes:
+                return await tier.archive.head(tier.key_of(path)), None
+            fetched = await tier.archive.get(tier.key_of(path), 0, body_bytes)
+            return fetched.about, b"".join([chunk async for chunk in fetched.chunks])
+    except NotInArchive:
+        return None
+    except (ArchiveUnavailable, TimeoutError) as error:
+        failure = ArchiveUnavailable(str(error) or f"no response within {timeout_s} s")
+        tier.monitor.failed(failure)
+        raise failure from error

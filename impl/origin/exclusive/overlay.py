@@ -1,0 +1,211 @@
+"""Lists the registers together with the objects of their origins that have none. Spec: Answer of Lookup.tla.
+
+The origins are listed first, and then the registers with their tombstones. A path with a register is listed as that
+says. For any other, the origin's entry counts like the response to a lookup, and for as long.
+
+An entry need not have the ETag and size of the head that was evicted, so some are looked up: those of multipart uploads
+that the cluster may have shipped, and all that it may have shipped once an entry of another kind differs, as with
+encryption. The evictor records that beforehand (eviction/rows.py), and a list reads it after the registers.
+"""
+
+import asyncio
+import re
+from typing import Final
+
+from msgspec.structs import replace
+
+from impl.base.errors import ArchiveUnavailable
+from impl.base.model import (
+    BUCKETS_START,
+    SYSTEM_START,
+    Head,
+    PathError,
+    is_version,
+    normalise_path,
+    object_of,
+    versions_prefix,
+)
+from impl.config.tiers import KEY_BYTES_MAX
+from impl.node.context import NodeContext
+from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
+from impl.node.interface import Listing
+from impl.origin.bucket.interface import PAGE_MAX, ArchiveEntry
+from impl.origin.definition import origin_of
+from impl.origin.exclusive.lookup import Lookup, decides
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.tier import OriginTier
+from impl.protocol.lineage import is_multipart
+
+LIST_S: Final = 30.0
+"""How long a page of an origin may take, with all retries. AWS's clients give up after a minute."""
+_IN_BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]/.", re.DOTALL)
+_AFTER_RESERVED: Final = "~"
+"""Sorts after the name of every reserved folder."""
+
+Entries = dict[str, tuple[OriginTier, ArchiveEntry]]
+
+
+class Overlay:
+    """Merged lists for one node."""
+
+    def __init__(self, context: NodeContext, resolver: Resolver, lookup: Lookup, lister: Lister) -> None:
+        self._settings = context.settings
+        self._clock = context.clock
+        self._resolver = resolver
+        self._lookup = lookup
+        self._lister = lister
+
+    async def page(
+        self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool, is_abridged: bool
+    ) -> Listing | None:
+        """As `Lister.page`; None if no origin adds to it. Raises NoQuorum, ArchiveError.
+
+        Listed objects without a register are imported. If `is_abridged`, those of a bucket's own origin are not: their
+        heads have the generation 0, and only what the origin lists.
+        """
+        if is_version(prefix) and prefix == versions_prefix(object_of(prefix)):
+            await self._lookup.importer.import_versions(object_of(prefix))
+        if not (sources := await self._sources(prefix)):
+            return None
+        for tier in sources if with_older else ():
+            await self._lookup.importer.await_all(tier)
+        items: list[tuple[str, Head]] = []
+        scans: tuple[str, ...] = ()
+        rows = min(limit + 1, PAGE_MAX)
+        while True:
+            own, entries, after = await self._range(sources, prefix, rows, after, with_older)
+            scans += own.scans
+            heads = {
+                path: head
+                for path, head in own.items
+                if include_deleted or not head.deleted or (with_older and head.version_ids)
+            }
+            paths = sorted(path for path in heads.keys() | entries.keys() if after is None or path <= after)
+            if len(paths) > (wanted := limit + 1 - len(items)):
+                paths, after = paths[:wanted], paths[wanted - 1]
+            heads |= await self._heads({path: entries[path] for path in paths if path in entries}, is_abridged)
+            items += ((path, heads[path]) for path in paths if path in heads)
+            if len(items) > limit:
+                return Listing(items[:limit], items[limit - 1][0], scans)
+            if after is None:
+                return Listing(items, None, scans)
+            if len(items) >= PAGE_MAX or sum(listed_bytes(head) for _, head in items) > PAGE_BYTES_MAX:
+                return Listing(items, items[-1][0], scans)
+            rows = min(4 * rows, PAGE_MAX)
+
+    async def _sources(self, prefix: str) -> list[OriginTier]:
+        """The origins in which paths with this prefix are looked up."""
+        if prefix.startswith(SYSTEM_START):
+            return []
+        routes = [await self._resolver.route(prefix)]
+        has_more, after = "/" not in prefix and self._settings.s3.enabled, None
+        while has_more:
+            page = await self._lister.page(BUCKETS_START + prefix, PAGE_MAX, after, include_deleted=False)
+            names = [path.removeprefix(BUCKETS_START) for path, head in page.items if origin_of(head)]
+            own = [await self._resolver.route(f"{name}/") for name in names]
+            routes += (route for route in own if route.lookup and route.lookup.bucket)
+            has_more, after = page.next_after is not None, page.next_after
+        return [tier for route in routes for tier in reversed(route.sources)]  # the last entry for a path counts
+
+    async def _range(
+        self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
+    ) -> tuple[Listing, Entries, str | None]:
+        """The next registers, the entries that these do not hide, and the path up to which both are complete."""
+        asked_s = self._clock.monotonic_s()
+        entries: Entries = {}
+        ends: list[str] = []
+        for tier in sources:
+            if ends and f"{tier.bucket}/" > min(ends):
+                continue
+            found, end = await _list(tier, prefix, rows, after)
+            entries |= {path: (tier, entry) for path, entry in found.items() if await self._belongs(tier, path, entry)}
+            ends += filter(None, (end,))
+        own = await self._lister.page(prefix, rows, after, True, with_older)
+        if self._clock.monotonic_s() - asked_s >= self._lookup.valid_s:
+            raise self._lookup.too_slow(prefix)
+        for path, head in own.items:
+            if path in entries and decides(await self._resolver.route(path), head):
+                del entries[path]
+        return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
+
+    async def _belongs(self, tier: OriginTier, path: str, entry: ArchiveEntry) -> bool:
+        if not _is_addressable(path) or tier.is_probe(path) or not self._lookup.may_have(tier, path):
+            return False
+        if self._settings.site.epoch and (await self._resolver.route(path)).inherited is tier:
+            return self._may_be_inherited(tier, entry)
+        return bool(tier.bucket) or (await self._resolver.route(path)).lookup is tier
+
+    def _may_be_inherited(self, tier: OriginTier, entry: ArchiveEntry) -> bool:
+        """Only a lookup shows the size, ETag and time that an object had at a site that this one replaces."""
+        site, since_ms = self._settings.site, tier.origin.exclusive_since_ms if tier.origin else 0
+        return since_ms < entry.modified_at_ms and site.may_precede(entry.modified_at_ms)
+
+    async def _needs_lookup(self, tier: OriginTier, path: str, entry: ArchiveEntry, opaque: set[str]) -> bool:
+        """A site that was lost during a move may also have deleted what it had not written."""
+        if self._may_be_inherited(tier, entry):
+            return True
+        if tier.may_be_own(entry.modified_at_ms) and (is_multipart(entry.etag) or tier.id in opaque):
+            return True
+        return bool(self._settings.site.epoch) and (await self._resolver.route(path)).inherited is not None
+
+    async def _heads(self, entries: Entries, is_abridged: bool) -> dict[str, Head]:
+        """The heads of those entries that are still objects."""
+        own = {
+            tier.id: tier for tier, entry in entries.values() if tier.bucket and tier.may_be_own(entry.modified_at_ms)
+        }
+        opaque = {each for each, tier in own.items() if is_abridged and await self._lookup.has_opaque_entries(tier)}
+        heads = {
+            path: _abridged(entry)
+            for path, (tier, entry) in entries.items()
+            if is_abridged and tier.bucket and not await self._needs_lookup(tier, path, entry, opaque)
+        }
+        left, concurrency = [path for path in entries if path not in heads], self._settings.advanced.job_concurrency
+        for first in range(0, len(left), concurrency):
+            batch = left[first : first + concurrency]
+            lookups = (self._lookup.listed(entries[path][0], path) for path in batch)
+            for path, head in zip(batch, await asyncio.gather(*lookups, return_exceptions=True), strict=True):
+                if isinstance(head, BaseException):
+                    raise head
+                if head is not None and not head.deleted:
+                    heads[path] = replace(head, body=None)
+        return heads
+
+
+async def _list(
+    tier: OriginTier, prefix: str, rows: int, after: str | None
+) -> tuple[dict[str, ArchiveEntry], str | None]:
+    """A page of an origin by path, and its last path if there may be more."""
+    start = f"{tier.bucket}/" if tier.bucket else ""
+    prefix = max(prefix, start, key=len)
+    if after is not None and not after.startswith(prefix):
+        if after > prefix:
+            return {}, None
+        after = None
+    if tier.excess_bytes(prefix) > 0:
+        return {}, None
+    token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
+    while True:
+        try:
+            async with asyncio.timeout(LIST_S):
+                page = await tier.archive.list(tier.key_of(prefix), token, rows)
+        except TimeoutError:
+            tier.monitor.failed(failure := ArchiveUnavailable(f"no response to a list within {LIST_S:g} s"))
+            raise failure from None
+        by_path = ((start + each.key.removeprefix(tier.settings.key_prefix), each) for each in page.objects)
+        found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
+        if (token := page.next_token) is None or found:
+            return found, None if token is None else max(found)
+        if token.startswith(tier.reserved_prefix):
+            token = max(token, tier.reserved_prefix + _AFTER_RESERVED)
+
+
+def _abridged(entry: ArchiveEntry) -> Head:
+    return Head(0, False, entry.etag, entry.size_bytes, "", entry.modified_at_ms, None, (), (), is_imported=True)
+
+
+def _is_addressable(path: str) -> bool:
+    """Can a client of S3 or of the native API name this path?"""
+    try:
+        return bool(_IN_BUCKET.match(path)) or normalise_path(path) == path
+    except PathError:
+        return False

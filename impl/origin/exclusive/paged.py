@@ -1,0 +1,119 @@
+"""Reads the imported and evicted bodies of exclusive buckets through the page cache (`pages.py`).
+
+Each fetch checks that the origin's object is still the head's, so versions never mix. A part that is read whole is also
+checked against its digest. A smaller range cannot be, or it would cost the whole part.
+"""
+
+import hashlib
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+from typing import Final
+
+from impl.base.errors import ArchiveCorrupted, ChecksumMismatch, NoQuorum, ReplacedMeanwhile
+from impl.base.model import ARCHIVED_SHA256, Head, PartRef, attribute
+from impl.node.context import NodeContext
+from impl.node.parts.uploads import Uploads
+from impl.origin.exclusive.fetcher import Fetcher, body_of
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.pages.pages import Pages
+from impl.protocol.versions import has_history
+
+HELD_BYTES: Final = 1024 * 1024
+"""This much of a part's end is held back until its digest matches, so that a corrupt one is never received whole."""
+
+Pieces = AsyncGenerator[bytes | memoryview, None]
+
+
+class PagedBodies:
+    """The bodies of heads that have an origin, for one node."""
+
+    def __init__(
+        self, context: NodeContext, resolver: Resolver, fetcher: Fetcher, uploads: Uploads, pages: Pages
+    ) -> None:
+        self._locate = context.topology.locate
+        self._is_cache = context.settings.archive.is_cache
+        self._resolver = resolver
+        self._fetcher = fetcher
+        self._uploads = uploads
+        self._pages = pages
+
+    def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
+        """The bytes [start, end). Raises what `Uploads.read` and `Fetcher.fetch_range` do."""
+        if head.is_imported:
+            return self._from_pages(path, head, start, end)
+        if self._is_cache(head.origin) and not has_history(head):
+            return self._evictable(path, head, start, end)
+        return self._uploads.read(*self._locate(path), head, start, end, self._fetcher.source(path, head))
+
+    async def _evictable(self, path: str, head: Head, start: int, end: int) -> Pieces:
+        """From the replicas as far as they have it, then from pages, and last by whole parts.
+
+        Those need no label, which is another head's while a change of the attributes waits to be shipped.
+        """
+        slot, group = self._locate(path)
+        try:
+            async with aclosing(self._uploads.read(slot, group, head, start, end)) as pieces:
+                async for piece in pieces:
+                    yield piece
+                    start += len(piece)
+            return
+        except (ChecksumMismatch, NoQuorum):
+            first = start
+        try:
+            async with aclosing(self._from_pages(path, head, start, end)) as pieces:
+                async for piece in pieces:
+                    yield piece
+                    start += len(piece)
+            return
+        except ReplacedMeanwhile:
+            pass
+        except (ChecksumMismatch, ArchiveCorrupted):
+            if start > first:  # the wrong bytes may be among those sent
+                raise
+        source = self._fetcher.source(path, head)
+        async with aclosing(self._uploads.read(slot, group, head, start, end, source)) as pieces:
+            async for piece in pieces:
+                yield piece
+
+    async def _from_pages(self, path: str, head: Head, start: int, end: int) -> Pieces:
+        if (tier := await self._resolver.find(path, head)) is None:
+            raise ReplacedMeanwhile(f"the origin of {path!r} was detached while it was read; try again")
+        async with aclosing(self._pages.read(body_of(tier, path, head), start, end)) as pieces:
+            async for piece in _verified(path, pieces, start, _whole_parts(head, start, end)):
+                yield piece
+
+
+def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
+    """The spans within [start, end) whose digests are known."""
+    parts = head.parts
+    if head.is_imported and (digest := attribute(head.attributes, ARCHIVED_SHA256)):
+        parts = (PartRef(digest, head.stored_bytes),)
+    spans, offset = [], 0
+    for ref in parts:
+        if start <= offset < offset + ref.size_bytes <= end:
+            spans.append((range(offset, offset + ref.size_bytes), ref.digest))
+        offset += ref.size_bytes
+    return spans
+
+
+async def _verified(
+    path: str, pieces: AsyncGenerator[bytes, None], at: int, parts: Sequence[tuple[range, str]]
+) -> Pieces:
+    """The pieces from the offset `at` on. Raises ArchiveCorrupted in place of the end of a part that is corrupt."""
+    index, digest = 0, hashlib.sha256()
+    held: list[bytes] = []
+    async for piece in pieces:
+        first, at = at, at + len(piece)
+        while index < len(parts) and parts[index][0].start < at:
+            span, wanted = parts[index]
+            digest.update(memoryview(piece)[max(span.start - first, 0) : span.stop - first])
+            if span.stop > at:
+                break
+            if digest.hexdigest() != wanted:
+                raise ArchiveCorrupted(f"the origin's copy of {path!r} is corrupt between {span.start} and {span.stop}")
+            index, digest = index + 1, hashlib.sha256()
+            while held:
+                yield held.pop(0)
+        held.append(piece)
+        while held and (index == len(parts) or at <= max(parts[index][0].start, parts[index][0].stop - HELD_BYTES)):
+            yield held.pop(0)

@@ -1,0 +1,204 @@
+"""Quarantines heads that the origin refuses while it accepts others, so that they do not block the queue.
+
+Heads that are quarantined do not count as lag: a write that can never be shipped must not stop all others. They stay on
+the disks of their replicas and are retried every `archive.quarantine_retry_s`. The next write to such a path is shipped
+as usual. Operators may retry one themselves (`retry`), or decide that the origin can do without it (`drop`).
+A head is also quarantined while another writer's object is in its place (`conflicts.py`).
+
+An error does not always show whether one object or the whole origin is at fault (`impl/origin/bucket/failures.py`). A
+probe does: a write with a condition that never holds. Only an origin that takes writes refuses it because of its
+condition. The origin may have recovered between a refusal and that probe, so only the next refusal quarantines a head.
+"""
+
+from functools import partial
+from typing import Final
+
+import structlog
+
+from impl.base.errors import (
+    AmberioError,
+    ArchiveError,
+    ArchiveRefused,
+    ArchiveThrottled,
+    DiskFailed,
+    DiskFull,
+    InternalError,
+    NeverWritten,
+    NoQuorum,
+    NotReady,
+    ObjectRefused,
+    OriginConflict,
+    Overloaded,
+    PeerError,
+)
+from impl.base.model import Quarantine
+from impl.node.context import NodeContext
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.shipper import Shipper, ShipResult
+from impl.protocol.messages import Refused
+from impl.protocol.tiering import on_conflict_over, on_quarantine
+
+OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, DiskFailed, InternalError)
+"""Errors of this cluster that prevent a shipment; the origin is not at fault."""
+FAILURES_MAX: Final = 5
+"""How many times in a row shipping a head may fail for a transient reason, while the origin takes writes."""
+REFUSALS_MAX: Final = 2
+"""The same for a reason that may be the object's or the origin's, such as a denied access."""
+WATCHED_MAX: Final = 10_000
+"""Limit on the paths whose failures are counted."""
+REASON_CHARS_MAX: Final = 500
+
+log = structlog.get_logger(__name__)
+
+
+class OriginQuarantine:
+    """Decides what one node quarantines, and retries or drops it."""
+
+    def __init__(self, context: NodeContext, resolver: Resolver, shipper: Shipper) -> None:
+        self._advanced = context.settings.advanced
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._is_replica = context.is_replica
+        self._resolver = resolver
+        self._store = context.store
+        self._shipper = shipper
+        self._peers = context.peers
+        self._liveness = context.liveness
+        self._clock = context.clock
+        self._failures: dict[str, int] = {}
+
+    async def refused(self, path: str, generation: int, error: Exception) -> bool:
+        """A head was not shipped. If waiting will not help, return True; it is quarantined now, or at its next refusal.
+
+        Raises as `quarantined`.
+        """
+        if not await self._is_for_good(path, error):
+            return False
+        is_ambiguous = isinstance(error, ArchiveRefused) and not isinstance(error, ObjectRefused)
+        if is_ambiguous and self._failures[path] < REFUSALS_MAX:
+            return True
+        reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
+        if await self.quarantined(path, generation, reason, is_conflict=isinstance(error, OriginConflict)):
+            log.warning("quarantined: the object cannot be shipped", path=path, reason=reason)
+        return True
+
+    async def _is_for_good(self, path: str, error: Exception) -> bool:
+        if isinstance(error, (*OF_THE_CLUSTER, ArchiveThrottled)):
+            return False
+        if isinstance(error, ObjectRefused) or not isinstance(error, ArchiveError):
+            return True
+        if not await self._takes_writes(path):
+            origin = self._origin_of(path)
+            self._failures = {each: count for each, count in self._failures.items() if self._origin_of(each) != origin}
+            return False
+        if len(self._failures) >= WATCHED_MAX:
+            self._failures.clear()
+        self._failures[path] = self._failures.get(path, 0) + 1
+        return isinstance(error, ArchiveRefused) or self._failures[path] >= FAILURES_MAX
+
+    async def _takes_writes(self, path: str) -> bool:
+        if (tier := self._resolver.latest(path)) is None:
+            return False
+        try:
+            await tier.monitor.try_write()
+        except ArchiveError:
+            return False
+        return True
+
+    def _origin_of(self, path: str) -> str:
+        tier = self._resolver.latest(path)
+        return "" if tier is None else tier.id
+
+    def shipped(self, path: str) -> None:
+        """Forget the failures of a path: the origin has taken it."""
+        self._failures.pop(path, None)
+
+    async def quarantined(
+        self, path: str, generation: int, reason: str, *, is_dropped: bool = False, is_conflict: bool = False
+    ) -> bool:
+        """Stop waiting for this head to be shipped, here and on the other replicas; False if there is a newer one.
+
+        Raises DiskFull, DiskFailed, Overloaded, InternalError.
+        """
+        self._failures.pop(path, None)
+        why = Quarantine(reason[:REASON_CHARS_MAX], self._clock.now_ms(), is_dropped, is_conflict)
+        slot, group = self._locate(path)
+        others = [node for node in group.nodes if node != self._node_id]
+        if not self._is_replica(slot):
+            if is_conflict:  # a read has found it, which no replica may repeat
+                self._peers.report_refused(others, Refused(path, generation, why))
+            return is_conflict
+        committed = await self._store.registers.apply(
+            path, slot, partial(on_quarantine, generation=generation, why=why)
+        )
+        if committed.taken:
+            self._peers.report_refused(others, Refused(path, generation, why))
+        return committed.taken
+
+    async def named(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
+        """The next `limit` paths that are quarantined here, and why."""
+        return await self._store.queries.quarantined(after, limit)
+
+    async def retry(self, path: str) -> ShipResult:
+        """Ship a path now. Raises what Shipper does, and NeverWritten."""
+        shipped = await self._shipper.ship(path)
+        if shipped is None or not shipped.generation:
+            raise NeverWritten(f"{path!r} was never written")
+        return shipped
+
+    async def drop(self, path: str) -> int:
+        """Give up archiving a path's head permanently; returns its generation.
+
+        Raises NeverWritten if it is not quarantined here, and what `quarantined` does.
+        """
+        register = await self._store.registers.read(path)
+        if register.quarantined is None:
+            raise NeverWritten(f"{path!r} is not quarantined on this node; GET /_/api/v1/archive lists those that are")
+        why = register.quarantined
+        await self.quarantined(path, register.generation, why.reason, is_dropped=True, is_conflict=why.is_conflict)
+        return register.generation
+
+    async def retry_due(self) -> None:
+        """Retry all that this node has to ship, until its origin is in trouble. Raises InternalError.
+
+        The rest is only probed. Another node may have shipped it: its report can get lost, and one that is no replica
+        sends none.
+        """
+        after = ""
+        in_trouble: set[str] = set()
+        while page := await self._store.queries.quarantined(after, self._advanced.job_page_rows):
+            for path, why in page:
+                if self._origin_of(path) in in_trouble:
+                    continue
+                is_ours = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
+                if not await self._is_over(path, why, may_send=is_ours and not why.is_dropped):
+                    in_trouble.add(self._origin_of(path))
+            after = page[-1][0]
+
+    async def _is_over(self, path: str, why: Quarantine, may_send: bool) -> bool:
+        """Retry a path that was quarantined. False if the origin or the cluster is in trouble, so others must wait."""
+        try:
+            if why.is_conflict and await self._check_if_shipped(path):
+                return True
+            shipped = await self._shipper.ship(path, may_send)
+        except ArchiveError as error:
+            return isinstance(error, ObjectRefused) or await self._takes_writes(path)
+        except AmberioError as error:
+            return not isinstance(error, OF_THE_CLUSTER)
+        except Exception:  # that may be why it was quarantined, and must not block the paths after it
+            log.exception("not shipped", path=path)
+            return True
+        if shipped is not None:
+            log.info("the origin accepted a quarantined object", path=path)
+        return True
+
+    async def _check_if_shipped(self, path: str) -> bool:
+        """Is there nothing to ship? Then a conflict ends if the origin has the head's object again."""
+        register = await self._store.registers.read(path)
+        head = register.head
+        if head is None or not (head.is_imported or register.archived >= head.generation):
+            return False
+        if await self._shipper.is_held(path, head):
+            over = partial(on_conflict_over, generation=head.generation)
+            await self._store.registers.apply(path, self._locate(path)[0], over)
+        return True

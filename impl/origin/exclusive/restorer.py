@@ -1,0 +1,164 @@
+"""Brings bodies that only an origin may have back to the disks, and verifies the origin's copies."""
+
+from typing import Final, Protocol
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.base.errors import ArchiveChanged, ArchiveCorrupted, ChecksumMismatch, NeverWritten, NotInArchive, Overloaded
+from impl.base.model import NULL_VERSION, Head, StreamedBody, WholeBody, version_path
+from impl.node.context import NodeContext
+from impl.node.interface import BodySource
+from impl.node.parts.uploads import Uploads
+from impl.origin.exclusive.fetcher import Fetcher
+from impl.origin.exclusive.lookup import Lookup
+from impl.origin.exclusive.paged import Pieces
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.writer import OriginWriter
+from impl.protocol.change import adds_version, holds, is_overwrite
+from impl.protocol.operations import Condition, Rewrite, Write
+from impl.protocol.origin_fields import OriginTerms
+from impl.protocol.versions import position_in, position_of
+
+BRING_BACK_ATTEMPTS: Final = 10
+
+
+class BodyReader(Protocol):
+    """Reads bodies that may be at an origin."""
+
+    def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
+        """Yield the bytes [start, end) of a body."""
+
+    async def report_missing(self, path: str, head: Head) -> None:
+        """Report that a body has no intact copy. This may raise a more precise error for the client."""
+
+
+class Restorer:
+    """Restores bodies for one node. Each method raises what reads, writes and requests to an origin do."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        lookup: Lookup,
+        writer: OriginWriter,
+        fetcher: Fetcher,
+        uploads: Uploads,
+        bodies: BodyReader,
+    ) -> None:
+        self._locate = context.topology.locate
+        self._random = context.random
+        self._resolver = resolver
+        self._lookup = lookup
+        self._writer = writer
+        self._fetcher = fetcher
+        self._uploads = uploads
+        self._bodies = bodies
+
+    async def restore(self, path: str) -> int:
+        """Bring a path's body back to the disks of its replicas; returns its size in bytes.
+
+        On return, a write quorum has stored each part that the head names, with its digest verified. Raises
+        NeverWritten, ChecksumMismatch if there is no intact copy, NoQuorum, DiskFull, Overloaded.
+        """
+        restored = None
+        for _ in range(BRING_BACK_ATTEMPTS):
+            head = await self._lookup.head(path)
+            if head is None or head.deleted:
+                raise NeverWritten(f"{path!r} was never written, or is deleted")
+            if head.is_indexed:
+                return await self.restore(version_path(path, head.version))
+            if head.parts == restored and not head.is_imported:
+                return head.size_bytes
+            try:
+                await self._restore_body(path, head)
+            except ChecksumMismatch:
+                await self._bodies.report_missing(path, head)
+                raise
+            restored = head.parts
+        raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def bring_back(self, path: str, change: Write) -> Write:
+        """Before a new version is written, bring back the current body if only the origin may hold it.
+
+        The origin keeps one version for each key, so the next shipment replaces this one. The current version is
+        written again with its parts on our disks, so it is not evicted before that write is shipped and finalized.
+
+        Returns the change to make: if it expects the generation that was found, it now expects the next one.
+        """
+        if not adds_version(change) or not (await self._resolver.route(path)).tiers:
+            return change
+        for _ in range(BRING_BACK_ATTEMPTS):
+            head = await self._lookup.head(path)
+            if head is None or head.deleted or head.version != NULL_VERSION or not (head.parts or head.is_imported):
+                return change
+            if head.is_indexed:  # it has a record of its own
+                return change
+            if not holds(change, head):  # or the next generation might be the one that it expects
+                return change
+            generation = await self.write_again(path, head, is_blind=is_overwrite(change) and head.is_unread)
+            if generation is None:
+                continue
+            if change.condition.kind != "generation_is":
+                return change
+            return msgspec.structs.replace(change, condition=Condition("generation_is", generation=generation))
+        raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def write_again(self, path: str, head: Head, *, is_blind: bool = False) -> int | None:
+        """Write the current version again, unchanged, with its body on our disks; a concurrent write wins.
+
+        Returns the new generation, or None if another write came first.
+        """
+        slot, group = self._locate(path)
+        body: BodySource = WholeBody(head.body or b"")
+        if head.body is None:
+            body = StreamedBody(self._bodies.read(path, head, 0, head.stored_bytes), head.stored_bytes)
+        # whatever waits for the origin: a delete may need it
+        stored = await self._uploads.store(body, slot, group, path=path)
+        change = Rewrite(
+            write_id=self._random.token(),
+            condition=Condition("generation_is", generation=head.generation),
+            etag=head.etag,
+            size_bytes=head.size_bytes,
+            content_type=head.content_type,
+            updated_at_ms=head.updated_at_ms,
+            body=stored.body,
+            parts=stored.parts,
+            attributes=head.attributes,
+            terms=OriginTerms(is_blind=is_blind),
+        )
+        chosen = await self._writer.run(path, change)
+        applied = chosen.result.applied
+        return applied.generation if chosen.outcome == "applied" and applied is not None else None
+
+    async def verify(self, path: str, generation: int) -> bool:
+        """Read the origin's copy of this generation of a path. False if the path has been changed or deleted since.
+
+        If its register was evicted meanwhile, the same object is back as an import with a later generation.
+        Raises ChecksumMismatch if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
+        """
+        head = await self._lookup.head(path)
+        if head is None or head.deleted or (head.generation != generation and not head.is_imported):
+            return False
+        try:
+            await self._fetcher.verify(path, await self._with_body(path, head))
+        except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
+            if (now := await self._lookup.head(path)) is None or now.recent != head.recent:
+                return False
+            raise ChecksumMismatch(f"the origin has no intact copy: {error}") from error
+        return True
+
+    async def _with_body(self, path: str, head: Head) -> Head:
+        register = await self._lookup.head(version_path(path, head.version)) if head.is_indexed else None
+        if register is None or register.is_imported or position_in(register) != position_of(head, head.version):
+            return head
+        return replace(head, body=register.body, parts=register.parts, is_indexed=False)
+
+    async def _restore_body(self, path: str, head: Head) -> None:
+        if head.is_imported:  # ranges are not checked against the origin's checksum
+            await self.verify(path, head.generation)
+        source = self._fetcher.source(path, head)
+        for ref in head.parts:
+            await self._uploads.spread_again(*self._locate(path), ref, source)
+        if head.is_imported:
+            await self.write_again(path, head)

@@ -1,0 +1,551 @@
+"""Ships the head of one path to the origin, and records what the origin holds. Spec: Probe, Ship, Confirm.
+
+Any node may ship any path, and two may do so concurrently: a shipment replaces only what its sender saw in the origin,
+so one of the two is refused and probes again. The decisions are in `impl/protocol/tiering.py`; `write_back.py` decides
+when to ship. A large body is staged first (`staging/`), so that its shipment is one short request, too.
+
+The register of a version is shipped in the same way, and becomes a record (`versions/`).
+"""
+
+import asyncio
+import contextlib
+from collections import OrderedDict
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from functools import partial
+from typing import Final, Literal
+
+import msgspec
+
+from impl.base.errors import (
+    AmberioError,
+    ArchiveChanged,
+    ArchiveUnavailable,
+    DiskFailed,
+    DiskFull,
+    NotInArchive,
+    ObjectRefused,
+    OriginConflict,
+    ReplacedMeanwhile,
+)
+from impl.base.model import Head, attribute, is_version, present
+from impl.config.tiers import DEFAULT_START
+from impl.node.context import NodeContext
+from impl.node.coordinator.attempts import AttemptQueues
+from impl.node.coordinator.reader import ChosenHead, Reader
+from impl.origin.bucket import labels, records
+from impl.origin.bucket.interface import ArchiveCondition
+from impl.origin.exclusive.assigner import Assigner
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.staging.records import StagedUpload
+from impl.origin.exclusive.staging.stager import Stager, UploadLost, needs_staging
+from impl.origin.exclusive.tier import OriginTier
+from impl.origin.exclusive.versions.order import FlushAll, ShipmentOrder
+from impl.origin.exclusive.versions.store import RecordStore
+from impl.protocol import events
+from impl.protocol.lineage import is_first, may_have_undone
+from impl.protocol.messages import Archived
+from impl.protocol.tiering import (
+    NOTHING,
+    Seen,
+    as_ours,
+    holds,
+    is_conflict,
+    is_foreign,
+    is_held_as,
+    on_confirm,
+    on_finalize,
+    on_invalidate,
+    way_of,
+)
+from impl.protocol.versions import ENTRY, has_history
+from impl.storage.steps import Committed
+
+PROBES_MAX: Final = 8
+"""How often one shipment probes the origin, if others write there at the same time."""
+HEAD_AGE_S_MAX: Final = 1.0
+"""A head that was read longer ago is read again: a newer one may have overtaken it."""
+
+
+BeforeRemoval = Callable[[str, Head], Awaitable[None]]
+"""Returns once the origin may lose the object at a path. Raises Overloaded if that takes too long."""
+
+
+class ShipmentTotals(msgspec.Struct):
+    """The shipments of one node since its start, and the bytes in them."""
+
+    objects: int = 0
+    size_bytes: int = 0
+
+
+class ShipResult(msgspec.Struct, frozen=True):
+    """The origin holds this generation or a newer one, as trace event `event` shows. 0: the path has no head."""
+
+    generation: int
+    event: str
+    sent: Head | None = None
+    """The head, if this very shipment has sent it."""
+    is_imported: bool = False
+    """Then the head itself shows it, and no event."""
+
+
+class ProbeResult(msgspec.Struct, frozen=True):
+    """A head, and what the origin held for it; `began_s` is that of `ChosenHead`."""
+
+    head: Head
+    seen: Seen
+    event: str
+    began_s: float
+
+    @property
+    def is_held(self) -> bool:
+        """Does the origin hold the head?"""
+        return holds(self.head, self.seen)
+
+
+class Shipper:
+    """Ships for one node, one shipment at a time for each path."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        assigner: Assigner,
+        reader: Reader,
+        stager: Stager,
+        flush_all: FlushAll,
+        totals: ShipmentTotals,
+        before_removal: BeforeRemoval,
+    ) -> None:
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._is_replica = context.is_replica
+        self._site = context.site_name
+        self._settings = context.settings.archive
+        self._resolver = resolver
+        self._assigner = assigner
+        self._registers = context.store.registers
+        self._peers = context.peers
+        self._reader = reader
+        self.stager = stager
+        self.order = ShipmentOrder(self, resolver, assigner, reader, flush_all)
+        self.records = RecordStore(self._site, reader, stager, context.clock)
+        self._awaited_by_clients: set[str] = set()
+        self._shipped_for_others: OrderedDict[str, int] = OrderedDict()
+        """The generations of the last versions that this node has shipped without being their replica."""
+        self._shipped_max = context.settings.advanced.shipment_timers_max
+        self._tracer = context.tracer
+        self._clock = context.clock
+        self._queues = AttemptQueues(context.settings.advanced)
+        self.staging: set[str] = set()
+        """The paths whose parts are being sent."""
+        self._before_removal = before_removal
+        self._totals = totals
+
+    async def ship(self, path: str, may_send: bool = True, *, trusts_record: bool = False) -> ShipResult | None:
+        """Make the origin hold the path's head; None if it does not, and `may_send` is false.
+
+        With `trusts_record`, a head that is recorded as shipped takes no request.
+
+        Raises what Archive does, and what reading the head and the body does. After ArchiveUnavailable the head may
+        have been stored, or may still arrive. Raises OriginConflict if another writer's object is in its place.
+        """
+        for _ in range(PROBES_MAX):
+            # not within the turn, for which the shipments that come first may wait
+            may_delete = await self.order.before_record(path) if may_send and is_version(path) else True
+            async with self._turn(path):
+                known = await self._known(path)
+                if trusts_record and known.head and known.head.origin and await self._is_recorded(path, known.head):
+                    return ShipResult(known.head.generation, "")
+                if (shipped := await self._ship(path, known, may_send, may_delete=may_delete)) or may_delete:
+                    return shipped
+        raise ArchiveUnavailable(f"{path!r} keeps changing; try again")
+
+    async def ship_version(self, path: str) -> Head | None:
+        """For `order`: as `ship`, with nothing before it. Returns the register's head; None if it has no version."""
+        async with self._turn(path):
+            if (head := (known := await self._known(path)).head) is None or head.deleted:
+                return None
+            if head.origin and not await self._is_recorded(path, head):
+                await self._ship(path, known, may_send=True, may_delete=False)
+            return head
+
+    async def resolve(self, path: str) -> None:
+        """Have a head that only a minority has accepted either chosen or replaced. Raises what a write does."""
+        await self._reader.chosen_again(path)
+
+    async def through(self, path: str, known: ChosenHead) -> None:
+        """Ship the head that a write has just chosen, before its client is answered.
+
+        Raises what `ship` does.
+        """
+        async with self._turn(path):
+            self._awaited_by_clients.add(path)
+            try:
+                shipped = await self._ship(path, known, may_send=True)
+            finally:
+                self._awaited_by_clients.remove(path)
+            assert shipped is not None  # it may send
+            if shipped.is_imported:  # the head has been replaced by the origin's own object
+                return
+            self._tracer.emit(
+                events.Respond(
+                    path=path,
+                    cause=tuple(filter(None, (known.event, shipped.event))),
+                    generation=known.head.generation if known.head else 0,
+                )
+            )
+
+    async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
+        """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Finalize, Invalidate).
+
+        True if the origin still holds it. False if not: then it is shipped again. None if there is a newer head.
+        """
+        async with self._turn(path):
+            if (await self._registers.read(path)).is_finalized:
+                return None  # another replica has reported it
+            known = await self._known(path)
+            if known.head is None or known.head.generation != archived or not known.head.origin:
+                return None
+            probed = await self._probe(path, known, known.head)
+            if probed is None:
+                return None
+            slot, _ = self._locate(path)
+            if not probed.is_held:
+                invalidate = partial(on_invalidate, path=path, generation=archived, cause=probed.event)
+                await self._registers.apply(path, slot, invalidate)
+                return False
+            if is_version(path):
+                await self.records.finalize(await self._resolver.holding(path, known.head), path, known.head)
+            finalize = partial(
+                on_finalize,
+                path=path,
+                generation=archived,
+                waited_s=waited_s,
+                request_lifetime_s=self._settings.request_lifetime_s,
+                cause=probed.event,
+            )
+            committed = await self._registers.apply(path, slot, finalize)
+            if committed.taken:
+                self._report(path, committed)
+            return True
+
+    async def is_held(self, path: str, head: Head) -> bool:
+        """Does the origin hold this very head now? Nothing is recorded. Raises what Archive does."""
+        return is_held_as(head, await self.seen(path, head))
+
+    async def seen(self, path: str, head: Head) -> Seen:
+        """What the origin holds now in the place of this head. Nothing is recorded. Raises what Archive does."""
+        return as_ours(head, await self._seen(path, head))
+
+    async def _ship(
+        self, path: str, known: ChosenHead, may_send: bool, *, may_delete: bool = True
+    ) -> ShipResult | None:
+        """Conditions compare only bytes, so a request can undo a newer one that has overtaken it, as with new tags.
+
+        Its sender then ships the newer head again. If it cannot, a flush or the finalization does.
+        """
+        for _ in range(PROBES_MAX):
+            shipped = await self._ship_once(path, known, may_send, may_delete)
+            if shipped is None or shipped.sent is None or is_version(path):  # no two records have the same bytes
+                break
+            await self.order.after_object(path, shipped.sent)
+            try:
+                known = await self._reader.known(path)
+            except AmberioError:
+                break
+            if known.head is None or known.head.is_imported or known.head.origin != shipped.sent.origin:
+                break
+            if not may_have_undone(shipped.sent, known.head):
+                break
+        return shipped
+
+    async def _ship_once(
+        self, path: str, known: ChosenHead | None, may_send: bool, may_delete: bool
+    ) -> ShipResult | None:
+        is_in_doubt, prepared, link = False, 0, ""
+        upload: StagedUpload | None = None
+        for _ in range(PROBES_MAX):
+            if known is None or self._is_stale(known) or self._left_s(known.began_s) <= 0:  # as after a slow lookup
+                known = await self._known(path)
+            if known.head is None:
+                return ShipResult(0, "")
+            if known.head.is_imported:  # its body is there, and nowhere else
+                return ShipResult(known.head.generation, "", is_imported=True)
+            if not known.head.origin:  # a replica that has queued it is behind, or has a head that was not chosen
+                await self.resolve(path)
+                return ShipResult(known.head.generation, "")
+            if is_removal(known.head):
+                await self._before_removal(path, known.head)
+            if known.head.generation != prepared and (is_version(path) or has_history(known.head)):
+                prepared, link = known.head.generation, await self._prepare(path, known.head, may_send)
+                if self._left_s(known.began_s) <= self._settings.request_lifetime_s / 4:
+                    continue  # with a head that is read again
+            if not await self._note_deletion(path, known.head, may_send and may_delete):
+                return None
+            probed = await self._probe(path, known, known.head)
+            read, known = known, None
+            if probed is None:
+                continue
+            if probed.is_held:
+                return await self._confirm(path, probed.head, "probe", probed.event)
+            tier = await self._resolver.holding(path, probed.head)
+            if is_conflict(probed.head, probed.seen):
+                if await self._may_admit(tier, path, probed.head, probed.seen):
+                    await self._assigner.admit(path, probed.seen.etag or "")
+                    continue
+                raise OriginConflict(f"someone else has written the origin's object, whose ETag is {probed.seen.etag}")
+            if not may_send or (probed.head.deleted and not may_delete):
+                return None
+            if not tier.can_hold(path):
+                raise ObjectRefused(tier.no_key(path))
+            if probed.head.size_bytes and tier.may_be_directory(path):
+                raise ObjectRefused("a key that ends with '/' may be a directory there, without a body; rename it")
+            upload = await self._upload_of(tier, path, probed.head, upload)
+            if _is_staged(tier, path, probed.head) and not (upload and upload.is_whole):
+                upload = await self._stage(tier, path, probed.head, upload)
+                # keep the head while it has time left: a path that is written often would never be shipped otherwise
+                known = read if self._left_s(read.began_s) > self._settings.request_lifetime_s / 4 else None
+                continue
+            try:
+                return await self._send(tier, path, probed, upload, link)
+            except UploadLost:
+                upload = None
+            except (ArchiveChanged, ReplacedMeanwhile):
+                pass
+            except ArchiveUnavailable:
+                # perhaps only the response was lost: probe again
+                if is_in_doubt:
+                    raise
+                is_in_doubt = True
+        raise ArchiveUnavailable(f"{path!r} keeps changing in the origin; try again")
+
+    async def _prepare(self, path: str, head: Head, may_send: bool) -> str:
+        """Give the origin what it must have before this head. Returns the link for a record, or ""."""
+        if not is_version(path):
+            await self.order.before_object(path, head, may_send)
+        elif may_send and not head.deleted and (tier := await self._resolver.holding(path, head)).can_hold(path):
+            with self._staging(path) if needs_staging(tier, head) else contextlib.nullcontext():
+                return await self.records.put_body(tier, path, head)
+        return ""
+
+    async def _note_deletion(self, path: str, head: Head, may_send: bool) -> bool:
+        """During a move, a recovery must tell a deleted path from one that has not moved yet. False if it still cannot.
+
+        The note only hides the former origin's copy, so it may arrive late, and stays if the path is written again.
+        """
+        if not head.deleted or head.origin.startswith(DEFAULT_START):
+            return True
+        route = await self._resolver.route(path)
+        if route.transfer != "move" or (tier := route.target) is None or tier.id != head.origin:
+            return True
+        if await tier.find(tier.deletion_key(path)):
+            return True
+        if may_send:
+            await tier.archive.put(tier.deletion_key(path), b"")
+        return may_send
+
+    async def _may_admit(self, tier: OriginTier, path: str, head: Head, seen: Seen) -> bool:
+        """May a head replace this object, which none of its register's shipments has made?"""
+        if is_version(path):
+            await self.records.displace(tier, path, seen.etag or "")
+            return True
+        if self._resolver.hides(tier, seen):
+            return False
+        if await self._resolver.is_stale(tier, path, seen):
+            return True
+        if seen.is_inherited and seen.name and not head.deleted and seen.name == records.name_of(head):
+            return True  # this very version, which a site that was lost during a detach had already moved
+        if head.blind_since and not is_foreign(seen, await tier.exclusive_since_ms(self._reader), head.blind_since):
+            return True
+        return tier.is_folder(path, seen.etag)
+
+    async def _upload_of(
+        self, tier: OriginTier, path: str, head: Head, own: StagedUpload | None
+    ) -> StagedUpload | None:
+        """The upload that is begun for a head; `own` is the one that this shipment has staged so far."""
+        if own is not None:
+            if own.is_of(head):
+                return own
+            await self.stager.abort(own)
+        return await self.stager.find(tier, path, head) if _is_staged(tier, path, head) else None
+
+    async def _stage(self, tier: OriginTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
+        with self._staging(path), contextlib.suppress(ReplacedMeanwhile):
+            return await self.stager.stage(tier, path, head, begun)
+        return None
+
+    @contextlib.contextmanager
+    def _staging(self, path: str) -> Iterator[None]:
+        self.staging.add(path)
+        try:
+            yield
+        finally:
+            self.staging.remove(path)
+
+    async def _known(self, path: str) -> ChosenHead:
+        """The head of a path. A deletion that only this replica remembers would wait for the origin forever."""
+        known = await self._reader.known(path)
+        if known.head and known.head.origin and await self._resolver.find(path, known.head) is None:
+            await self._assigner.assign(path)  # its origin was detached meanwhile
+            known = await self._reader.known(path)
+        if known.head is not None:
+            return known
+        own = present((await self._registers.read_or_bypass(path)).head)
+        return await self._reader.chosen_again(path) if own is not None and own.deleted else known
+
+    async def _is_recorded(self, path: str, head: Head) -> bool:
+        if self._shipped_for_others.get(path) == head.generation:
+            return True
+        return (await self._registers.read_or_bypass(path)).archived >= head.generation
+
+    def _is_stale(self, known: ChosenHead) -> bool:
+        return self._clock.monotonic_s() - known.began_s > HEAD_AGE_S_MAX
+
+    def _left_s(self, began_s: float) -> float:
+        """How long a head read at `began_s` may still be sent. Half a request lifetime later, no request is left."""
+        return began_s + self._settings.request_lifetime_s / 2 - self._clock.monotonic_s()
+
+    async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
+        """What the origin holds for this head; None if there is a newer head, which must be read first."""
+        await self._registers.read_or_bypass(path)  # traces the register as this incarnation found it
+        seen = await self._seen(path, head)
+        if seen.generation > head.generation:
+            # read after the probe: whatever the origin holds was chosen before
+            newest = await self._reader.known(path)
+            if newest.head is None or newest.head.generation != head.generation:
+                return None
+        seen = as_ours(head, seen)
+        event = self._tracer.emit(
+            events.Probe(
+                path=path,
+                cause=tuple(filter(None, (known.event, seen.ship))),
+                accepted=known.accepted,
+                generation=head.generation,
+                deleted=head.deleted,
+                found_present=seen.is_present,
+                found_generation=seen.generation,
+                found_etag=seen.etag,
+            )
+        )
+        return ProbeResult(head, seen, event, known.began_s)
+
+    async def _seen(self, path: str, head: Head) -> Seen:
+        tier = await self._resolver.holding(path, head)
+        if not tier.can_hold(path):
+            return NOTHING  # and it never will hold anything, so a deletion needs no request
+        try:
+            return labels.seen(await tier.archive.head(tier.key_of(path)), self._site)
+        except NotInArchive:
+            return NOTHING
+
+    async def _send(
+        self, tier: OriginTier, path: str, probed: ProbeResult, upload: StagedUpload | None, link: str = ""
+    ) -> ShipResult:
+        head, seen = probed.head, probed.seen
+        condition = ArchiveCondition(seen.etag, not seen.is_present)
+        if labels.needs_record(head, self._site, with_checksum=bool(tier.bucket)):
+            await self.records.put_label(tier, path, head)
+        left_s = self._left_s(probed.began_s)
+        if left_s <= 0:  # an expired timeout would still let the request start
+            raise self._too_slow(path)
+        ship = self._tracer.emit(
+            events.Ship(
+                path=path,
+                cause=tuple(filter(None, (probed.event, upload.event if upload else ""))),
+                generation=head.generation,
+                deleted=head.deleted,
+                etag=head.etag,
+                found_present=seen.is_present,
+                found_generation=seen.generation,
+                condition="etag_is" if seen.is_present else "absent",
+                condition_etag=seen.etag,
+                waited_ms=int((self._settings.request_lifetime_s / 2 - left_s) * 1000),
+                request_lifetime_ms=int(self._settings.request_lifetime_s * 1000),
+                is_staged=upload is not None,
+            )
+        )
+        self._tracer.flush()
+        try:
+            async with asyncio.timeout(left_s):
+                if way_of(head, seen) == "delete":
+                    await tier.archive.delete(tier.key_of(path), if_match=seen.etag)
+                elif upload is not None:
+                    await self.stager.complete(tier, upload, condition)
+                elif is_version(path):
+                    await self.records.put_record(tier, path, head, seen, link, ship)
+                else:
+                    await self._put(tier, path, head, condition, ship)
+        except TimeoutError:
+            raise self._too_slow(path) from None
+        self._totals.objects += 1
+        self._totals.size_bytes += head.size_bytes
+        done = self._tracer.emit(events.Shipped(path=path, cause=(ship,) if ship else (), generation=head.generation))
+        shipped = await self._confirm(path, head, "ship", done)
+        if upload is not None:
+            await self.stager.forget(upload)
+        await self.records.delete_replaced(tier, path, head, seen)
+        return msgspec.structs.replace(shipped, sent=head)
+
+    def _too_slow(self, path: str) -> ArchiveUnavailable:
+        return ArchiveUnavailable(
+            f"{path!r} took longer to ship than {self._settings.request_lifetime_s / 2:g} s; is the origin slow? "
+            "raise archive.request_lifetime_s if one request takes this long"
+        )
+
+    async def _put(self, tier: OriginTier, path: str, head: Head, condition: ArchiveCondition, ship: str) -> None:
+        label = labels.label(head, self._site, ship, with_checksum=bool(tier.bucket), key=tier.key_of(path))
+        await tier.archive.put(
+            tier.key_of(path),
+            await self.stager.read(path, head, range(labels.object_bytes(head))),
+            content_type=label.content_type,
+            metadata=label.metadata,
+            headers=label.headers,
+            tags=label.tags,
+            size_bytes=labels.object_bytes(head),
+            if_match=condition.if_match,
+            if_absent=condition.if_absent,
+        )
+
+    async def _confirm(self, path: str, head: Head, by: Literal["ship", "probe"], event: str) -> ShipResult:
+        """Record, here and on the other replicas, that the origin holds a head."""
+        slot, _ = self._locate(path)
+        if self._is_replica(slot):
+            decide = partial(
+                on_confirm, path=path, generation=head.generation, by=by, cause=event, is_finalized=is_first(head)
+            )
+            try:
+                committed = await self._registers.apply(path, slot, decide)
+            except (DiskFull, DiskFailed):
+                if path not in self._awaited_by_clients:
+                    raise
+                return ShipResult(head.generation, event)  # the origin has it, as the other replicas find by a probe
+            if committed.taken:
+                self._report(path, committed)
+        elif is_version(path):
+            self._shipped_for_others[path] = head.generation
+            if len(self._shipped_for_others) > self._shipped_max:
+                self._shipped_for_others.popitem(last=False)
+        return ShipResult(head.generation, event)
+
+    def _report(self, path: str, committed: Committed) -> None:
+        register = committed.register
+        archived = Archived(path, register.archived, register.is_finalized, committed.event_id)
+        self._peers.report_archived([node for node in self._locate(path)[1].nodes if node != self._node_id], archived)
+
+    @contextlib.asynccontextmanager
+    async def _turn(self, path: str) -> AsyncIterator[None]:
+        await self._queues.take(path)
+        try:
+            async with self._registers.used(path):
+                yield
+        finally:
+            self._queues.give_back(path)
+
+
+def is_removal(head: Head) -> bool:
+    """Does shipping this head delete an object or a version, or hide it behind a delete marker?"""
+    return head.deleted or attribute(head.attributes, ENTRY).endswith("marker")
+
+
+def _is_staged(tier: OriginTier, path: str, head: Head) -> bool:
+    return not is_version(path) and needs_staging(tier, head)

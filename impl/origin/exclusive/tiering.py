@@ -1,0 +1,475 @@
+"""How exclusive origins affect client requests: which writes wait for one, and which bodies may come from one."""
+
+import asyncio
+from collections.abc import Coroutine, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+from msgspec.structs import replace
+from prometheus_client import Metric
+
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.errors import (
+    AmberioError,
+    ArchiveCorrupted,
+    ArchiveRefused,
+    ArchiveThrottled,
+    ArchiveUnavailable,
+    ChecksumMismatch,
+    Fenced,
+    NoQuorum,
+    NoSuchRoute,
+    NotInArchive,
+    NotShipped,
+    OriginConflict,
+    OutcomeUnknown,
+    ReplacedMeanwhile,
+)
+from impl.base.model import (
+    ENVELOPE,
+    NULL_VERSION,
+    SYSTEM_START,
+    VERSIONS_START,
+    Applied,
+    Head,
+    attribute,
+    is_version,
+    object_of,
+    present,
+    version_path,
+)
+from impl.config.tiers import ArchiveSettings
+from impl.node.context import NodeContext
+from impl.node.coordinator.coordinator import Chosen
+from impl.node.coordinator.reader import ChosenHead
+from impl.node.parts.uploads import Source
+from impl.node.register_store import RegisterStore
+from impl.node.versions.flusher import Flusher
+from impl.origin.bucket import labels
+from impl.origin.disk.file import Usage
+from impl.origin.disk.store import CacheStore
+from impl.origin.exclusive.assigner import Assigner
+from impl.origin.exclusive.conflicts import Conflicts
+from impl.origin.exclusive.discovery import Discovery
+from impl.origin.exclusive.eviction.confirmation import Confirmation
+from impl.origin.exclusive.eviction.limit import CacheLimit
+from impl.origin.exclusive.eviction.rows import RowEvictor
+from impl.origin.exclusive.fetcher import Fetcher
+from impl.origin.exclusive.importer import Importer
+from impl.origin.exclusive.lanes import Lanes
+from impl.origin.exclusive.lookup import Lookup
+from impl.origin.exclusive.overlay import Overlay
+from impl.origin.exclusive.paged import PagedBodies, Pieces
+from impl.origin.exclusive.refusals import OriginQuarantine
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.restorer import Restorer
+from impl.origin.exclusive.shipper import BeforeRemoval, ShipmentTotals, Shipper
+from impl.origin.exclusive.staging.records import StagingRecords
+from impl.origin.exclusive.staging.stager import HEARTBEAT_S, Stager
+from impl.origin.exclusive.tier import PROBE_EVERY_S
+from impl.origin.exclusive.versions.registers import VersionBodies, VersionRegisters
+from impl.origin.exclusive.writer import OriginWriter, require_key
+from impl.origin.interface import Lag, OriginRecord
+from impl.origin.pages.calls import OriginLag
+from impl.origin.pages.pages import Pages
+from impl.protocol.change import named_version
+from impl.protocol.operations import Write
+from impl.protocol.versions import has_history, is_flushed
+
+NAMED_MAX: Final = 10
+"""The quarantined paths in a node's report on a bucket."""
+THROUGH_S: Final = 30.0
+"""How long a client waits for the origin, apart from the parts of a large body, which have timeouts of their own."""
+
+
+class ObjectBodies:
+    """The `BodyReader` for clients. If the origin no longer has a body, it finds out whether that is a conflict."""
+
+    def __init__(self, settings: ArchiveSettings, paged: PagedBodies, conflicts: Conflicts, limit: CacheLimit) -> None:
+        self._settings = settings
+        self._paged = paged
+        self._conflicts = conflicts
+        self._limit = limit
+        self.report_missing = conflicts.report
+
+    def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
+        """Yield the bytes [start, end) of a body that may be at its origin. Raises what `Conflicts.watching` does."""
+        if self._settings.is_cache(head.origin):
+            self._limit.begin()
+        return self._conflicts.watching(path, head, self._paged.read(path, head, start, end))
+
+
+class Tiering(Job):
+    """Builds the parts of the exclusive modes on one node, and runs their background work."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        registers: RegisterStore,
+        resolver: Resolver,
+        fetcher: Fetcher,
+        pages: Pages,
+        files: CacheStore,
+        totals: ShipmentTotals,
+        before_removal: BeforeRemoval,
+    ) -> None:
+        settings, clock, requests = context.settings.archive, context.clock, registers.requests
+        reader, coordinator, lister, uploads = requests.reader, requests.coordinator, requests.lister, requests.uploads
+        self._settings = settings
+        self.resolver = resolver
+        self._fetcher = fetcher
+        self._totals = totals
+
+        # Reading and writing registers
+        importer = Importer(context, resolver, reader, coordinator, uploads)
+        self.lookup = lookup = Lookup(context, resolver, reader, coordinator, pages, importer)
+        self.overlay = Overlay(context, resolver, lookup, lister)
+        self.discovery = Discovery(context, resolver.default, reader, coordinator)
+        self.assigner = assigner = Assigner(context, resolver, reader, coordinator, uploads, fetcher)
+        self.writer = OriginWriter(context, resolver, assigner, lookup)
+        paged = PagedBodies(context, resolver, fetcher, uploads, pages)
+        restorer_with = partial(Restorer, context, resolver, lookup, self.writer, fetcher, uploads)
+        self.versions = VersionRegisters(context, registers, lookup, assigner, restorer_with(VersionBodies(paged)))
+
+        # Shipping
+        stager = Stager(
+            context, resolver, StagingRecords(context, reader, coordinator, lister), reader, uploads, fetcher
+        )
+        flush_all = Flusher(self.versions, self.versions.flush).flush_all
+        self._shipper = shipper = Shipper(
+            context, resolver, assigner, reader, stager, flush_all, totals, before_removal
+        )
+        self.refusals = refusals = OriginQuarantine(context, resolver, shipper)
+        self.conflicts = Conflicts(
+            context, resolver, shipper, refusals, reader=reader, coordinator=coordinator, uploads=uploads
+        )
+        self._lanes = Lanes(context, resolver, shipper, refusals)
+
+        # Evicting and restoring
+        confirmation = Confirmation(context, resolver, shipper)
+        rows = RowEvictor(context, resolver, confirmation, reader, coordinator)
+        self.limit = limit = CacheLimit(context, resolver, confirmation, rows, lister, files)
+        self.bodies = ObjectBodies(settings, paged, self.conflicts, limit)
+        self.restorer = restorer_with(self.bodies)
+
+        self._backlog = context.store.registers.backlog
+        self._registers = context.store.registers
+        self._queries = context.store.queries
+        self._parts = context.parts
+        self._locate = context.topology.locate
+        self._waiting: set[asyncio.Task[object]] = set()
+        sweep = shipper.stager.abort_abandoned
+        self.tasks = (
+            BackgroundTask("reaching the origin", resolver.run_pass, every(clock, PROBE_EVERY_S), waits_first=False),
+            BackgroundTask("refused", refusals.retry_due, every(clock, settings.quarantine_retry_s), waits_first=True),
+            BackgroundTask("staged uploads", sweep, every(clock, settings.request_lifetime_s), waits_first=True),
+            *limit.tasks,
+        )
+
+    def all_tasks(self) -> Sequence[BackgroundTask]:
+        return (*self.tasks, *self._lanes.all_tasks())
+
+    def start(self) -> None:
+        self._lanes.start()
+        super().start()
+
+    def ships(self) -> int:
+        """Shipments in progress."""
+        return self._lanes.total(lambda lane: lane.ships)
+
+    async def close(self) -> None:
+        """Stop the background tasks, and close the origins."""
+        await super().close()
+        await self._lanes.close()
+        await self.limit.usage.close()
+        for waiting in self._waiting:
+            waiting.cancel()
+        await asyncio.gather(*self._waiting, return_exceptions=True)
+        await self._fetcher.close()
+        await self.resolver.close()
+
+    async def check_free_space(self, path: str) -> None:
+        """Raises KeyTooLong if the path can never be shipped, Overloaded while its origin's backlog is too large."""
+        tier = (await self.writer.writable_route(path)).target
+        if tier is None or tier.mode_of(path) == "none":
+            return
+        require_key(tier, path)
+        await self.check_backlog(path)
+        if self._settings.is_cache(tier.id):
+            await self.limit.admit_write()
+
+    async def check_backlog(self, path: str) -> None:
+        """Raises Overloaded if the path is written back, and its origin's backlog is too large."""
+        tier = (await self.resolver.route(path)).target
+        if tier is not None and tier.mode_of(path) == "write_back":
+            self._lanes.scheduler_of(path).check_free_space(self._lanes.pending(path)[1])
+
+    def source(self, path: str, head: Head) -> Source | None:
+        """A source for those parts of a path's current version that no replica has."""
+        return self._fetcher.source(path, head)
+
+    async def through(self, path: str, change: Write, chosen: Chosen, began_s: float) -> None:
+        """If the path's mode is write-through, return once the origin has what was written, or something newer.
+
+        `began_s` is when the write began. Raises OutcomeUnknown if the origin takes too long or fails: then the write
+        is chosen, and shipped later. Raises NotShipped if it refuses this object, and OriginConflict if it has another
+        writer's; the write is chosen, and quarantined.
+        """
+        head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the origin
+        # a change of an imported object's tags stays here, as its body is only in the origin
+        if head is None or head.is_imported:
+            return
+        # a retried delete may find that the first attempt, whose outcome was unknown, did delete
+        is_again = chosen.outcome == "unchanged" and change.operation in ("delete", "mark")
+        if chosen.outcome not in ("applied", "replayed") and not is_again:
+            return
+        try:
+            route = await self.resolver.route(path)
+            is_misplaced = not head.deleted and head.origin != route.origin_for(path, head.origin)
+            if is_misplaced:  # the bucket's origin has changed, and its transfer may have passed this path
+                await self.assigner.assign(path)
+        except AmberioError as error:
+            raise OutcomeUnknown(f"{path!r} is written, but perhaps not queued for its origin: {error}") from error
+        if route.target is None or route.target.mode_of(path) != "write_through":
+            return
+        known = ChosenHead(head, chosen.ballot, chosen.event, began_s)
+        shipment = self._shipper.through(path, known) if head.origin == route.target.id else self._shipper.ship(path)
+        version = chosen.result.applied.version if chosen.result.applied else named_version(change)
+        await self._await_shipment(path, head, self._with_version(path, head, version, shipment))
+
+    async def through_again(self, path: str, head: Head, applied: Applied) -> None:
+        """Like `through`, for a retry that is answered from a head that was read."""
+        tier = (await self.resolver.route(path)).target
+        if tier is not None and tier.mode_of(path) == "write_through":
+            again = self._with_version(path, head, applied.version, self._shipper.ship(path))
+            await self._await_shipment(path, head, again)
+
+    async def _with_version(self, path: str, head: Head, version: int, shipment: Coroutine[None, None, object]) -> None:
+        """Ship a head, and then the version that a write has made, amended or removed."""
+        await shipment
+        if has_history(head) or head.deleted or version != NULL_VERSION:
+            await self._shipper.ship(version_path(path, version), trusts_record=True)
+
+    def may_have_origin(self, path: str) -> bool:
+        """Were a path's writes shipped when it was last resolved?"""
+        return (tier := self.resolver.latest(path)) is not None and tier.mode_of(path) != "none"
+
+    async def queue_versions(self, path: str, head: Head) -> None:
+        """Flush all versions of a chosen head, if they go to an origin. Raises what a flush does."""
+        if is_flushed(head) or head.is_imported:
+            return
+        if (await self.resolver.route(path)).origin_for(path, head.origin):
+            await self._shipper.order.flush_all(path, head)
+
+    async def replace_body(self, path: str, head: Head) -> None:
+        """Send the body in a version's register again, as the origin's is damaged. Raises what a shipment does."""
+        await self._shipper.records.send_body(await self.resolver.holding(path, head), path, head)
+
+    async def _await_shipment(self, path: str, head: Head, shipment: Coroutine[None, None, object]) -> None:
+        shipping = asyncio.get_running_loop().create_task(shipment)
+        self._waiting.add(shipping)
+        shipping.add_done_callback(self._ended)
+        try:
+            await self._until_done(path, shipping)
+            await self._hold_fence(path)
+        except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
+            if isinstance(error, ChecksumMismatch):  # an amended head needs its evicted body
+                with suppress(NoQuorum, ArchiveUnavailable, ArchiveThrottled, ArchiveRefused, ReplacedMeanwhile):
+                    await self.conflicts.report(path, head)
+            if isinstance(error, OriginConflict):
+                await self._is_refused(path, head.generation, error)
+                raise OriginConflict(f"{path!r} is written here, but {error}; an operator must choose") from error
+            if isinstance(error, ArchiveRefused) and await self._is_refused(path, head.generation, error):
+                raise NotShipped(
+                    f"{path!r} is written, but the origin refuses this particular object: {error}"
+                ) from error
+            reason = str(error) or f"it did not answer within {THROUGH_S:g} s"
+            raise OutcomeUnknown(
+                f"{path!r} is written, but not yet in the origin: {reason}; it is shipped as soon as possible: "
+                "retry with the same x-amberio-write-id to find out"
+            ) from error
+
+    async def _hold_fence(self, path: str) -> None:
+        if (tier := (await self.resolver.route(path)).target) is not None:
+            await tier.hold_fence()
+
+    async def _until_done(self, path: str, shipping: asyncio.Task[object]) -> None:
+        """Raises TimeoutError, or what the shipment does. A client that disconnects or times out does not cancel it."""
+        async with asyncio.timeout(THROUGH_S) as deadline:
+            while not shipping.done():
+                if path in map(object_of, self._shipper.staging):
+                    deadline.reschedule(asyncio.get_running_loop().time() + THROUGH_S)
+                await asyncio.wait([shipping], timeout=HEARTBEAT_S)
+        shipping.result()
+
+    async def _is_refused(self, path: str, generation: int, error: AmberioError) -> bool:
+        """Does the origin refuse this object, and take others? Then it is quarantined, now or in a later pass."""
+        try:
+            return await self.refusals.refused(path, generation, error)
+        except AmberioError:
+            return False
+
+    def _ended(self, task: asyncio.Task[object]) -> None:
+        self._waiting.discard(task)
+        if not task.cancelled():
+            task.exception()  # mark it as retrieved: the caller got it, and the write-back scheduler retries
+
+    async def archive(self, path: str) -> tuple[int, str]:
+        """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
+        if (tier := (await self.resolver.route(path)).target) is None:
+            raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/origins.md")
+        await self.lookup.head(path)
+        await self.assigner.assign(path, on_demand=True)
+        shipped = await self.refusals.retry(path)
+        return shipped.generation, tier.key_of(path)
+
+    async def is_held(self, path: str, head: Head) -> bool:
+        """Whether the origin's copy of a path is labelled as this head's. Raises ArchiveError."""
+        return bool(head.origin) and await self._shipper.is_held(path, head)
+
+    async def verify(self, path: str, generation: int) -> bool:
+        """See `Restorer.verify`."""
+        return await self.restorer.verify(path, generation)
+
+    async def has_amended_body(self, path: str) -> bool:
+        """Return whether a path's last write changed only attributes, and the origin has all parts of its body intact.
+
+        Raises ArchiveError or NoQuorum if that is unknown.
+        """
+        head = await self.lookup.head(path)
+        if head is None or has_history(head) or not self._settings.is_cache(head.origin):
+            return False
+        if (source := self.source(path, head)) is None or head.recent[-1].is_put:
+            return False
+        try:
+            for ref in head.parts:
+                await source(ref)
+        except (NotInArchive, ArchiveCorrupted):
+            return False
+        return True
+
+    async def envelope(self, path: str) -> str:
+        """The envelope of the origin's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
+        tier = (await self.resolver.route(path)).target
+        if tier is None or not tier.can_hold(path):
+            return ""
+        key = tier.key_of(path)
+        try:
+            if is_version(path):
+                return attribute((await tier.read_record(key))[1].attributes, ENVELOPE)
+            found = await labels.imported(tier.archive, key, await tier.archive.head(key))
+        except NotInArchive:
+            return ""
+        return attribute(found.attributes, ENVELOPE)
+
+    @property
+    def evicts(self) -> bool:
+        """Has the operator allowed bodies to be in the origin alone?"""
+        return self._settings.evict
+
+    def evict_transitioned(self) -> None:
+        """Soon evict this node's parts of what lifecycle rules have transitioned, as far as that is finalized."""
+        self.limit.parts.evicts_transitioned = True
+        if self.resolver.attached:
+            self.limit.begin()
+
+    async def drop(self, prefix: str, with_bodies: bool) -> int:
+        """Evict the clean bodies below a prefix and return their bytes, or else forget what lookups have found there.
+
+        Raises AmberioError.
+        """
+        if with_bodies:
+            return await self.limit.evict_below(prefix)
+        self.lookup.forget_missing(prefix)
+        await self.limit.forget_imports(prefix)
+        return 0
+
+    async def look_up(self, path: str) -> float:
+        """See `Lookup.with_first_pages`."""
+        return await self.lookup.with_first_pages(path)
+
+    async def usage_of(self, bucket: str) -> Usage:
+        """The bodies of a bucket that this node has as their replica. Raises InternalError."""
+        return await self.limit.usage.of(bucket)
+
+    async def index(self, prefix: str, after: str | None, limit: int) -> tuple[list[OriginRecord], str | None]:
+        """What this node has recorded for the next paths, and the last path scanned if there are more."""
+        rows = await self._queries.scan(prefix, after, limit)
+        found = []
+        for path, register in rows.registers:
+            head = register.head
+            if head is None or path.startswith(SYSTEM_START):
+                continue
+            if head.is_indexed and (own := (await self._registers.read(version_path(path, head.version))).head):
+                head = replace(head, parts=own.parts)
+            digests = [ref.digest for ref in head.parts]
+            missing = await self._parts.missing(self._locate(path)[0], digests) if digests else ()
+            here = frozenset(digests) - frozenset(missing)
+            tier = await self.resolver.find(path, head) or self.resolver.latest(path)
+            target = "" if tier is None else tier.key_of(path)
+            found.append(OriginRecord(path, head, register.archived, register.is_finalized, target, here))
+        return found, _cursor_after(rows.registers[-1][0]) if rows.has_more and rows.registers else None
+
+    def lag(self) -> Lag:
+        """The backlog on this node."""
+        return Lag(
+            pending=self._backlog.registers,
+            pending_bytes=self._backlog.size_bytes,
+            oldest_s=max(lane.oldest_s for lane in self._lanes.schedulers()),
+            quarantined=self._backlog.quarantined,
+            shipping_failures=self._lanes.total(lambda lane: lane.failures),
+            circuit=self._circuit(),
+            trouble=next(filter(None, (tier.trouble for tier in self.resolver.tiers())), None),
+            mode=self._settings.mode,
+            discovery=self.discovery.state,
+        )
+
+    async def lag_of(self, bucket: str) -> OriginLag | None:
+        """The backlog for a bucket's own exclusive origin; None without one. Raises NoQuorum."""
+        tier = (await self.resolver.route(prefix := f"{bucket}/")).target
+        if bucket not in self.resolver.attached:
+            return None
+        quarantined: dict[str, str] = {}
+        for start in (VERSIONS_START + prefix, prefix) if self._backlog.quarantined else ():
+            named = await self.refusals.named(start, NAMED_MAX)
+            quarantined |= {object_of(path): why.reason for path, why in named if path.startswith(start)}
+        lag = OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s, quarantined)
+        try:
+            if tier is not None:
+                await tier.refuse_if_fenced(renews=True)
+        except Fenced as error:
+            return replace(lag, fenced=str(error))
+        return lag
+
+    def _request_metrics(self) -> Any:
+        """Those of the default origin."""
+        return self.resolver.default and getattr(self.resolver.default.archive, "metrics", None)
+
+    def _circuit(self) -> str:
+        metrics = self._request_metrics()
+        return "closed" if metrics is None else str(metrics.source.circuit)
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of tiering, for Prometheus."""
+        if not self.resolver.tiers():
+            return
+        lag = self.lag()
+        yield metrics.ARCHIVE_UP.of(float(lag.trouble is None))
+        yield metrics.UNSHIPPED.of(lag.pending)
+        yield metrics.UNSHIPPED_BYTES.of(lag.pending_bytes)
+        yield metrics.UNSHIPPED_OLDEST_SECONDS.of(lag.oldest_s)
+        yield metrics.QUARANTINED.of(lag.quarantined)
+        yield metrics.SHIPPED.of(self._totals.objects)
+        yield metrics.SHIPPED_BYTES.of(self._totals.size_bytes)
+        yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
+        yield metrics.FINALIZED.of(self._lanes.total(lambda lane: lane.finalized))
+        yield metrics.INVALIDATED.of(self._lanes.total(lambda lane: lane.invalidated))
+        for each in filter(None, (self._fetcher, self.limit, self._request_metrics())):
+            yield from each.collect()
+
+
+def _cursor_after(path: str) -> str:
+    """A system path may be too long for a client's cursor. The index shows none, so it continues after all of them."""
+    return SYSTEM_START + "\U0010ffff" if path.startswith(SYSTEM_START) else path

@@ -1,0 +1,229 @@
+"""Brings a page of objects to where their bucket's origin says they belong: ships, moves, fetches or leaves them.
+
+Each step can be repeated, by any node, while clients write. A write that a pass misses assigns its own head
+(`Tiering.through`). impl/services/buckets/transfers.py runs the passes, and records their progress.
+
+A pass begins with the objects, which queues their versions, and goes on with the registers of those. That of a detach
+ends with what the default origin has kept of the bucket (stale_copies.py).
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import msgspec
+
+from impl.base.errors import (
+    AmberioError,
+    ArchiveThrottled,
+    ArchiveUnavailable,
+    ChecksumMismatch,
+    NeverWritten,
+    NoQuorum,
+    OriginConflict,
+    Overloaded,
+)
+from impl.base.model import NULL_VERSION, VERSIONS_START, WHOLE_OBJECT, Head, is_version, object_of, version_id_of
+from impl.config.tiers import DEFAULT_START
+from impl.node.context import NodeContext
+from impl.node.coordinator import locks
+from impl.node.coordinator.coordinator import Coordinator
+from impl.node.coordinator.lister import Lister
+from impl.node.coordinator.reader import Reader
+from impl.node.replica.records import OriginRecords
+from impl.origin.exclusive.resolver import Route
+from impl.origin.exclusive.tiering import Tiering
+from impl.origin.exclusive.transfer.stale_copies import StaleCopies, remove_placeholder
+from impl.origin.interface import TieredNode
+from impl.protocol.operations import NO_CONDITION, Condition, Delete
+from impl.protocol.origin_fields import OriginTerms
+from impl.protocol.retention import NO_LOCK, Clearance, lock_of
+
+ATTEMPTS_MAX: Final = 10
+STALE_OBJECTS: Final = "/stale/objects "
+STALE_RECORDS: Final = "/stale/records "
+"""Followed by a token of the default origin's list: the positions of `stale_step`."""
+_OF_ALL: Final = (NoQuorum, ArchiveUnavailable, ArchiveThrottled)
+
+
+class Step(msgspec.Struct, frozen=True):
+    """The objects of a page that are in place, and their bytes; why other paths are not; and where to continue."""
+
+    objects: int
+    size_bytes: int
+    failed: dict[str, str]
+    next_after: str | None
+
+
+class Transferrer:
+    """The steps of transfers and flushes on one node."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        tiering: Tiering,
+        node: TieredNode,
+        reader: Reader,
+        lister: Lister,
+        coordinator: Coordinator,
+    ) -> None:
+        self._context = context
+        self._reader = reader
+        self._lister = lister
+        self._coordinator = coordinator
+        self._tiering = tiering
+        self.resolver = tiering.resolver
+        self._node = node
+        self._records = OriginRecords(context, "t")
+
+    async def has_registers(self, bucket: str) -> bool:
+        """Whether a bucket has an object or a tombstone in the cluster. Raises NoQuorum."""
+        return bool((await self._lister.page(f"{bucket}/", 1, None, include_deleted=True)).items)
+
+    async def is_in_default_origin(self, bucket: str) -> bool:
+        """Whether lookups in the default origin would find objects of this bucket. Raises ArchiveError."""
+        if (tier := self.resolver.default) is None or not self._context.settings.looks_up_archive:
+            return False
+        return bool((await tier.archive.list(tier.key_of(f"{bucket}/"), None, 1)).objects)
+
+    async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> Step:
+        """Transfer the next paths of a bucket, or for "" those of the default origin. A flush only ships them.
+
+        Raises the errors that concern all paths: NoQuorum, ArchiveUnavailable, ArchiveThrottled.
+        """
+        settings, prefix = self._context.settings, bucket and f"{bucket}/"
+        rows, page = settings.advanced.job_page_rows, None
+        if after is not None and is_version(after):
+            prefix = VERSIONS_START + prefix
+        elif not is_flush and (route := await self.resolver.route(prefix)).former is not None:
+            for tier in route.sources:
+                await self._tiering.lookup.importer.await_all(tier)
+            page = await self._tiering.overlay.page(prefix, rows, after, True, False, is_abridged=True)
+        page = page or await self._lister.page(prefix, rows, after, include_deleted=True)
+        items = [(path, head) for path, head in page.items if bucket or await self._is_misplaced(path, head)]
+        failed = await self._for_each([path for path, _ in items], self._flush if is_flush else self._transfer)
+        if is_version(prefix):
+            return Step(0, 0, {object_of(path): why for path, why in failed.items()}, page.next_after)
+        sizes = [head.size_bytes for path, head in items if not head.deleted and path not in failed]
+        return Step(len(sizes), sum(sizes), failed, page.next_after or await self._first_version(prefix))
+
+    async def stale_step(self, bucket: str, after: str, *, with_records: bool) -> Step:
+        """As `step`, for the default origin's copies of a bucket that is being detached."""
+        if (tier := self.resolver.default) is None:
+            return Step(0, 0, {}, None)
+        copies = StaleCopies(self._context, self._tiering, self._node, self._coordinator, tier)
+        start = STALE_RECORDS if after.startswith(STALE_RECORDS) else STALE_OBJECTS
+        keys, token = await copies.page(bucket, after.removeprefix(start) or None, of_records=start == STALE_RECORDS)
+        failed = await self._for_each(keys, partial(copies.supersede, bucket))
+        following = STALE_RECORDS if with_records and start == STALE_OBJECTS else None
+        return Step(0, 0, failed, following if token is None else start + token)
+
+    async def _for_each(self, paths: list[str], work: Callable[[str], Awaitable[None]]) -> dict[str, str]:
+        """Returns why it has failed for some."""
+        concurrency, failed = self._context.settings.archive.ship_concurrency, {}
+        for first in range(0, len(paths), concurrency):
+            batch = paths[first : first + concurrency]
+            for path, error in zip(batch, await asyncio.gather(*map(work, batch), return_exceptions=True), strict=True):
+                if isinstance(error, AmberioError) and not isinstance(error, _OF_ALL):
+                    failed[path] = str(error)
+                elif error is not None:
+                    raise error
+        return failed
+
+    async def _first_version(self, prefix: str) -> str | None:
+        """Where the registers of versions begin, if there are any."""
+        page = await self._lister.page(VERSIONS_START + prefix, 1, None, include_deleted=True)
+        return VERSIONS_START + prefix if page.items else None
+
+    async def _is_misplaced(self, path: str, head: Head) -> bool:
+        route = await self.resolver.route(path)
+        is_default = route.target is self.resolver.default and not route.transfer and not self._node.is_logged(path)
+        is_own = bool(head.version_ids) and not head.is_imported
+        return is_default and is_own and head.origin != route.origin_for(path, head.origin)
+
+    async def _flush(self, path: str) -> None:
+        if (head := await self._reader.head(path)) is None:
+            return
+        route = await self.resolver.route(path)
+        if route.target and route.target.bucket and head.origin != route.target.id:
+            await self._tiering.assigner.assign(path)
+            head = await self._reader.head(path) or head
+        await self._tiering.queue_versions(path, head)
+        await self._ship(path, head, checks_recent=True)
+        why = (await self._context.store.registers.read_or_bypass(path)).quarantined
+        if why is not None and why.is_conflict and not await self._tiering.is_held(path, head):  # a read has found it
+            raise OriginConflict(why.reason)
+
+    async def _transfer(self, path: str) -> None:
+        if self.resolver.default and not is_version(path) and (await self.resolver.route(path)).transfer == "abandon":
+            await remove_placeholder(self._node, path)
+        for _ in range(ATTEMPTS_MAX):
+            if (head := await self._tiering.lookup.head(path)) is None:
+                return
+            route = await self.resolver.route(path)
+            if head.deleted or head.origin == route.origin_for(path, head.origin):
+                await self._tiering.queue_versions(path, head)
+                await self._ship(path, head)
+                if head.origin and not head.is_imported:
+                    await self._tiering.verify(path, head.generation)
+                return
+            await self._relocate(path, head, route)
+        raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def _relocate(self, path: str, head: Head, route: Route) -> None:
+        """Another attachment finds no versions or locks, so an object that has any is not left to the origin."""
+        is_own = bool(head.origin) and not head.origin.startswith(DEFAULT_START)
+        if route.former is not None and route.transfer != "move" and head.origin == route.former.id:
+            await self._ship(path, head)  # a detached origin has all that was written before
+            is_plain = head.version_ids == (NULL_VERSION,) and not head.index and lock_of(head.attributes) is NO_LOCK
+            if (
+                route.transfer == "leave"
+                and is_plain
+                and not is_version(path)
+                and await self._is_safe_there(path, head)
+            ):
+                return await self._remove(path, head)
+        is_abandoned = route.transfer == "abandon" and is_own
+        if head.is_only_at_origin and is_abandoned:
+            return await self._remove(path, head)
+        try:
+            with suppress(NeverWritten):  # it was deleted meanwhile
+                await (self._node.restore if head.is_only_at_origin else self._tiering.assigner.assign)(path)
+        except ChecksumMismatch:
+            if not is_abandoned or head.version != NULL_VERSION:
+                raise
+            await self._remove(path, head)
+        return None
+
+    async def _is_safe_there(self, path: str, head: Head) -> bool:
+        """Raises Overloaded while a late request could still replace the object with an older one (spec: Evict)."""
+        if head.is_imported:
+            return True
+        if not await self._records.is_finalized(path, head.generation):
+            raise Overloaded("it is shipped, and leaves the cluster once archive.request_lifetime_s has passed")
+        return await self._tiering.is_held(path, head)
+
+    async def _ship(self, path: str, head: Head, *, checks_recent: bool = False) -> None:
+        """With `checks_recent`, it also probes what is shipped but not finalized: a late request may have undone it."""
+        register = await self._context.store.registers.read_or_bypass(path)
+        if head.origin and (register.archived < head.generation or (checks_recent and not register.is_finalized)):
+            with suppress(NeverWritten):  # its tombstone was collected meanwhile
+                await self._tiering.refusals.retry(path)
+
+    async def _remove(self, path: str, head: Head) -> None:
+        """Delete an object from the cluster alone, unless it has been written since. Raises Locked."""
+        if is_version(path):
+            await self._node.delete(object_of(path), condition=NO_CONDITION, write_id=None, version=version_id_of(path))
+            return
+        change = Delete(
+            write_id=self._context.random.token(),
+            condition=Condition("generation_is", generation=head.generation),
+            updated_at_ms=self._context.clock.now_ms(),
+            version=WHOLE_OBJECT,
+            clearance=Clearance(self._node.quorum_time().earliest_ms),
+            terms=OriginTerms(reassigns=head.generation),
+        )
+        if (result := (await self._coordinator.run(path, change)).result).is_forbidden:
+            raise locks.refusal(path, change, result.lock)

@@ -1,0 +1,134 @@
+"""Locks and deletes the native versions of an origin that has versioning (impl/origin/bucket/native.py).
+
+Such an origin keeps each ordinary object that a shipment replaces. So a version's record *links* to the native version
+under its key, which gets its lock, and a large body needs no other copy. A link does not change while its record has
+the same version. Each method raises what Archive does.
+"""
+
+from contextlib import suppress
+from typing import Final
+
+import structlog
+
+from impl.base.environment import Clock
+from impl.base.errors import ArchiveDenied, ArchiveRefused, Fenced, NotInArchive
+from impl.base.model import Head, object_of, version_path
+from impl.node.coordinator.reader import Reader
+from impl.origin.bucket import labels, records
+from impl.origin.bucket.interface import ArchivedObject
+from impl.origin.bucket.native import NativeVersion, binding, extended
+from impl.origin.exclusive.tier import OriginTier
+from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
+from impl.protocol.tiering import Seen, as_ours
+
+RETENTION_MS_MIN: Final = 30_000
+"""A retention that ends sooner is not set: the origin refuses one that has passed by its clock."""
+
+log = structlog.get_logger(__name__)
+
+
+class NativeVersions:
+    """`path` and `head` are those of a version's register, unless said otherwise."""
+
+    def __init__(self, site: str, reader: Reader, clock: Clock) -> None:
+        self._site = site
+        self._reader = reader
+        self._clock = clock
+
+    async def new_link(self, tier: OriginTier, path: str, head: Head) -> str:
+        """The native id of the ordinary object if that is this version, and a record may rely on it; or ""."""
+        is_separate = records.is_separate(head.stored_bytes)
+        if records.record_of(path, head).marker or not await tier.links(head):
+            return ""
+        if (about := await tier.find(tier.key_of(object_of(path)))) is None or not about.version:
+            return ""
+        seen = labels.seen(about, self._site)
+        if not seen.labelled or (seen.name or await self._name_of_streamed(path, seen)) != records.name_of(head):
+            return ""
+        if is_separate:
+            try:
+                await tier.archive.head(about.key, about.version)
+            except ArchiveDenied:  # reading a native version needs a permission of its own
+                return ""
+            await tier.monitor.note_link()
+        return about.version
+
+    async def lock_for(self, tier: OriginTier, head: Head) -> ObjectLock:
+        """The lock that the origin is to have on a version."""
+        if (lock := lock_of(head.attributes)) is NO_LOCK or not (await tier.monitor.features()).has_lock:
+            return NO_LOCK
+        return binding(lock, self._clock.now_ms() + RETENTION_MS_MIN)
+
+    async def lock_body(self, tier: OriginTier, path: str, head: Head, link: str) -> None:
+        """Set that on its linked or separate body."""
+        ours, native = await self.lock_for(tier, head), tier.archive.native
+        if native is None or ours == NO_LOCK or not (link or records.is_separate(head.stored_bytes)):
+            return
+        if (
+            about := await tier.find(tier.key_of(object_of(path)) if link else tier.body_key(path, head), link)
+        ) is None:
+            return  # the record has a small body, and so the origin may let its object expire
+        if retention := extended(theirs := binding(about.lock, self._clock.now_ms()), ours):
+            changes_mode = theirs.mode not in (None, retention.mode)  # even a stricter one needs a bypass
+            await native.put_retention(about.key, about.version, retention, changes_mode)
+        if ours.hold not in (None, about.lock.hold):
+            await native.put_hold(about.key, about.version, ours.hold == "ON")
+
+    async def delete_duplicate(self, tier: OriginTier, path: str, replaced: Seen) -> None:
+        """Delete the native version that the shipment of an object has replaced, if a record makes it redundant.
+
+        Any change of a key ships its current version again, while the record keeps its first link.
+        """
+        if not (replaced.labelled and replaced.name and replaced.native and tier.archive.native):
+            return
+        record = await tier.find(tier.key_of(version_path(path, replaced.version)))
+        seen = record and labels.seen(record, self._site)
+        if seen and seen.name == replaced.name and seen.link != replaced.native:
+            await tier.archive.native.delete_version(tier.key_of(path), replaced.native)
+
+    async def former(self, tier: OriginTier, path: str, head: Head) -> list[NativeVersion]:
+        """The native versions that are left of earlier heads, if this one stays; bodies before their records."""
+        if (native := tier.archive.native) is None:
+            return []
+        own = "" if head.deleted else tier.body_key(path, head)
+        bodies = [
+            each for each in await native.list_versions(tier.version_key("bodies", path) + "/") if each.key != own
+        ]
+        listed = [each for each in await native.list_versions(tier.key_of(path)) if each.key == tier.key_of(path)]
+        links: dict[NativeVersion, str] = {}
+        for each in (each for each in listed if not each.is_marker):
+            if (about := await tier.find(each.key, each.id)) and labels.CLUSTER in about.metadata:
+                links[each] = about.metadata.get(labels.LINK, "")
+        needed = {"", *(link for each, link in links.items() if each.is_latest)}
+        key = tier.key_of(object_of(path))
+        linked = [NativeVersion(key, link, False, False) for link in sorted(set(links.values()) - needed)]
+        markers = [each for each in listed if each.is_marker]
+        is_all_ours = len(links) + len(markers) == len(listed)
+        return [*bodies, *linked, *(each for each in links if not each.is_latest), *(markers if is_all_ours else ())]
+
+    async def delete(self, tier: OriginTier, former: list[NativeVersion]) -> None:
+        """Delete these in order, up to one that the origin retains: a delete marker must go last."""
+        for each in former:
+            about = None if each.is_marker else await tier.find(each.key, each.id)
+            if about is not None and binding(about.lock, self._clock.now_ms()).mode:
+                return
+            try:
+                await _delete(tier, each, about)
+            except Fenced:
+                raise
+            except ArchiveRefused as error:
+                log.warning("the origin keeps a version that is deleted here", key=each.key, reason=str(error))
+                return
+
+    async def _name_of_streamed(self, path: str, seen: Seen) -> str:
+        """Its label is older than its version."""
+        current = await self._reader.head(object_of(path))
+        return records.name_of(current) if current and as_ours(current, seen).generation == current.generation else ""
+
+
+async def _delete(tier: OriginTier, version: NativeVersion, about: ArchivedObject | None) -> None:
+    assert tier.archive.native is not None
+    with suppress(NotInArchive):
+        if about is not None and about.lock.hold == "ON":  # its release has not been shipped
+            await tier.archive.native.put_hold(version.key, version.id, False)
+        await tier.archive.native.delete_version(version.key, version.id)

@@ -1,0 +1,90 @@
+"""What an origin must have before an object or a record is shipped. Spec: NullIsSafe and IsHeadShipped of Records.tla.
+
+The register of each version is queued and shipped like an object. So without these rules they would arrive in any
+order, and a site that is lost in between would lose versions that were safe before.
+"""
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import Protocol
+
+from impl.base.errors import ArchiveRefused, ChecksumMismatch, OriginConflict
+from impl.base.model import NULL_VERSION, Head, object_of, version_id_of, version_path
+from impl.node.coordinator.reader import Reader
+from impl.origin.exclusive.assigner import Assigner
+from impl.origin.exclusive.resolver import Resolver
+from impl.protocol.versions import has_history, position_of
+
+FlushAll = Callable[[str, Head], Awaitable[None]]
+"""See `Flusher.flush_all`."""
+
+
+class Shipping(Protocol):
+    """See `Shipper`."""
+
+    async def ship(self, path: str, *, trusts_record: bool) -> object: ...
+
+    async def ship_version(self, path: str) -> Head | None: ...
+
+
+class ShipmentOrder:
+    """Each method raises what a flush and a shipment do."""
+
+    def __init__(
+        self, shipper: Shipping, resolver: Resolver, assigner: Assigner, reader: Reader, flush_all: FlushAll
+    ) -> None:
+        self._shipper = shipper
+        self._resolver = resolver
+        self._assigner = assigner
+        self._reader = reader
+        self.flush_all = flush_all
+
+    async def before_object(self, path: str, head: Head, may_send: bool) -> None:
+        """Queue all versions of a chosen head, and ship the null version and, as a rule, the current one."""
+        await self.flush_all(path, head)
+        if not may_send:
+            return
+        if head.version != NULL_VERSION:
+            await self._ship_null(path, head)
+        if head.version_ids and not await self.is_object_first(path, head):
+            await self._ship(path, head, head.version)
+
+    async def after_object(self, path: str, head: Head) -> None:
+        """Otherwise ship that now, before the object is replaced."""
+        if has_history(head) and await self.is_object_first(path, head):
+            await self._ship(path, head, head.version)
+
+    async def is_object_first(self, path: str, head: Head) -> bool:
+        """Does the record of a current version link to the ordinary object for its body?"""
+        if head.deleted or (tier := await self._resolver.find(path, head)) is None:
+            return False
+        return await tier.links(head)
+
+    async def before_record(self, name: str) -> bool:
+        """Prepare the shipment of a version's register. Returns whether that may be a deletion."""
+        path, register = object_of(name), await self._reader.head(name)
+        head = await self._reader.head(path)  # second, so that it has the removal
+        if register is not None and register.deleted:
+            if head is not None and head.origin == register.origin:
+                await self._shipper.ship(path, trusts_record=True)
+                await self._ship(path, head, head.version)
+            return True
+        if head is not None and head.version == version_id_of(name) and await self.is_object_first(path, head):
+            with suppress(OriginConflict, ArchiveRefused):  # the record can do without it
+                await self._shipper.ship(path, trusts_record=True)
+        if head is not None and version_id_of(name) != NULL_VERSION:
+            if head.index and any(entry.id == NULL_VERSION for entry in head.index.pending):
+                await self.flush_all(path, head)
+            await self._ship_null(path, head)
+        return False
+
+    async def _ship_null(self, path: str, head: Head) -> None:
+        if position_of(head, NULL_VERSION):
+            with suppress(ChecksumMismatch):  # its body is lost, and must not hold up the others
+                await self._ship(path, head, NULL_VERSION)
+
+    async def _ship(self, path: str, head: Head, version_id: int) -> None:
+        register = await self._shipper.ship_version(name := version_path(path, version_id))
+        if register is not None and head.origin and register.origin != head.origin:  # a transfer has yet to move it
+            await self._assigner.assign(name, follows=head.origin)
+            await self._shipper.ship_version(name)

@@ -1,0 +1,43 @@
+"""Writes the registers of versions during a flush, so that each is queued for the origin of its object."""
+
+from impl.base.model import Head, is_version
+from impl.node.context import NodeContext
+from impl.node.register_store import RegisterStore
+from impl.node.store import Confirm
+from impl.origin.exclusive.assigner import Assigner
+from impl.origin.exclusive.lookup import Lookup
+from impl.origin.exclusive.paged import PagedBodies
+from impl.origin.exclusive.restorer import Restorer
+from impl.protocol.change import Result
+from impl.protocol.operations import Amend, Change, Write
+
+
+class VersionBodies:
+    """The `BodyReader` for the registers of versions. Their records are below a reserved prefix of the origin."""
+
+    def __init__(self, paged: PagedBodies) -> None:
+        self.read = paged.read
+
+    async def report_missing(self, path: str, head: Head) -> None:
+        """Report nothing, because no other writer can be in conflict with a record."""
+
+
+class VersionRegisters:
+    """The reads and writes of a `Flusher`, for paths that may have an exclusive origin."""
+
+    def __init__(
+        self, context: NodeContext, registers: RegisterStore, lookup: Lookup, assigner: Assigner, restorer: Restorer
+    ) -> None:
+        self.advanced = context.settings.advanced
+        self.head = lookup.head
+        self._registers = registers
+        self._assigner = assigner
+        self._restorer = restorer
+
+    async def flush(self, path: str, change: Change, confirm: Confirm | None) -> Result:
+        """See `ObjectStore.apply_internal`."""
+        if not is_version(path) or not isinstance(change, Write):
+            return await self._registers.apply_internal(path, change, confirm)
+        if isinstance(change, Amend) and (register := await self._registers.head(path)) and register.is_imported:
+            await self._restorer.restore(path)  # an import is never shipped; the flush then finds a new generation
+        return await self._assigner.flush(path, change, confirm)

@@ -1,0 +1,145 @@
+"""Writes and deletes what versions have at an origin (impl/origin/bucket/records.py). `Shipper` decides when.
+
+Each method raises what Archive does, and those that send a body what reading it does.
+"""
+
+from contextlib import suppress
+from typing import Final
+from zlib import crc32
+
+import structlog
+from msgspec.structs import replace
+
+from impl.base.environment import Clock
+from impl.base.errors import AmberioError, ArchiveChanged, ArchiveDenied, ArchiveUnavailable, NotInArchive
+from impl.base.model import NULL_VERSION, Head, is_version, version_id_of
+from impl.node.coordinator.reader import Reader
+from impl.origin.bucket import labels, records
+from impl.origin.bucket.interface import ALWAYS
+from impl.origin.exclusive.staging.stager import Stager, UploadLost, needs_staging
+from impl.origin.exclusive.tier import OriginTier
+from impl.origin.exclusive.versions.native import NativeVersions
+from impl.protocol.lineage import is_first
+from impl.protocol.tiering import Seen
+
+UPLOADS_MAX: Final = 4
+"""How often one shipment begins the upload of a body."""
+
+log = structlog.get_logger(__name__)
+
+
+class RecordStore:
+    """The records and bodies of one site. `path` and `head` are those of a version's register."""
+
+    def __init__(self, site: str, reader: Reader, stager: Stager, clock: Clock) -> None:
+        self._native = NativeVersions(site, reader, clock)
+        self._site = site
+        self._reader = reader
+        self._stager = stager
+
+    async def put_record(self, tier: OriginTier, path: str, head: Head, seen: Seen, link: str, ship: str) -> None:
+        """Replace what was `seen` with a record, after `put_body` has returned `link` (spec: ShipRecord)."""
+        if link and seen.name == records.name_of(head) and seen.link != link:
+            link = seen.link  # another node was first, and ours may be deleted as a duplicate
+        await self._native.lock_body(tier, path, head, link)
+        key, is_separate = tier.key_of(path), records.is_separate(head.stored_bytes)
+        body = b"" if is_separate else await self._stager.read(path, head, range(head.stored_bytes))
+        await tier.archive.put(
+            key,
+            records.encode(replace(records.record_of(path, head), link=link), body),
+            metadata=labels.record_label(head, self._site, ship, link, key=key).metadata,
+            if_match=seen.etag,
+            if_absent=not seen.is_present,
+            lock=await self._native.lock_for(tier, head),
+        )
+
+    async def has_body(self, tier: OriginTier, path: str, head: Head) -> bool:
+        """Does the origin have a version's body, provided that it has its record?"""
+        return not records.is_separate(head.stored_bytes) or await tier.separate_body(path, head) is not None
+
+    async def put_body(self, tier: OriginTier, path: str, head: Head) -> str:
+        """Make that true (spec: ShipBody). Returns the link for the record, or ""."""
+        is_separate = records.is_separate(head.stored_bytes)
+        if is_separate and (found := await tier.separate_body(path, head)):
+            return found.version
+        may_have_record = (await tier.monitor.features()).has_versioning and (head.origin_etag or not is_first(head))
+        if not may_have_record or (link := await tier.link_of(path, records.name_of(head))) is None:
+            link = await self._native.new_link(tier, path, head)
+        elif is_separate:
+            link = ""  # what it has linked to is lost
+        if not link:
+            await self.send_body(tier, path, head)
+        return link
+
+    async def send_body(self, tier: OriginTier, path: str, head: Head) -> None:
+        """Write a large body as an object of its own. All requests for its key have the same bytes."""
+        if not records.is_separate(head.stored_bytes):
+            return
+        for attempt in range(UPLOADS_MAX):
+            if attempt and await tier.find(tier.body_key(path, head)):  # another node has completed the upload
+                return
+            if not needs_staging(tier, head):
+                body = await self._stager.read(path, head, range(head.stored_bytes))
+                await tier.archive.put(tier.body_key(path, head), body, metadata=labels.body_label(head).metadata)
+                return
+            if upload := await self._stager.stage(tier, path, head, await self._stager.find(tier, path, head)):
+                with suppress(UploadLost):
+                    await self._stager.complete(tier, upload, ALWAYS)
+                    await self._stager.forget(upload)
+                    return
+        raise ArchiveUnavailable(f"the origin keeps losing the upload of {path!r}; try again")
+
+    async def finalize(self, tier: OriginTier, path: str, head: Head) -> None:
+        """Call this once no older request is alive: one may have set a hold again, or needed a body."""
+        if not head.deleted and (await self._native.lock_for(tier, head)).hold:
+            await self._native.lock_body(tier, path, head, await tier.link_of(path, records.name_of(head)) or "")
+        await self._delete_former(tier, path, head)
+
+    async def _delete_former(self, tier: OriginTier, path: str, head: Head) -> None:
+        """Delete what is left from before a head whose record, or its absence, stays (spec: DeleteBody)."""
+        if (await tier.monitor.features()).has_versioning:
+            with suppress(ArchiveDenied):  # listing versions needs a permission of its own
+                if (native := await self._native.former(tier, path, head)) and await self._is_last(tier, path, head):
+                    await self._native.delete(tier, native)
+                return
+        listed = await tier.archive.list(tier.version_key("bodies", path) + "/")
+        own = "" if head.deleted else tier.body_key(path, head)
+        if (former := [each.key for each in listed.objects if each.key != own]) and await self._is_last(
+            tier, path, head
+        ):
+            for key in former:
+                await tier.archive.delete(key)
+
+    async def _is_last(self, tier: OriginTier, path: str, head: Head) -> bool:
+        """Is nothing that was listed before of a later null version, or of a record that was displaced?"""
+        now = await self._reader.head(path)
+        if now is None or now.generation != head.generation:
+            return False
+        return not (await tier.archive.list(tier.version_key("displaced", path) + "/", None, 1)).objects
+
+    async def displace(self, tier: OriginTier, path: str, etag: str) -> None:
+        """Keep a copy of what is in the place of a record: an earlier cluster may have made a version with this id."""
+        key = f"{tier.version_key('displaced', path)}/{crc32(etag.encode()):08x}"
+        with suppress(ArchiveChanged, NotInArchive):
+            await tier.archive.put(key, (await tier.archive.get(tier.key_of(path), if_match=etag)).chunks)
+            log.warning("the origin had another record for this version", path=path, kept_as=key)
+
+    async def put_label(self, tier: OriginTier, path: str, head: Head) -> None:
+        """Write the record that the label of an ordinary object will refer to."""
+        content = records.encode(records.record_of(path, head))
+        await tier.archive.put(tier.label_key(path, labels.record_name(head)), content)
+
+    async def delete_replaced(self, tier: OriginTier, path: str, head: Head, replaced: Seen) -> None:
+        """After any shipment, try to delete what only the object that it has replaced refers to.
+
+        A null version that is overwritten all the time is never finalized. No late request brings back an earlier
+        record in the place of a later one, as no two have the same bytes.
+        """
+        is_null = is_version(path) and version_id_of(path) == NULL_VERSION
+        with suppress(AmberioError):  # it only takes space
+            if replaced.record:
+                await tier.archive.delete(tier.label_key(path, replaced.record))
+            if not is_version(path):
+                await self._native.delete_duplicate(tier, path, replaced)
+            elif is_null and replaced.is_present and records.is_separate(head.stored_bytes):
+                await self._delete_former(tier, path, head)

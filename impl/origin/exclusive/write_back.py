@@ -1,0 +1,374 @@
+"""Ships this node's unshipped registers to the origin in the background, then finalizes them.
+
+The registers themselves are the queue, so it is as durable as they are, and every replica of a slot has it. The first
+live node of the slot's replica set ships. If two nodes both believe they are the first, both may ship (`shipper.py`).
+The other replicas wait for its report, then ask it for one, then check the origin for what is still unreported, and
+finally ship it themselves. Spec: Finalize, Invalidate.
+
+Each origin has a scheduler of its own (`lanes.py`), which skips the registers of the others.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from typing import Final, NamedTuple
+
+import structlog
+
+from impl.base.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
+from impl.base.model import NOTHING_AFTER, Register, Unshipped
+from impl.node.context import NodeContext
+from impl.node.replica.records import OriginRecords
+from impl.origin.exclusive.refusals import OriginQuarantine
+from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.shipper import Shipper
+
+POLL_S: Final = 1.0
+"""How often to scan the queue when nothing new has arrived: for failures, and for what another node had to ship."""
+THROUGH_S: Final = 5.0
+"""How long a write-through is left to the node that serves it."""
+REPORT_S: Final = 1.0
+"""How long to wait for another node to ship and report, before we ask it."""
+LEFT_S: Final = 10.0
+"""How long to wait after asking, before we check the origin ourselves."""
+UNCHOSEN_S: Final = 5.0
+"""How long a head that is accepted here, but not chosen, is left to its writer, which a full round would interrupt."""
+PAUSE_FIRST_S: Final = 0.1
+PAUSE_MOST_S: Final = 5.0
+AGAIN_FIRST_S: Final = 0.5
+AGAIN_MOST_S: Final = 30.0
+"""Backoff after a failure on this side, such as a full disk. It doubles, so a path waits about as long as the cause
+lasted."""
+
+log = structlog.get_logger(__name__)
+
+
+class _Again(NamedTuple):
+    """When to retry a path, and the backoff that led to it."""
+
+    at_s: float
+    wait_s: float
+
+
+class CountingSemaphore(asyncio.Semaphore):
+    """A semaphore that knows how many of its permits are taken."""
+
+    def __init__(self, count: int) -> None:
+        super().__init__(count)
+        self._count = count
+
+    @property
+    def taken(self) -> int:
+        return self._count - self._value
+
+
+class WriteBackScheduler:
+    """Ships and finalizes, for one node, the paths for which `is_in_lane` is true."""
+
+    def __init__(
+        self,
+        context: NodeContext,
+        resolver: Resolver,
+        shipper: Shipper,
+        refusals: OriginQuarantine,
+        records: OriginRecords,
+        *,
+        is_in_lane: Callable[[str], bool],
+    ) -> None:
+        self._advanced = context.settings.advanced
+        self._node_id = context.topology.node_id
+        self._locate = context.topology.locate
+        self._settings = settings = context.settings.archive
+        self._store = context.store
+        self._shipper = shipper
+        self._refusals = refusals
+        self._resolver = resolver
+        self._is_in_lane = is_in_lane
+        self._liveness = context.liveness
+        self._clock = context.clock
+        self._records = records
+        self._limit = CountingSemaphore(settings.ship_concurrency)
+        self._shipping: dict[str, asyncio.Task[None]] = {}
+        self._again: dict[str, _Again] = {}
+        self._waits_since_s: dict[str, float] = {}
+        self._left: set[str] = set()
+        self._asked: set[str] = set()
+        self._unchosen_since: dict[str, tuple[int, float]] = {}
+        self._confirmed_since: dict[str, tuple[int, float]] = {}
+        self._pause_s = 0.0
+        self._paused_until_s = 0.0
+        self._oldest_ms: int | None = None
+        # when the queue was last empty, by a monotonic clock; entries of an earlier process may have waited longer
+        self._waiting_since_s = context.clock.monotonic_s()
+        self._is_left_over = context.store.registers.backlog.registers > 0
+        self.failures = 0
+        self.finalized = 0
+        self.invalidated = 0
+
+    async def close(self) -> None:
+        """Cancel shipments in progress; another node, or this one after a restart, ships them."""
+        tasks = tuple(self._shipping.values())
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
+
+    @property
+    def oldest_s(self) -> float:
+        """Age of the oldest unshipped head, by the wall clock of the node that wrote it.
+
+        Capped at the time this node knows the queue to have been non-empty, in case that clock was wrong.
+        """
+        if self._oldest_ms is None:
+            return 0.0
+        age_s = max(0.0, (self._clock.now_ms() - self._oldest_ms) / 1000)
+        return age_s if self._is_left_over else min(age_s, self._clock.monotonic_s() - self._waiting_since_s)
+
+    def check_free_space(self, size_bytes: int) -> None:
+        """Raises Overloaded if the lane's backlog, of this size, is too large or too old to take more writes."""
+        if size_bytes > self._settings.lag_bytes_max:
+            raise Overloaded(
+                f"{size_bytes} bytes wait for the origin, archive.lag_bytes_max is {self._settings.lag_bytes_max}; "
+                "nothing was written; try again when the origin has caught up"
+            )
+        if self.oldest_s > self._settings.lag_s_max:
+            raise Overloaded(
+                f"a write has waited {self.oldest_s:.0f} s for the origin, archive.lag_s_max is "
+                f"{self._settings.lag_s_max:g}; nothing was written; try again when the origin has caught up"
+            )
+
+    # -- shipping
+
+    async def ship_due(self) -> None:
+        """Start shipping what is due, oldest first; stop early if the origin is in trouble.
+
+        Raises InternalError if the queue cannot be read.
+        """
+        self._store.registers.backlog.grew.clear()
+        after = NOTHING_AFTER
+        waiting: set[str] = set()
+        # under steady writes the queue has no end, yet what is skipped must get another turn
+        for _ in range(self._store.registers.backlog.registers // self._advanced.job_page_rows + 2):
+            page = await self._store.queries.unshipped(after, self._advanced.job_page_rows)
+            first = await self._store.queries.unshipped(NOTHING_AFTER, 1) if waiting else []
+            own = [row for row in page if self._is_in_lane(row.path)]
+            if oldest := [row for row in first if self._is_in_lane(row.path)] if waiting else own:
+                self._oldest_ms = oldest[0].since_ms
+            for row in own:
+                waiting.add(row.path)
+                if not self._is_due(row):
+                    continue
+                await self._limit.acquire()
+                if self._clock.monotonic_s() < self._paused_until_s:
+                    self._limit.release()
+                    return
+                self._begin(row.path, self._is_ours(row))
+            if len(page) < self._advanced.job_page_rows:
+                break
+            after = page[-1].since_ms, page[-1].path
+        if not waiting:
+            self._oldest_ms = None
+            self._waiting_since_s, self._is_left_over = self._clock.monotonic_s(), False
+        for gone in (self._waits_since_s.keys() | self._again.keys() | self._left | self._asked) - waiting:
+            self._waits_since_s.pop(gone, None)
+            self._again.pop(gone, None)
+            self._left.discard(gone)
+            self._asked.discard(gone)
+        for gone in self._unchosen_since.keys() - waiting:
+            del self._unchosen_since[gone]
+
+    @property
+    def ships(self) -> int:
+        """Shipments in progress."""
+        return self._limit.taken
+
+    async def until_more(self) -> None:
+        """Wait until there may be something to ship and any pause for the origin is over."""
+        if not self._resolver.tiers() and not self._store.registers.backlog.registers:
+            await self._store.registers.backlog.grew.wait()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(POLL_S):
+                await self._store.registers.backlog.grew.wait()
+        pause_s = self._paused_until_s - self._clock.monotonic_s()
+        if pause_s > 0:
+            await self._clock.sleep(pause_s)
+
+    def _is_ours(self, row: Unshipped) -> bool:
+        return self._liveness.first_live(self._locate(row.path)[1].nodes) == self._node_id
+
+    def _is_due(self, row: Unshipped) -> bool:
+        """Is it time to ship this, or to check whether another node has?"""
+        if row.path in self._shipping or not self._is_in_lane(row.path):
+            return False
+        now_s = self._clock.monotonic_s()
+        if row.path in self._again and now_s < self._again[row.path].at_s:
+            return False
+        if self._is_ours(row):
+            tier = self._resolver.latest(row.path)
+            wait_s = THROUGH_S if tier and tier.mode_of(row.path) == "write_through" else 0.0
+        else:
+            wait_s = LEFT_S if row.path in self._asked else REPORT_S
+        if not wait_s:
+            return True
+        if row.path not in self._waits_since_s and len(self._waits_since_s) >= self._advanced.shipment_timers_max:
+            return False
+        return now_s - self._waits_since_s.setdefault(row.path, now_s) >= wait_s
+
+    def _begin(self, path: str, is_ours: bool) -> None:
+        work = self._ship(path, is_ours) if is_ours or path in self._asked else self._ask(path)
+        task = asyncio.get_running_loop().create_task(work)
+        self._shipping[path] = task
+        task.add_done_callback(partial(self._ended, path))
+
+    def _ended(self, path: str, task: asyncio.Task[None]) -> None:
+        del self._shipping[path]
+        self._limit.release()
+
+    async def _ask(self, path: str) -> None:
+        """Ask the node that should ship: it may have done so while its report could not reach us."""
+        self._asked.add(path)
+        self._waits_since_s[path] = self._clock.monotonic_s()
+        ships = self._liveness.first_live(self._locate(path)[1].nodes)
+        if ships is not None and ships != self._node_id:
+            await self._records.ask(path, ships)
+
+    async def _ship(self, path: str, is_ours: bool) -> None:
+        generation = 0
+        try:
+            register = await self._store.registers.read(path)
+            generation = register.generation
+            if not await self._has_origin_in_lane(path, register):
+                return
+            if 0 < generation <= register.archived:
+                return  # it was shipped while the queue was read
+            # the node that should ship may not have this head, if it was down when it was written
+            shipped = await self._shipper.ship(path, may_send=is_ours or path in self._left, trusts_record=True)
+            if shipped is not None and shipped.generation < generation:
+                await self._resolve_if_abandoned(path, generation)
+        except Exception as error:  # a failure of one path must not block the others
+            self.failures += 1
+            if not isinstance(error, AmberioError):
+                log.exception("not shipped", path=path)
+            try:
+                await self._failed(path, generation, error)
+            except AmberioError as second:
+                log.warning("could not quarantine", path=path, error=str(second))
+        else:
+            self._pause_s = 0.0
+            self._refusals.shipped(path)
+            self._again.pop(path, None)
+            self._waits_since_s.pop(path, None)
+            if not is_ours:
+                self._waits_since_s[path] = self._clock.monotonic_s()
+            if shipped is None and len(self._left) < self._advanced.shipment_timers_max:
+                self._left.add(path)
+
+    async def _has_origin_in_lane(self, path: str, register: Register) -> bool:
+        """A bucket gets its lane when its origin is first resolved on this node. Raises NoQuorum."""
+        if register.head is None or not register.head.origin:
+            return False
+        await self._resolver.find(path, register.head)
+        return self._is_in_lane(path)
+
+    async def _resolve_if_abandoned(self, path: str, generation: int) -> None:
+        """The head here is newer than the chosen one. If its write has failed, no shipment takes it off the queue."""
+        now_s = self._clock.monotonic_s()
+        noted = self._unchosen_since.get(path)
+        if noted is not None and noted[0] == generation:
+            if now_s - noted[1] >= UNCHOSEN_S:
+                await self._shipper.resolve(path)
+        elif noted is not None or len(self._unchosen_since) < self._advanced.shipment_timers_max:
+            self._unchosen_since[path] = generation, now_s
+
+    async def _failed(self, path: str, generation: int, error: Exception) -> None:
+        """Quarantine the head if it is the cause; otherwise pause all shipping, or back off for this path.
+
+        Raises AmberioError.
+        """
+        if await self._refusals.refused(path, generation, error):
+            return
+        if isinstance(error, (ArchiveError, NoQuorum)):
+            if isinstance(error, ArchiveError):
+                self._resolver.failed(path, error)
+            self._pause(error)
+        else:
+            log.warning("not shipped", path=path, error=str(error))
+            last = self._again.get(path)
+            if last is not None or len(self._again) < self._advanced.shipment_timers_max:
+                wait_s = AGAIN_FIRST_S if last is None else min(2 * last.wait_s, AGAIN_MOST_S)
+                self._again[path] = _Again(self._clock.monotonic_s() + wait_s, wait_s)
+
+    def _pause(self, error: AmberioError) -> None:
+        """Pause shipping while the origin is in trouble, for longer each time."""
+        now_s = self._clock.monotonic_s()
+        if now_s < self._paused_until_s:
+            return
+        self._pause_s = min(max(2 * self._pause_s, PAUSE_FIRST_S), PAUSE_MOST_S)
+        after_s = getattr(error, "after_s", None) or 0.0
+        self._paused_until_s = now_s + max(self._pause_s, min(after_s, PAUSE_MOST_S))
+        log.warning("shipping pauses", error=str(error), pause_s=round(self._pause_s, 2))
+
+    # -- finalizing
+
+    @property
+    def finalize_every_s(self) -> float:
+        """Roughly how often `finalize_due` finds something to do."""
+        return min(self._settings.request_lifetime_s / 4, 60.0)
+
+    async def finalize_due(self) -> None:
+        """Check again what was recorded as archived more than a request lifetime ago. Raises AmberioError."""
+        after = ""
+        seen: set[str] = set()
+        while True:
+            page = await self._store.queries.unfinalized(after, self._advanced.job_page_rows)
+            due = []
+            for path, archived in page:
+                if not await self._may_finalize(path):
+                    continue
+                seen.add(path)
+                now_s = self._clock.monotonic_s()
+                since = self._confirmed_since.get(path)
+                if since is None or since[0] != archived:
+                    if since is not None or len(self._confirmed_since) < self._advanced.grace_timers_max:
+                        self._confirmed_since[path] = archived, now_s
+                elif now_s - since[1] >= self._settings.request_lifetime_s:
+                    due.append((path, archived, now_s - since[1]))
+            for first in range(0, len(due), self._settings.ship_concurrency):
+                await self._finalize_all(due[first : first + self._settings.ship_concurrency])
+            if len(page) < self._advanced.job_page_rows:
+                break
+            after = page[-1][0]
+        for gone in self._confirmed_since.keys() - seen:
+            del self._confirmed_since[gone]
+
+    async def _finalize_all(self, due: list[tuple[str, int, float]]) -> None:
+        errors = await asyncio.gather(*(self._finalize(*each) for each in due), return_exceptions=True)
+        for (path, _, _), error in zip(due, errors, strict=True):
+            if isinstance(error, ArchiveUnavailable | ArchiveThrottled):
+                raise error
+            if error is not None:  # a failure of one path must not block the others
+                unexpected = None if isinstance(error, AmberioError) else error
+                log.warning("not finalized", path=path, error=str(error), exc_info=unexpected)
+
+    async def _may_finalize(self, path: str) -> bool:
+        try:
+            return self._is_in_lane(path) and await self._has_origin_in_lane(
+                path, await self._store.registers.read(path)
+            )
+        except AmberioError:
+            return path in self._confirmed_since  # a failure of one path must not block the others
+
+    def _is_left_to_another(self, path: str, waited_s: float) -> bool:
+        """One probe is enough, so the other replicas wait some passes for the report of the first."""
+        is_first = self._liveness.first_live(self._locate(path)[1].nodes) == self._node_id
+        return not is_first and waited_s < self._settings.request_lifetime_s + 3 * self.finalize_every_s
+
+    async def _finalize(self, path: str, archived: int, waited_s: float) -> None:
+        if self._is_left_to_another(path, waited_s):
+            return
+        is_held = await self._shipper.finalize(path, archived, waited_s)
+        if is_held:
+            self.finalized += 1
+        elif is_held is False:
+            self.invalidated += 1
+            log.warning("object missing from the origin; shipping it again", path=path, generation=archived)

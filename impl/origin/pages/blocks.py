@@ -1,0 +1,173 @@
+"""The blocks that this node caches: serves their pages, and fetches missing ones once for all readers.
+
+Pages are named by the ETag and size of their object, and fetched under that ETag. So they never need invalidating, and
+a response that is made of them never mixes two versions. The readers' side is `pages.py`.
+"""
+
+import asyncio
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
+from contextlib import aclosing
+from itertools import groupby
+from typing import Final
+
+from impl.base.errors import AmberioError, OriginUnavailable, Overloaded, ReplacedMeanwhile
+from impl.base.s3_errors import OriginRefusal
+from impl.config.limits import AdvancedSettings
+from impl.origin.client.requests import OriginRequest
+from impl.origin.connections import Origins
+from impl.origin.disk.file import Name
+from impl.origin.disk.store import CacheStore
+from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PutPages, ReadPages
+
+FETCHES_MAX: Final = 32
+"""Concurrent fetches from one origin. Each holds up to a block in memory, and a copy while that is stored."""
+PENDING_PAGES_MAX: Final = 65_536
+PROMPT_S: Final = 0.1
+
+Pieces = AsyncGenerator[bytes, None]
+FetchRange = Callable[[Body, int, int], Pieces]
+"""Reads the bytes [start, stop) at the origin. Raises ReplacedMeanwhile if that has another object now, or none."""
+_Page = bytes | memoryview
+_Pending = asyncio.Future[_Page | AmberioError]
+
+
+async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pieces:
+    """The `FetchRange` of a bucket's S3 origin."""
+    client = await origins.current_client(body.bucket, body.origin_id)
+    headers = {"range": f"bytes={start}-{stop - 1}", "if-match": f'"{body.etag}"'}
+    replaced = ReplacedMeanwhile(f"{body.key!r} was replaced at the origin while it was read; try again")
+    try:
+        response = await client.open(OriginRequest("GET", body.key, headers=headers))
+    except OriginRefusal as refusal:
+        raise (replaced if refusal.status in (404, 412, 416) else refusal) from None
+    if response.etag != body.etag or response.extent() != (range(start, stop), body.size_bytes):  # it ignores a header
+        response.close()
+        raise replaced
+    async with aclosing(response.pieces()) as pieces:
+        async for piece in pieces:
+            yield piece
+
+
+class Blocks:
+    """Answers `ReadPages` and `PutPages`."""
+
+    def __init__(self, store: CacheStore, calls: CacheCalls, fetch: FetchRange, advanced: AdvancedSettings) -> None:
+        self._store = store
+        self._calls = calls
+        self._fetch = fetch
+        self._page_bytes = advanced.cache_page_bytes
+        self._pending: dict[Name, _Pending] = {}
+        """The pages of all fetches, until the store has them."""
+        self._fetches: dict[str, asyncio.Semaphore] = {}
+
+    async def read(self, call: ReadPages) -> PagesRead:
+        """Returns once these bytes are here, even if their fetch goes on. Raises Overloaded, and as `FetchRange`."""
+        names = self._names(call.body, call.start, call.stop)
+        first, stop = names[0], self._end(call.body, names[-1])
+        wanted = slice(0) if call.is_prefetch else slice(call.start - first.start, call.stop - first.start)
+        pending = {name: self._pending[name] for name in names if name in self._pending}
+        cached = {} if len(pending) == len(names) else await self._store.read(first, stop, is_hit=not call.is_prefetch)
+        if len(whole := cached.get(first, b"")) == stop - first.start:
+            return PagesRead(whole[wanted], is_hit=True)
+        pages = dict(self._pages_in(cached))
+        missing = [name for name in names if name not in pages and name not in pending]
+        for run in self._consecutive([name for name in missing if name not in self._pending]):
+            if len(self._pending) >= PENDING_PAGES_MAX:
+                raise Overloaded("too many reads wait for an origin; slow down")
+            self._begin(call.body, run, None)
+        pending |= {name: self._pending[name] for name in missing}
+        is_hit = all(page.done() for page in pending.values())
+        if call.is_prompt and pending and (await asyncio.wait(pending.values(), timeout=PROMPT_S))[1]:
+            return PagesRead(b"", is_hit=False)
+        for name, page in reversed(pending.items()):  # the last one first, to wake up only once
+            if isinstance(result := await asyncio.shield(page), AmberioError):
+                raise result
+            pages[name] = result
+        return PagesRead(b"" if call.is_prefetch else b"".join(map(pages.__getitem__, names))[wanted], is_hit)
+
+    async def small_body(self, body: Body) -> bytes | None:
+        """The whole body, if it is one page and cached."""
+        if not 0 < body.size_bytes <= self._page_bytes:
+            return None
+        name = self._name(body, 0)
+        return (await self._store.read(name, body.size_bytes)).get(name)
+
+    async def put(self, call: PutPages) -> None:
+        """Cache bytes that another request has at hand."""
+        start, stop = call.start + -call.start % self._page_bytes, call.start + len(call.content)
+        if stop < call.body.size_bytes:
+            stop -= stop % self._page_bytes
+        if start < stop:
+            pages = call.content[start - call.start : stop - call.start]
+            await self._store.put_behind({self._name(call.body, start): pages})
+
+    def adopt(self, body: Body, span: range, pieces: Pieces) -> asyncio.Task[None]:
+        """Take over a response with whole pages of one block, as if it were a fetch of ours."""
+        return self._begin(body, self._names(body, span.start, span.stop), pieces)
+
+    def _begin(self, body: Body, names: Sequence[Name], pieces: Pieces | None) -> asyncio.Task[None]:
+        pending: dict[Name, _Pending] = {name: asyncio.get_running_loop().create_future() for name in names}
+        self._pending |= pending
+        return self._calls.spawn(self._fill(body, pending, pieces))
+
+    async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
+        names, received = list(pending), list[_Page]()
+        failure: AmberioError = OriginUnavailable("the fetch from the origin was interrupted; try again")
+        try:
+            async with self._fetches.setdefault(body.origin_id, asyncio.Semaphore(FETCHES_MAX)):
+                try:
+                    async for name, page in self._resuming(body, names.copy(), pieces):
+                        received.append(page)
+                        pending[name].set_result(page)
+                except AmberioError as error:
+                    failure = error
+                if received:
+                    await self._store.put({names[0]: b"".join(received)})
+        finally:
+            for name, waiting in pending.items():
+                if not waiting.done():
+                    waiting.set_result(failure)
+                if self._pending.get(name) is waiting:
+                    del self._pending[name]
+
+    async def _resuming(
+        self, body: Body, names: list[Name], adopted: Pieces | None
+    ) -> AsyncGenerator[tuple[Name, _Page], None]:
+        """These consecutive pages. A response that breaks off is continued, as long as each brings a page."""
+        while names:
+            start, stop = names[0].start, self._end(body, names[-1])
+            begun, at = bytearray(), start
+            try:
+                async with aclosing(adopted or self._fetch(body, start, stop)) as pieces:
+                    async for piece in pieces:
+                        rest = memoryview(piece)
+                        while names and len(rest) >= (lacking := min(self._page_bytes, stop - at) - len(begun)):
+                            page = b"".join((begun, rest[:lacking])) if begun else rest[:lacking]
+                            yield names.pop(0), page
+                            begun, rest, at = bytearray(), rest[lacking:], at + len(page)
+                        begun += rest
+                if names:
+                    raise OriginUnavailable(f"the origin has sent too few bytes of {body.key!r}; try again")
+            except OriginUnavailable:
+                if at == start and adopted is None:
+                    raise
+            adopted = None
+
+    def _name(self, body: Body, start: int) -> Name:
+        return Name(body.origin_id, body.key.encode(), f"{body.etag} {body.size_bytes:x} {self._page_bytes:x}", start)
+
+    def _names(self, body: Body, start: int, stop: int) -> list[Name]:
+        first = self._name(body, start - start % self._page_bytes)
+        return [first.at(offset) for offset in range(first.start, stop, self._page_bytes)]
+
+    def _end(self, body: Body, page: Name) -> int:
+        return min(page.start + self._page_bytes, body.size_bytes)
+
+    def _pages_in(self, pieces: Mapping[Name, bytes]) -> Iterator[tuple[Name, _Page]]:
+        for name, piece in pieces.items():
+            for at in range(0, len(piece), self._page_bytes):
+                yield name.at(name.start + at), memoryview(piece)[at : at + self._page_bytes]
+
+    def _consecutive(self, names: Sequence[Name]) -> Iterator[list[Name]]:
+        for _, run in groupby(enumerate(names), lambda each: each[1].start // self._page_bytes - each[0]):
+            yield [name for _, name in run]

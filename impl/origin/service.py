@@ -1,0 +1,76 @@
+"""Serves all calls of other nodes about origins, and runs the operations that an operator applies to every node."""
+
+from impl.node.context import NodeContext
+from impl.origin.cache import Cache
+from impl.origin.disk.file import Usage
+from impl.origin.exclusive.backlog import Backlogs
+from impl.origin.exclusive.tiering import Tiering
+from impl.origin.pages import calls
+from impl.origin.pages.calls import Key, NodeCalls, NodeReport, OriginCall
+
+
+class CacheService:
+    """The caches of the whole cluster, for buckets in any mode. `cache` is that of this node."""
+
+    def __init__(self, context: NodeContext, cache: Cache, backlogs: Backlogs, tiering: Tiering) -> None:
+        self.cache = cache
+        self._backlogs = backlogs
+        self._tiering = tiering
+        self._calls = NodeCalls(context, self._respond)
+        self.serve = self._calls.serve
+
+    async def drop(self, prefix: Key, *, with_pages: bool) -> tuple[int, dict[str, str]]:
+        """Do `CacheStore.drop` on all nodes. Returns the bytes, and why some nodes did not. Raises as `Owners`.
+
+        Those nodes keep their pages, but their entries no longer count.
+        """
+        sizes, failed = await self._calls.ask_each(
+            dict.fromkeys(self._calls.nodes(), calls.Drop(prefix, with_pages)), int
+        )
+        if failed:
+            await self.cache.owners.current(without=failed)
+        return sum(sizes.values()), failed
+
+    async def reports(
+        self, bucket: str, origin_id: str, *, probes: bool = False
+    ) -> tuple[dict[str, NodeReport], dict[str, str]]:
+        """The report of each node, and why the others have none. The nodes also take over the bucket's pins."""
+        return await self._calls.ask_each(
+            dict.fromkeys(self._calls.nodes(), calls.Report(bucket, origin_id, probes)), NodeReport
+        )
+
+    async def _respond(self, call: OriginCall) -> object:
+        match call:
+            case calls.LookUpPath():
+                return await self._tiering.look_up(call.path)
+            case calls.Drop():
+                return await self._drop(call)
+            case calls.Report():
+                return await self._report(call)
+            case calls.Barrier() | calls.ListBacklog():
+                return await self._backlogs.respond(call)
+            case _:
+                return await self.cache.respond(call)
+
+    async def _drop(self, call: calls.Drop) -> int:
+        cache = self.cache
+        origin = await cache.origins.of(call.prefix.bucket)
+        if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
+            cache.store.pin(call.prefix.origin_id, ())
+            cache.origins.links.pop(call.prefix.bucket, None)
+        elif not origin.is_shared:
+            prefix = f"{call.prefix.bucket}/{call.prefix.key}"
+            return await cache.entries.drop(call) + await self._tiering.drop(prefix, call.with_pages)
+        return await cache.entries.drop(call)
+
+    async def _report(self, call: calls.Report) -> NodeReport:
+        origins, store = self.cache.origins, self.cache.store
+        origin = await origins.of(call.bucket)
+        if origin and origin.transfer != "abandon" and (call.probes or origins.links[call.bucket].traffic.trouble):
+            await origins.probe(call.bucket, origin)
+        usage, lag = await store.usage(call.origin_id), await self._tiering.lag_of(call.bucket)
+        if origin and not origin.is_shared:
+            bodies = await self._tiering.usage_of(call.bucket)
+            usage = Usage(usage.cached_bytes + bodies.cached_bytes, usage.pinned_bytes + bodies.pinned_bytes)
+        used_bytes = max(store.used_bytes + store.reserved_bytes, usage.cached_bytes)
+        return NodeReport(origins.links[call.bucket].traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag)

@@ -1,0 +1,1 @@
+"""Shared mode, in which the origin orders writes and other clients may write there. Spec: Cache.tla."""

@@ -1,0 +1,164 @@
+"""A bucket in shared mode as one request sees it: the coordinator's steps of spec/cache/Cache.tla."""
+
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
+from contextlib import ExitStack, aclosing
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, NamedTuple
+
+from impl.base.errors import AmberioError, OutcomeUnknown, ReplacedMeanwhile
+from impl.base.requester import note_miss
+from impl.base.s3_errors import OriginRefusal
+from impl.origin.client.client import OriginResponse, Traffic
+from impl.origin.client.requests import OriginRequest
+from impl.origin.connections import Origins
+from impl.origin.definition import Origin
+from impl.origin.pages.calls import Found, Key, Lookup, Publish, TakeNote, Wanted
+from impl.origin.pages.pages import Pages
+from impl.origin.shared.misses import body_of
+from impl.origin.shared.owners import Owners
+from impl.origin.shared.trace import CacheTrace
+from impl.protocol.cache import Description, Note
+
+_ABOUT_OBJECT: Final = (404, 409, 412, 416)
+"""The refusals that tell a client something about the current object."""
+
+
+class WrittenObject(NamedTuple):
+    """What a write has left at the origin, with the first bytes of its body."""
+
+    description: Description
+    content: bytes = b""
+
+
+@dataclass(frozen=True)
+class SharedBucket:
+    """Every method raises what `Owners` and `OriginClient.open` do."""
+
+    name: str
+    origin: Origin
+    origins: Origins
+    owners: Owners
+    pages: Pages
+    trace: CacheTrace
+
+    @property
+    def traffic(self) -> Traffic:
+        """This node's counters."""
+        return self.origins.links[self.name].traffic
+
+    async def call(self, request: OriginRequest) -> tuple[OriginResponse, bytes]:
+        """Pass on a request that changes no object. If it shows current ones, call `observed` before answering."""
+        return await (await self.origins.client(self.name, self.origin)).call(request)
+
+    async def bypass(self, request: OriginRequest) -> OriginResponse:
+        """Pass on a read of one object. Later reads are not older than what it shows."""
+        assert request.key is not None
+        note_miss()
+        is_current = "versionId" not in request.query
+        try:
+            response = await (await self.origins.client(self.name, self.origin)).open(request)
+        except OriginRefusal as refusal:
+            if is_current and refusal.status in _ABOUT_OBJECT:
+                await self.observed({request.key: None})
+            raise
+        with ExitStack() as on_failure:
+            on_failure.callback(response.close)
+            if is_current:
+                await self.observed({request.key: None})  # not by its ETag: it also shows metadata
+            on_failure.pop_all()
+        return response
+
+    async def lookup(
+        self, key: str, wanted: Wanted | None, max_age_s: float | None = None, *, needs_checksum: bool = False
+    ) -> Found:
+        """Describe a key, and on a miss fetch the first `wanted` bytes. With `max_age_s`, it is never stale."""
+        ttl_s = self.origin.ttl_s if max_age_s is None else min(max_age_s, self.origin.ttl_s)
+        named, may_be_stale = self._key(key), self.origin.serves_stale and max_age_s is None
+        begun = self._begin(named)
+
+        def call_in(term: int) -> Lookup:
+            return Lookup(named, term, ttl_s, may_be_stale, wanted, needs_checksum, begun)
+
+        try:
+            found = await self.owners.ask(begun, named, call_in, Found)
+        except AmberioError:
+            note_miss()
+            raise
+        if not found.is_hit:
+            note_miss()
+        self.trace.emit("Answer", named, found.description, request=begun, is_stale=found.is_stale)
+        return found
+
+    async def read(self, key: str, found: Found, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+        """The bytes [start, stop) of what a lookup has found. Raises ReplacedMeanwhile if some are gone."""
+        if found.body is not None:
+            yield found.body[start:stop]
+            return
+        try:
+            async with aclosing(self.pages.read(body_of(self._key(key), found.description), start, stop)) as pieces:
+                async for piece in pieces:
+                    yield piece
+        except ReplacedMeanwhile:
+            await self.observed({key: None})
+            raise
+
+    async def prefetch(self, key: str, found: Found, start: int, stop: int) -> None:
+        """Have the same bytes cached, without reading them."""
+        await self.pages.prefetch(body_of(self._key(key), found.description), start, stop)
+
+    async def write(
+        self, request: OriginRequest, result_of: Callable[[OriginResponse], WrittenObject]
+    ) -> OriginResponse:
+        """Change a key at the origin, and cache the result (spec: Note, Ask, Route, Publish)."""
+        assert request.key is not None
+        named, is_durable = self._key(request.key), self.origin.serves_stale
+        begun = self._begin(named)
+        note = await self.owners.ask(begun, named, lambda term: TakeNote(named, term, begun), Note)
+        response, _ = await self._ask([request.key], request)
+        description, content = result_of(response)
+        self.trace.emit("Ask", named, description, exchange=note.exchange, is_durable=self.origin.serves_stale)
+        await self.pages.put(body_of(named, description), 0, content)
+        publish = partial(Publish, named, note=note, description=description, is_durable=is_durable)
+        await _after_write(self.owners.ask(note.exchange, named, publish, type(None)))
+        self.trace.emit("Answer", named, description, request=begun, is_stale=False)
+        return response
+
+    async def change(self, keys: list[str], request: OriginRequest) -> tuple[OriginResponse, bytes]:
+        """The same if the response does not describe the objects: their entries are invalidated."""
+        await self.owners.current()  # without a quorum, fail before anything is changed
+        result = await self._ask(keys, request)
+        await _after_write(self._invalidate(keys))
+        return result
+
+    async def observed(self, etags: Mapping[str, str | None]) -> None:
+        """Call this before a client sees the current ETags of these keys, past the cache; None for any other state."""
+        await self.owners.invalidate([(self._key(key), etag) for key, etag in etags.items()], is_durable=False)
+
+    async def _ask(self, keys: list[str], request: OriginRequest) -> tuple[OriginResponse, bytes]:
+        try:
+            return await self.call(request)
+        except OutcomeUnknown:
+            await _after_write(self._invalidate(keys))
+            raise
+        except OriginRefusal as refusal:
+            if refusal.status in _ABOUT_OBJECT:
+                await self._invalidate(keys)
+            raise
+
+    async def _invalidate(self, keys: list[str]) -> None:
+        await self.owners.invalidate([(self._key(key), None) for key in keys], is_durable=self.origin.serves_stale)
+
+    def _begin(self, key: Key) -> str:
+        self.trace.emit("Begin", key, request=(request := self.trace.new_id()))
+        return request
+
+    def _key(self, key: str) -> Key:
+        return Key(self.name, self.origin.id, key)
+
+
+async def _after_write(publishing: Awaitable[None]) -> None:
+    try:
+        await publishing
+    except AmberioError as error:
+        raise OutcomeUnknown(f"the origin may have the write, but the cache does not know of it: {error}") from error

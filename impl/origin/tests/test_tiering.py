@@ -1,0 +1,133 @@
+"""What clients learn of the origin's failures; and a closing node waits for its origin, but not for ever."""
+
+import asyncio
+from types import SimpleNamespace
+from typing import Any, Final
+from unittest.mock import AsyncMock, MagicMock, Mock
+
+import pytest
+
+from impl.base.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotShipped, OutcomeUnknown
+from impl.base.model import NO_BALLOT, Head
+from impl.config.tiers import ArchiveSettings
+from impl.node.coordinator.coordinator import Chosen
+from impl.node.coordinator.reader import ChosenHead
+from impl.node.tests.rig import SETTINGS
+from impl.origin.exclusive import resolver
+from impl.origin.exclusive.tier import OriginTier
+from impl.origin.exclusive.tiering import Tiering
+from impl.protocol.change import Result
+from impl.protocol.operations import Put
+from impl.tests.waiting import run_in_idle_time
+
+WAIT_S: Final = 20.0
+
+
+class Part:
+    """Any part of the node; it appends its name to `closed` when it has been closed."""
+
+    def __init__(self, name: str, closed: list[str], *, is_silent: bool = False) -> None:
+        self._name = name
+        self._is_silent = is_silent
+        self._closed = closed
+
+    async def close(self) -> None:
+        if self._is_silent:
+            await asyncio.Event().wait()
+        self._closed.append(self._name)
+
+
+def _context() -> MagicMock:
+    context = MagicMock(settings=SETTINGS)
+    context.store.registers.backlog.registers = 0
+    return context
+
+
+def tiering_over(tier: OriginTier, fetcher: Any) -> Tiering:
+    origins = resolver.Resolver(_context(), tier, AsyncMock(), Mock(), Mock(), Mock(), Mock())
+    return Tiering(_context(), Mock(), origins, fetcher, Mock(), Mock(), Mock(), AsyncMock())
+
+
+def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
+    """A Tiering with only those parts that have to be closed."""
+    parts: list[Any] = [
+        Part(name, closed, is_silent=is_silent and name == "archive") for name in ("archive", "write-back", "fetcher")
+    ]
+    archive, write_back, fetcher = parts
+    built = tiering_over(OriginTier("o", archive, ArchiveSettings(), Mock()), fetcher)
+    built._lanes = write_back
+    return built
+
+
+def test_an_archive_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(resolver, "CLOSE_S", 0.05)
+    closed: list[str] = []
+    run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=True).close(), WAIT_S))
+    assert closed == ["write-back", "fetcher"]
+
+
+def test_what_uses_the_archive_ends_before_it() -> None:
+    closed: list[str] = []
+    run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=False).close(), WAIT_S))
+    assert closed == ["write-back", "fetcher", "archive"]
+
+
+# -- write-through
+
+HEAD = Head(3, False, "e", 1, "", 0, b"x", (), (), origin="o")
+CHANGE = Put("w")
+
+
+class Refusing:
+    """A shipper whose archive answers with `error`, and what decides whether it means this object only."""
+
+    def __init__(self, error: AmberioError, is_of_object: bool | AmberioError) -> None:
+        self._error = error
+        self._is_of_object = is_of_object
+
+    async def through(self, path: str, known: ChosenHead) -> None:
+        raise self._error
+
+    async def refused(self, path: str, generation: int, error: Exception) -> bool:
+        assert (generation, error) == (HEAD.generation, self._error)
+        if isinstance(self._is_of_object, AmberioError):
+            raise self._is_of_object
+        return self._is_of_object
+
+
+@pytest.mark.parametrize(
+    ("error", "is_of_object", "expected", "outcome"),
+    [
+        (ArchiveRefused("403 AccessDenied"), True, NotShipped, "unknown"),
+        (ArchiveRefused("403 InvalidAccessKeyId"), False, OutcomeUnknown, "unknown"),
+        (ArchiveRefused("403 AccessDenied"), DiskFull("here"), OutcomeUnknown, "unknown"),
+        (ArchiveUnavailable("no answer"), True, OutcomeUnknown, "unknown"),
+    ],
+)
+def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_very_object(
+    error: AmberioError, is_of_object: bool | AmberioError, expected: type[AmberioError], outcome: str
+) -> None:
+    refusing = Refusing(error, is_of_object)
+    with pytest.raises(OutcomeUnknown) as raised:
+        run_in_idle_time(written_through(Mock(through=refusing.through, staging=()), refusing))
+    assert (type(raised.value), raised.value.outcome) == (expected, outcome)
+
+
+def test_a_write_through_waits_beyond_its_timeout_only_while_parts_are_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def slow(path: str, known: ChosenHead) -> None:
+        await asyncio.sleep(0.3)
+
+    monkeypatch.setattr("impl.origin.exclusive.tiering.THROUGH_S", 0.1)
+    monkeypatch.setattr("impl.origin.exclusive.tiering.HEARTBEAT_S", 0.01)
+    run_in_idle_time(written_through(Mock(through=slow, staging={"b/k"})))
+    with pytest.raises(OutcomeUnknown):
+        run_in_idle_time(written_through(Mock(through=slow, staging=())))
+
+
+async def written_through(shipper: Mock, refusals: Any = None) -> None:
+    absent: Any = SimpleNamespace()
+    tier = OriginTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
+    tiering = tiering_over(tier, absent)
+    tiering._shipper = shipper
+    tiering.refusals = refusals
+    await tiering.through("b/k", CHANGE, Chosen(Result(HEAD, "applied", None), "applied", None, 2, NO_BALLOT, ""), 0.0)

@@ -1,0 +1,182 @@
+"""Shipping and finalizing resume soon after a failure, and one failing path does not block others."""
+
+import asyncio
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from impl.base.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
+from impl.base.model import Unshipped
+from impl.config.limits import AdvancedSettings
+from impl.config.tiers import ArchiveSettings
+from impl.node.tests.test_records import SLOT, UNSHIPPED, Others, run, write_back
+from impl.origin.exclusive.write_back import CountingSemaphore
+from impl.protocol.tiering import on_confirm, on_finalize
+from impl.storage.store import Store
+from impl.storage.tests.rig import accepting
+
+
+class Here(Others):
+    """A node that has to ship, with a disk that is full until `full_s`; `tried_s` records the attempts."""
+
+    def __init__(self, full_s: float) -> None:
+        super().__init__(UNSHIPPED)
+        self.tried_s: list[float] = []
+        self._full_s = full_s
+
+    def first_live(self, nodes: object) -> str:
+        return "n1"
+
+    async def ship(self, path: str, may_send: bool, trusts_record: bool) -> None:
+        self.tried_s.append(self.now_s)
+        if self.now_s < self._full_s:
+            raise DiskFull("the disk is full")
+
+    async def refused(self, path: str, generation: int, error: Exception) -> bool:
+        return False
+
+    def shipped(self, path: str) -> None:
+        return None
+
+
+def test_a_path_waits_after_a_full_disk_no_longer_than_that_was_full(tmp_path: Path) -> None:
+    async def scenario(store: Store) -> None:
+        for full_s in (1.0, 5.0, 20.0):
+            here = Here(full_s)
+            ships = write_back(store, here, here)
+            while not here.tried_s or here.tried_s[-1] < full_s:
+                await ships.ship_due()
+                while ships._shipping:  # noqa: ASYNC110 # the scenario's time is bounded
+                    await asyncio.sleep(0)
+                here.now_s += 0.25
+            assert here.tried_s[-1] <= 2 * full_s + 1
+            assert len(here.tried_s) < 10, "it leaves the disk alone"
+
+    run(tmp_path, scenario)
+
+
+def test_under_steady_writes_a_pass_ends_and_the_lag_is_that_of_what_still_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+
+    async def scenario(store: Store) -> None:
+        here = Here(0.0)
+        ships, oldest_ms = write_back(store, here, here, AdvancedSettings(job_page_rows=2)), [0]
+
+        async def endless(after: tuple[int, str], limit: int) -> list[Unshipped]:
+            """With each page, two writes have been shipped and two have come."""
+            oldest_ms[0] += limit if limit > 1 else 0
+            assert oldest_ms[0] < 100, "the pass does not end"
+            first_ms = max(after[0] + 1, oldest_ms[0])
+            return [Unshipped(at_ms, f"p{at_ms}", SLOT, 1) for at_ms in range(first_ms, first_ms + limit)]
+
+        monkeypatch.setattr(store.queries, "unshipped", endless)
+        await ships.ship_due()
+        await ships.close()
+        assert ships._oldest_ms == oldest_ms[0] > 2
+
+    run(tmp_path, scenario)
+
+
+LIFETIME_S = ArchiveSettings().request_lifetime_s
+
+
+class Finalizer(Others):
+    """A node whose archive holds everything, but for the paths in `errors`, of which it reports these errors."""
+
+    def __init__(self, store: Store, errors: dict[str, Exception]) -> None:
+        super().__init__(UNSHIPPED)
+        self.errors = errors
+        self.probed: list[str] = []
+        self._store = store
+
+    def first_live(self, nodes: object) -> str:
+        return "n1"
+
+    async def finalize(self, path: str, archived: int, waited_s: float) -> bool:
+        self.probed.append(path)
+        if path in self.errors:
+            raise self.errors[path]
+        finalize = partial(
+            on_finalize, path=path, generation=archived, waited_s=waited_s, request_lifetime_s=LIFETIME_S, cause=""
+        )
+        return (await self._store.registers.apply(path, SLOT, finalize)).taken
+
+
+async def archive(store: Store, *paths: str) -> None:
+    """Write a second generation of each path, and record that the origin holds it."""
+    for path in paths:
+        await store.registers.apply(path, SLOT, accepting(path, 2))
+        await store.registers.apply(path, SLOT, partial(on_confirm, path=path, generation=2, by="learned", cause=""))
+
+
+async def unfinalized(store: Store) -> list[str]:
+    return [path for path, _ in await store.queries.unfinalized("", 100)]
+
+
+@pytest.mark.parametrize("error", [ArchiveRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
+def test_a_path_that_cannot_be_finalized_keeps_no_other_from_it(tmp_path: Path, error: Exception) -> None:
+    async def scenario(store: Store) -> None:
+        await archive(store, "a", "b", "c")
+        here = Finalizer(store, {"a": error})
+        finalizer = write_back(store, here, here)
+        await finalizer.finalize_due()
+        assert not here.probed, "an older request may still arrive"
+        here.now_s += LIFETIME_S
+        await finalizer.finalize_due()
+        assert await unfinalized(store) == ["a"]
+        here.errors.clear()
+        await finalizer.finalize_due()
+        assert await unfinalized(store) == []
+
+    run(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("error", [ArchiveUnavailable("no answer"), ArchiveThrottled("slow down")])
+def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
+    async def scenario(store: Store) -> None:
+        concurrent = ["a" * (1 + number) for number in range(ArchiveSettings().ship_concurrency)]
+        await archive(store, *concurrent, "b", "c")
+        here = Finalizer(store, {"a": error})
+        finalizer = write_back(store, here, here)
+        await finalizer.finalize_due()
+        here.now_s += LIFETIME_S
+        with pytest.raises(type(error)):
+            await finalizer.finalize_due()
+        assert here.probed == concurrent
+
+    run(tmp_path, scenario)
+
+
+def test_however_many_paths_are_to_be_finalized_few_wait_at_once_and_all_are(tmp_path: Path) -> None:
+
+    async def scenario(store: Store) -> None:
+        await archive(store, *"abcde")
+        here = Finalizer(store, {})
+        finalizer = write_back(store, here, here, AdvancedSettings(grace_timers_max=2))
+        while await unfinalized(store):
+            await finalizer.finalize_due()
+            assert len(finalizer._confirmed_since) <= 2
+            here.now_s += LIFETIME_S
+        assert here.probed == [*"abcde"]
+
+    run(tmp_path, scenario)
+
+
+def test_a_permit_is_in_use_from_when_it_is_taken_until_it_is_given_back() -> None:
+    async def scenario() -> None:
+        permits = CountingSemaphore(2)
+        assert permits.taken == 0
+        async with permits:
+            await permits.acquire()
+            waiting = asyncio.create_task(permits.acquire())
+            await asyncio.sleep(0)
+            assert permits.taken == 2, "a waiter holds no permit"
+            permits.release()
+            await waiting
+            assert permits.taken == 2
+            permits.release()
+        assert permits.taken == 0
+
+    asyncio.run(scenario())

@@ -1,0 +1,136 @@
+"""Combines the stores of a server into the node that its services use. impl/origin/interface.py has its methods."""
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from typing import TYPE_CHECKING, Literal, NamedTuple, Self
+
+import msgspec
+
+from impl.base.model import Applied, Head, Stored
+from impl.config.cluster import DiskSettings
+from impl.config.settings import Settings
+from impl.node.context import NodeContext
+from impl.node.interface import ObjectWriter
+from impl.node.node import Node
+from impl.node.store import ObjectStore
+from impl.origin.access import OriginAccess
+from impl.origin.exclusive.store import OriginStore
+from impl.origin.interface import Lag
+
+if TYPE_CHECKING:
+    from impl.logtier.service import LogService
+    from impl.logtier.store import BeforeWrite, LogStore
+    from impl.logtier.tier import LogEnvironment
+
+OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogEnvironment"]]
+"""Opens the log, the origin and the files of a node's log tier, and adds their locks to the stack."""
+View = Literal["routed", "registers", "log"]
+"""With `routed`, the setting `log.buckets` selects the store of each path. Otherwise one store has all paths."""
+
+
+class Log(NamedTuple):
+    """A node's log tier, and a store on it."""
+
+    service: "LogService"
+    store: "LogStore"
+
+
+class RoutedView(Node):
+    """A `RoutedNode`: it stores paths in `registers`, except those that the `log` decides."""
+
+    def __init__(self, context: NodeContext, registers: ObjectStore, log: Log | None, view: View = "routed") -> None:
+        self._registers, self._log, self._view = registers, log, view
+        self.log_name = log.service.tier.settings.name if log else None
+        if log is None or view == "registers":
+            super().__init__(context, registers)
+        else:
+            super().__init__(context, log.store if view == "log" else log.store.beside(registers))
+
+    def is_logged(self, path: str) -> bool:
+        if self._log is None or self._view != "routed":
+            return self._view == "log"
+        return self._log.service.tier.settings.decides(path)
+
+    def stores(self) -> Sequence[Self]:
+        views: tuple[View, ...] = ("registers", "log")
+        return [type(self)(self._context, self._registers, self._log, each) for each in views] if self._log else [self]
+
+    async def await_log_shipped(self) -> None:
+        if self._log is not None:
+            await self._log.service.await_shipped()
+
+
+class TieredView(RoutedView):
+    """A `TieredNode`: the registers may have exclusive origins."""
+
+    def __init__(self, context: NodeContext, origins: OriginStore, log: Log | None, view: View = "routed") -> None:
+        super().__init__(context, origins, log, view)
+        self._origins = origins
+        self.cold_tier = self._tiering = origins.tiering
+
+    def lag(self) -> Lag | None:
+        return self._tiering.lag() if self._tiering.resolver.tiers() else None
+
+    def is_importing(self) -> bool:
+        return not self._tiering.discovery.is_done
+
+    async def awaits_import(self, prefix: str) -> bool:
+        return await self._tiering.discovery.may_find(prefix)
+
+    async def await_versions(self, prefix: str) -> None:
+        importer = self._tiering.lookup.importer
+        for tier in await importer.sources_of(prefix):
+            await importer.await_all(tier)
+
+    async def archived_envelope(self, path: str) -> str:
+        return "" if self.is_logged(path) else await self._tiering.envelope(path)
+
+    async def restore(self, path: str) -> int:
+        if self._log is not None and self.is_logged(path):
+            return await self._log.store.restore(path)
+        return await self._tiering.restorer.restore(path)
+
+    async def rearchive(self, path: str) -> int:
+        return await self._origins.replace_copy(path)
+
+    async def confirm_upload_part(self, path: str, stored: Stored) -> None:
+        if not self.is_logged(path):
+            await self._origins.confirm_upload_part(path, stored)
+
+    async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
+        if not self.is_logged(path):
+            await self._origins.await_origin(path, head, applied)
+
+
+async def open_log(origins: OriginAccess, open_tier: OpenLogTier) -> "LogService | None":
+    """Open the log tier if one is configured. Raises ConfigError."""
+    context, default = origins.context, origins.resolver.default
+    settings, node_id = context.settings, context.topology.node_id
+    if settings.log.backend == "none":
+        return None
+    from impl.logtier.service import LogService  # lazy import: most nodes have no log
+
+    around = await open_tier(_on_first_disk(context), node_id, context.locks)
+    assert default is not None and default.fence is not None, "a log needs a default origin"
+    around = replace(around, archive=around.archive.guarded(default.fence.guard))
+    return LogService(
+        node_id, settings.log, around, settings.limits.object_bytes_max, context.liveness.clocks.quorum_time
+    )
+
+
+def log_with(service: "LogService | None", registers: ObjectWriter, before_write: "BeforeWrite") -> Log | None:
+    """Return a log tier with a `LogStore` that has these arguments, or None if there is no `service`."""
+    if service is None:
+        return None
+    from impl.logtier.store import LogStore  # lazy import, as above
+
+    return Log(service, LogStore(service, registers, before_write))
+
+
+def _on_first_disk(context: NodeContext) -> Settings:
+    """The settings, in which this node has only the disk for what it has once."""
+    own = context.settings.node(context.topology.node_id)
+    first = msgspec.structs.replace(own, disks=(DiskSettings(context.first_directory.path),))
+    nodes = tuple(first if node is own else node for node in context.settings.nodes)
+    return msgspec.structs.replace(context.settings, nodes=nodes)

@@ -1,0 +1,97 @@
+"""The files of a node's traces. A trace that rotates is a sequence of segments, of which the oldest are deleted.
+
+Readers see one trace for each incarnation, `<node>.<incarnation>.ndjson`, in which a byte keeps its offset. The segment
+that begins at offset 0 has that name, and each later one adds `.<offset>`. `impl/tracing/tracer.py` writes them.
+"""
+
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+_SEGMENT: Final = re.compile(r"(.+\.([0-9]+)\.ndjson)(?:\.([0-9]+))?")
+
+
+class Segment(msgspec.Struct, frozen=True, order=True):
+    """The bytes from `begin` to `end` of the trace `name`: whole lines, unless a kill has torn the last."""
+
+    incarnation: int
+    begin: int
+    end: int
+    name: str
+
+    def file(self, directory: Path) -> Path:
+        return segment_file(directory / self.name, self.begin)
+
+
+class Rotated(msgspec.Struct, frozen=True):
+    """What precedes a trace's last segment: the last line's `seq` and time, and each disk's last durable event."""
+
+    seq: int = 0
+    time_ms: int = 0
+    commits: dict[int, int] = {}
+
+    @classmethod
+    def read(cls, trace: Path) -> "Rotated":
+        """Zeros if the trace has not rotated; also after a power cut, when the checker then finds a gap."""
+        try:
+            return msgspec.json.decode(_record_of(trace).read_bytes(), type=cls)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return cls()
+
+    def write(self, trace: Path) -> None:
+        """Replace the record, atomically. Raises OSError."""
+        new = _record_of(trace).with_suffix(".new")
+        new.write_bytes(msgspec.json.encode(self))
+        new.replace(_record_of(trace))
+
+
+def trace_file(directory: Path, node_id: str, incarnation: int) -> Path:
+    """The trace of a node's incarnation."""
+    return directory / f"{node_id}.{incarnation}.ndjson"
+
+
+def segment_file(trace: Path, begin: int) -> Path:
+    """The segment of a trace that begins at this offset."""
+    return trace.with_name(f"{trace.name}.{begin}") if begin else trace
+
+
+def segments_of(directory: Path, node_id: str) -> list[Segment]:
+    """All segments of a node, oldest first."""
+    found = []
+    for file in directory.glob(f"{node_id}.*.ndjson*"):
+        if named := _SEGMENT.fullmatch(file.name):
+            begin = int(named[3] or 0)
+            found.append(Segment(int(named[2]), begin, begin + file.stat().st_size, named[1]))
+    return sorted(found)
+
+
+def delete_before(directory: Path, node_id: str, incarnation: int, offset: int) -> None:
+    """Delete the segments before the one that has this offset of a trace, or ends there. Raises OSError."""
+    segments = segments_of(directory, node_id)
+    begun = sum((segment.incarnation, segment.begin) <= (incarnation, offset) for segment in segments)
+    _delete_first(directory, segments, begun - 1)
+
+
+def trim(directory: Path, node_id: str, bytes_max: int) -> int:
+    """Delete the oldest segments until the others fit, but not the last. Returns how many. Raises OSError."""
+    segments = segments_of(directory, node_id)
+    excess_bytes, count = sum(segment.end - segment.begin for segment in segments) - bytes_max, 0
+    while excess_bytes > 0 and count < len(segments) - 1:
+        excess_bytes -= segments[count].end - segments[count].begin
+        count += 1
+    _delete_first(directory, segments, count)
+    return count
+
+
+def _delete_first(directory: Path, segments: Sequence[Segment], count: int) -> None:
+    for at in range(count):
+        if segments[at].name != segments[at + 1].name:
+            _record_of(directory / segments[at].name).unlink(missing_ok=True)
+        segments[at].file(directory).unlink()
+
+
+def _record_of(trace: Path) -> Path:
+    return trace.with_suffix(".rotated")
