@@ -13,7 +13,7 @@ To add a background job, add it to those of `Server.takeover`.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -64,7 +64,6 @@ from impl.cluster.secret import Secret
 from impl.config.schema import Address
 from impl.job_processes.pool import Workers
 from impl.keys.cluster_keys import ClusterKeys
-from impl.node.context import NodeContext
 from impl.node.environment import NodeEnvironment
 from impl.node.node import Node
 from impl.node.runtime import Extensions, NodeRuntime, RequestPath
@@ -164,19 +163,23 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
     context = await open_node(
         settings, cluster, config.me.node_id, environment.node, listeners.bootstrapping, may_migrate
     )
-    built: Job | NodeContext = context
-    try:
+    async with AsyncExitStack() as unless_built:
+        unless_built.push_async_callback(context.close)
         # a replica may need a part from an origin, and finding a bucket's origin takes a read of the replicas
         path: RequestPath = RequestPath(context, lambda name, head: origins.fetcher.source(name, head))
         keys = ClusterKeys(Node(context, path.registers), master_keys(settings))
         origins: OriginAccess = await open_origins(context, environment.origins, path.registers, keys.open)
-        server = Server(config, environment, path, keys, origins, await open_log(origins, environment.open_log_tier))
-        built = server.jobs
+        unless_built.push_async_callback(origins.resolver.close)
+        log_tier = await open_log(origins, environment.open_log_tier)
+        unless_built.push_async_callback(JobGroup(origins.cache, log_tier).close)
+        server = Server(config, environment, path, keys, origins, log_tier)
+        unless_built.pop_all()
+    try:
         await server.runtime.prepare()
         server.jobs.start()
         await listeners.open(server)
     except (Exception, asyncio.CancelledError):
-        await built.close()
+        await server.jobs.close()
         raise
     return server
 
@@ -244,7 +247,7 @@ class Server(Collector):
             end_uploads=services.buckets.uploads.end_leftovers,
             relocations=(origins.cache.relocate, self._relocate),
             serve_cache=self.caches.serve,
-            jobs=JobGroup(origins.cache, tiering, log_tier),
+            jobs=JobGroup(origins.cache, tiering),
         )
         self.runtime = runtime = NodeRuntime(path, node, extensions)
         log_checks: Checks = {"log": (self.log_tier.trouble, "degraded")} if self.log_tier else {}
@@ -279,7 +282,7 @@ class Server(Collector):
             self.import_pass,
             Backfill(context, tiering, requests.reader),
         )
-        self.jobs = JobGroup(runtime, *imports, self.takeover, environment.host)
+        self.jobs = JobGroup(runtime, log_tier, *imports, self.takeover, environment.host)
 
     def collect(self) -> Iterator[Metric]:
         """All metrics of the server."""

@@ -1,8 +1,8 @@
 """A superset of the parts here that unfinished uploads rely on, for when the cluster cannot list its uploads.
 
 A part of an upload is acknowledged only after its record was written, and then the part stored again and marked
-(`Node.confirm_upload_part`). So either a complete list of the records has it, or it was marked after that list began.
-In memory only: a new process knows nothing until it has made a list.
+(`OriginStore.confirm_upload_part`). So either a complete list of the records has it, or it was marked after that list
+began. In memory only: a new process knows nothing until it has made a list.
 """
 
 from collections.abc import AsyncIterator

@@ -1,6 +1,7 @@
 """What a release sends on a link: a handshake, a frame of every kind, and the layout of all payloads.
 
-`python -m integration.stability.links FOLDER` records that. It imports only `impl`, so it runs with an earlier release.
+`python -m integration.stability.links FOLDER` records that.
+`record --source` runs this module against another revision, which must have the modules that are imported here.
 """
 
 import json

@@ -25,7 +25,7 @@
 (*  - Other keys.  They only evict this one, and raise its generation.     *)
 (*  - Bodies: see Pages.tla.                                               *)
 (*                                                                         *)
-(* The code is impl/protocol/cache.py and impl/origin/exclusive, and             *)
+(* The code is impl/protocol/cache.py and impl/origin/shared, and          *)
 (* manifest.toml replays its events with these actions.                    *)
 (***************************************************************************)
 EXTENDS Naturals, TLC

@@ -5,7 +5,8 @@
 (* `target`. Otherwise the two are the same.                               *)
 (*                                                                         *)
 (* Membership proves the protocol with these quorums, and MembershipTrace  *)
-(* holds real nodes to them.  The code is ReplicaSet of impl/base/model.py.     *)
+(* holds real nodes to them.  The code is ReplicaSet of                    *)
+(* impl/base/model.py.                                                     *)
 (***************************************************************************)
 EXTENDS Naturals, FiniteSets
 

@@ -8,7 +8,7 @@
 (* `Spec` is the protocol without a bound.  RegisterPromises says what     *)
 (* clients may rely on, RegisterMC has bounded models for TLC, and         *)
 (* RegisterTrace replays what a cluster really did through the same        *)
-(* actions.  impl/protocol has a function for each, with the same name.    *)
+(* actions.  impl/protocol has a function for each (see impl/README.md).   *)
 (*                                                                         *)
 (* What this leaves out, and why that is sound:                            *)
 (*                                                                         *)

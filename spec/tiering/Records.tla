@@ -10,7 +10,7 @@
 (* an ordinary object at first.  The head and the registers of its         *)
 (* versions are atomic here, and Tiering has the shipments of each one.    *)
 (* Of late requests, this module keeps those that create a record again.   *)
-(* The code is in impl/origin/exclusive/versions, and in Shipper.                *)
+(* The code is in impl/origin/exclusive/versions, and in Shipper.          *)
 (***************************************************************************)
 EXTENDS Integers
 
@@ -102,7 +102,7 @@ Expire(v) ==
     /\ creations' = creations \ {v}
     /\ UNCHANGED <<cluster, records, bodies, object, durable>>
 
-(* It may precede its own record, as a body that is streamed does. *)
+(* It may precede its own record, as a linked native version does. *)
 ShipObject ==
     /\ HasRecords => NullIsSafe
     /\ object' = Current

@@ -28,7 +28,7 @@
 (* of heads, and shows that nothing is lost.  TieringTrace replays what    *)
 (* nodes really did, beside what they did to the register: hence the names *)
 (* TieringInit, TieringNext and TieringSpec.  impl/protocol/tiering.py has *)
-(* the same actions.                                                       *)
+(* the rules, and impl/origin/exclusive/shipper.py takes the steps.        *)
 (***************************************************************************)
 EXTENDS Integers
 
@@ -108,8 +108,8 @@ Probe(n, head, found) ==
     /\ knows' = [knows EXCEPT ![n] = Shows([head |-> head, found |-> found])]
     /\ UNCHANGED <<archived, finalized, sent, recorded, admitted>>
 
-(* Begin the multipart upload of a large body.  Its label names the head's generation, *)
-(* but it is no object until a Ship of that head completes it.                         *)
+(* Begin the multipart upload of a large body.  Its label names the head's *)
+(* generation, but it is no object until a Ship of that head completes it. *)
 Stage(generation) ==
     /\ sent' = sent \cup {generation}
     /\ UNCHANGED <<probed, shipping, knows, archived, finalized, recorded, admitted>>

@@ -4,7 +4,7 @@ A shipment finds one by its probe (`shipper.py`), and a read when the origin no 
 the head is quarantined (`refusals.py`), and both sides stay as they are until an operator has chosen one.
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing, suppress
 
 import structlog
@@ -78,24 +78,6 @@ class Conflicts:
         self._coordinator = coordinator
         self._uploads = uploads
 
-    async def watching(self, path: str, head: Head, body: Body) -> Body:
-        """Yield a body that may come from the origin, and find out why if that does not have it.
-
-        Raises ReplacedMeanwhile after a write of this cluster. If someone else has replaced the object, raises
-        OriginConflict, and if deleted, NotInArchive.
-        """
-        try:
-            async with aclosing(body):
-                async for piece in body:
-                    yield piece
-        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable, ReplacedMeanwhile) as error:
-            if head.is_imported:
-                await self.report(path, head)
-            raise _replaced(path) from error
-        except (ChecksumMismatch, ArchiveCorrupted):
-            await self.report(path, head)
-            raise
-
     async def keep_ours(self, path: str) -> int:
         """Ship a path over what another writer has left at the origin; returns its generation.
 
@@ -149,11 +131,7 @@ class Conflicts:
     async def report(self, path: str, head: Head) -> None:
         """If a body is missing because of another writer, quarantine its head, and raise what the reader gets."""
         if is_version(path):
-            if head.is_imported and await self._reader.head(path) == head:
-                log.error(
-                    "a body is lost: its origin no longer has it", path=object_of(path), version=version_id_of(path)
-                )
-                raise ChecksumMismatch(f"the origin has lost a version of {object_of(path)!r}; delete that version")
+            await report_lost_version(self._reader, path, head)
             return
         if has_history(head) or await self._resolver.find(path, head) is None:
             return
@@ -208,6 +186,32 @@ class Conflicts:
         if result.outcome == "refused" or result.head is None:
             raise Conflict(f"{path!r} was written meanwhile; nothing was changed: look at it again")
         return result.head.generation
+
+
+async def watching(path: str, head: Head, body: Body, report: Callable[[str, Head], Awaitable[None]]) -> Body:
+    """Yield a body that may come from the origin, and have `report` find out why if that does not have it.
+
+    Raises ReplacedMeanwhile after a write of this cluster. If someone else has replaced the object, raises
+    OriginConflict, and if deleted, NotInArchive.
+    """
+    try:
+        async with aclosing(body):
+            async for piece in body:
+                yield piece
+    except (ArchiveChanged, NotInArchive, RangeNotSatisfiable, ReplacedMeanwhile) as error:
+        if head.is_imported:
+            await report(path, head)
+        raise _replaced(path) from error
+    except (ChecksumMismatch, ArchiveCorrupted):
+        await report(path, head)
+        raise
+
+
+async def report_lost_version(reader: Reader, path: str, head: Head) -> None:
+    """Raise ChecksumMismatch if only the origin had the missing body of a version's register."""
+    if head.is_imported and await reader.head(path) == head:
+        log.error("a body is lost: its origin no longer has it", path=object_of(path), version=version_id_of(path))
+        raise ChecksumMismatch(f"the origin has lost a version of {object_of(path)!r}; delete that version")
 
 
 def _has_changed(head: Head, seen: Seen, was_shipped: bool) -> bool:

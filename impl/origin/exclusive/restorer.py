@@ -9,7 +9,7 @@ from impl.base.errors import ArchiveChanged, ArchiveCorrupted, ChecksumMismatch,
 from impl.base.model import NULL_VERSION, Head, StreamedBody, WholeBody, version_path
 from impl.node.context import NodeContext
 from impl.node.interface import BodySource
-from impl.node.parts.uploads import Uploads
+from impl.node.parts.uploads import Uploads, unless_replaced
 from impl.origin.exclusive.fetcher import Fetcher
 from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.paged import Pieces
@@ -112,7 +112,8 @@ class Restorer:
         slot, group = self._locate(path)
         body: BodySource = WholeBody(head.body or b"")
         if head.body is None:
-            body = StreamedBody(self._bodies.read(path, head, 0, head.stored_bytes), head.stored_bytes)
+            pieces = self._bodies.read(path, head, 0, head.stored_bytes)
+            body = StreamedBody(unless_replaced(path, head, pieces, self._lookup.head), head.stored_bytes)
         # whatever waits for the origin: a delete may need it
         stored = await self._uploads.store(body, slot, group, path=path)
         change = Rewrite(

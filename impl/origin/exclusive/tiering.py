@@ -51,7 +51,7 @@ from impl.origin.bucket import labels
 from impl.origin.disk.file import Usage
 from impl.origin.disk.store import CacheStore
 from impl.origin.exclusive.assigner import Assigner
-from impl.origin.exclusive.conflicts import Conflicts
+from impl.origin.exclusive.conflicts import Conflicts, watching
 from impl.origin.exclusive.discovery import Discovery
 from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.limit import CacheLimit
@@ -90,15 +90,14 @@ class ObjectBodies:
     def __init__(self, settings: ArchiveSettings, paged: PagedBodies, conflicts: Conflicts, limit: CacheLimit) -> None:
         self._settings = settings
         self._paged = paged
-        self._conflicts = conflicts
         self._limit = limit
         self.report_missing = conflicts.report
 
     def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
-        """Yield the bytes [start, end) of a body that may be at its origin. Raises what `Conflicts.watching` does."""
+        """Yield the bytes [start, end) of a body that may be at its origin. Raises what `watching` does."""
         if self._settings.is_cache(head.origin):
             self._limit.begin()
-        return self._conflicts.watching(path, head, self._paged.read(path, head, start, end))
+        return watching(path, head, self._paged.read(path, head, start, end), self.report_missing)
 
 
 class Tiering(Job):
@@ -131,7 +130,9 @@ class Tiering(Job):
         self.writer = OriginWriter(context, resolver, assigner, lookup)
         paged = PagedBodies(context, resolver, fetcher, uploads, pages)
         restorer_with = partial(Restorer, context, resolver, lookup, self.writer, fetcher, uploads)
-        self.versions = VersionRegisters(context, registers, lookup, assigner, restorer_with(VersionBodies(paged)))
+        self.versions = VersionRegisters(
+            context, registers, lookup, assigner, restorer_with(VersionBodies(paged, reader))
+        )
 
         # Shipping
         stager = Stager(

@@ -8,7 +8,6 @@ from impl.base.errors import NotInArchive
 from impl.origin.bucket.interface import (
     ArchiveCondition,
     ArchivedObject,
-    ArchiveEntry,
     ArchivePage,
     ObjectLabel,
     UploadedPart,
@@ -93,14 +92,11 @@ class StubBucket:
         await self._ask("list_objects")
         return ArchivePage((), None)
 
-    async def create_upload(self, key: str, label: ObjectLabel, is_copy: bool = False) -> str:
+    async def create_upload(self, key: str, label: ObjectLabel) -> str:
         await self._ask("create_upload")
         upload = f"upload-{len(self.asked)}"
         self.uploads[upload] = (label, {})
         return upload
-
-    async def copy_part(self, key: str, upload: str, number: int, source: ArchiveEntry, span: range) -> UploadedPart:
-        raise NotImplementedError
 
     async def get_tags(self, key: str) -> str:
         raise NotImplementedError

@@ -1,1 +1,1 @@
-"""Multipart uploads at exclusive origins, which hold a body before it is shipped. Spec: Staging.tla."""
+"""Multipart uploads at exclusive origins, which hold a body before it is shipped."""

@@ -13,13 +13,12 @@ import structlog
 from impl.base.environment import Clock
 from impl.base.errors import ArchiveDenied, ArchiveRefused, Fenced, NotInArchive
 from impl.base.model import Head, object_of, version_path
-from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import ArchivedObject
 from impl.origin.bucket.native import NativeVersion, binding, extended
 from impl.origin.exclusive.tier import OriginTier
 from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
-from impl.protocol.tiering import Seen, as_ours
+from impl.protocol.tiering import Seen
 
 RETENTION_MS_MIN: Final = 30_000
 """A retention that ends sooner is not set: the origin refuses one that has passed by its clock."""
@@ -30,9 +29,8 @@ log = structlog.get_logger(__name__)
 class NativeVersions:
     """`path` and `head` are those of a version's register, unless said otherwise."""
 
-    def __init__(self, site: str, reader: Reader, clock: Clock) -> None:
+    def __init__(self, site: str, clock: Clock) -> None:
         self._site = site
-        self._reader = reader
         self._clock = clock
 
     async def new_link(self, tier: OriginTier, path: str, head: Head) -> str:
@@ -43,7 +41,7 @@ class NativeVersions:
         if (about := await tier.find(tier.key_of(object_of(path)))) is None or not about.version:
             return ""
         seen = labels.seen(about, self._site)
-        if not seen.labelled or (seen.name or await self._name_of_streamed(path, seen)) != records.name_of(head):
+        if not seen.labelled or seen.name != records.name_of(head):
             return ""
         if is_separate:
             try:
@@ -119,11 +117,6 @@ class NativeVersions:
             except ArchiveRefused as error:
                 log.warning("the origin keeps a version that is deleted here", key=each.key, reason=str(error))
                 return
-
-    async def _name_of_streamed(self, path: str, seen: Seen) -> str:
-        """Its label is older than its version."""
-        current = await self._reader.head(object_of(path))
-        return records.name_of(current) if current and as_ours(current, seen).generation == current.generation else ""
 
 
 async def _delete(tier: OriginTier, version: NativeVersion, about: ArchivedObject | None) -> None:

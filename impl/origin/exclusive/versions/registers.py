@@ -2,24 +2,30 @@
 
 from impl.base.model import Head, is_version
 from impl.node.context import NodeContext
+from impl.node.coordinator.reader import Reader
 from impl.node.register_store import RegisterStore
 from impl.node.store import Confirm
 from impl.origin.exclusive.assigner import Assigner
+from impl.origin.exclusive.conflicts import report_lost_version, watching
 from impl.origin.exclusive.lookup import Lookup
-from impl.origin.exclusive.paged import PagedBodies
+from impl.origin.exclusive.paged import PagedBodies, Pieces
 from impl.origin.exclusive.restorer import Restorer
 from impl.protocol.change import Result
 from impl.protocol.operations import Amend, Change, Write
 
 
 class VersionBodies:
-    """The `BodyReader` for the registers of versions. Their records are below a reserved prefix of the origin."""
+    """The `BodyReader` for the registers of versions. No other writer can be in conflict with their records."""
 
-    def __init__(self, paged: PagedBodies) -> None:
-        self.read = paged.read
+    def __init__(self, paged: PagedBodies, reader: Reader) -> None:
+        self._paged = paged
+        self._reader = reader
+
+    def read(self, path: str, head: Head, start: int, end: int) -> Pieces:
+        return watching(path, head, self._paged.read(path, head, start, end), self.report_missing)
 
     async def report_missing(self, path: str, head: Head) -> None:
-        """Report nothing, because no other writer can be in conflict with a record."""
+        await report_lost_version(self._reader, path, head)
 
 
 class VersionRegisters:

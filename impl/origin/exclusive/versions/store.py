@@ -32,7 +32,7 @@ class RecordStore:
     """The records and bodies of one site. `path` and `head` are those of a version's register."""
 
     def __init__(self, site: str, reader: Reader, stager: Stager, clock: Clock) -> None:
-        self._native = NativeVersions(site, reader, clock)
+        self._native = NativeVersions(site, clock)
         self._site = site
         self._reader = reader
         self._stager = stager
