@@ -86,11 +86,9 @@ async def taken_over(of: Opened, keys: list[str]) -> list[str]:
         site_name="site",
     )
     tier = OriginTier("o", of.archive, ArchiveSettings(kind="directory", key_prefix=PREFIX), Mock(discovered_at_ms=0))
-    resolver = Resolver(context, tier, registers.head, Mock(), Mock())
+    resolver = Resolver(context, tier, registers.head, Mock(), Mock(), lambda _: False, Mock())
     importer = Importer(context, resolver, registers, registers, Mock())
-    overlay = Overlay(
-        context, resolver, Lookup(context, resolver, registers, registers, Mock(), Mock(), importer), registers
-    )
+    overlay = Overlay(context, resolver, Lookup(context, resolver, registers, registers, Mock(), importer), registers)
     paths, after = list[str](), None
     while page := await overlay.page("", 7, after, False, False, False):
         paths += (path for path, _ in page.items)

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from unittest.mock import MagicMock
+from unittest.mock import MagicMock, patch
 
 import msgspec
 
@@ -21,8 +21,12 @@ CONTROL = f"/v20180820/tags/arn%3Aaws%3As3%3A%3A%3A{BUCKET}"
 def served() -> Iterator[tuple[str, str]]:
     """A method and a URL for each operation of each API."""
     settings = msgspec.structs.replace(SETTINGS, console=ConsoleSettings(enabled=False))  # its pages are public
-    runtime = MagicMock(**{"context.settings": settings})
-    for route in Server(MagicMock(settings=settings), MagicMock(node=node_environment()), runtime).routes:
+    context = MagicMock(settings=settings, **{"store.registers.backlog.registers": 0})
+    path, origins = MagicMock(context=context), MagicMock(context=context)
+    environment = MagicMock(node=node_environment())
+    with patch("impl.server.server.NodeRuntime", return_value=MagicMock(context=context)):
+        server = Server(MagicMock(settings=settings), environment, path, MagicMock(), origins, None)
+    for route in server.routes:
         if route.pattern != PATTERN and not route.pattern.startswith("(?:/_)?/"):  # see integration/lakehouse
             below = re.sub(r"(?<=/)\.[*+]$", f"{BUCKET}/{KEY}", route.pattern)
             yield from ((method, re.sub(r"\[\^/\]\+", "1", below)) for method in route.operations)

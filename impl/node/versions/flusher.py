@@ -5,7 +5,7 @@ the same slot has the version's register.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
 from typing import Final, Protocol
 
@@ -26,7 +26,7 @@ ROUNDS_MAX: Final = 4
 WRITES_MAX: Final = 8
 """How often one register is tried while other nodes flush it, too."""
 
-Propose = Callable[[str, Change, Confirm | None], Awaitable[Result]]
+Propose = Callable[[str, Change, Confirm | None], Coroutine[None, None, Result]]
 """Makes a change. If its register may have been forgotten, `Confirm` is called at a time since which it was not."""
 
 log = structlog.get_logger(__name__)
