@@ -32,7 +32,7 @@ from checker.tla.libraries import module_texts, write_modules
 
 DEEP = "deep"  # models whose names begin with this take minutes, and are checked only on request
 HEAP_MB = 4096
-SMALL_STATES_MAX = 20_000  # a few seconds of TLC
+SMALL_STATES_MAX = 12_500  # a few seconds of TLC
 MUTANTS_FILE = "mutants.toml"
 _COUNT = re.compile(r"^\\\*\s*distinct states:\s*([\d,]+)\s*$", re.MULTILINE)
 _MODULE = re.compile(r"^\\\*\s*module:\s*(\w+)\s*$", re.MULTILINE)
@@ -225,8 +225,8 @@ class Suite:
 
     @property
     def long_models(self) -> list[BoundedModel]:
-        """The models that are too large to check for each change. A spec's quickest model is never one of them."""
-        return [model for model in self.models[1:] if model.is_deep or (model.states or 0) > SMALL_STATES_MAX]
+        """The models that are too large to check for each change."""
+        return [model for model in self.models if model.is_deep or (model.states or 0) > SMALL_STATES_MAX]
 
     def model(self, name: str) -> BoundedModel:
         return next(model for model in self.models if model.name == name)

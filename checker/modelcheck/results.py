@@ -170,7 +170,7 @@ def _page(suites: Mapping[str, Suite], runs: Sequence[LongRun]) -> Iterator[str]
     yield "# Models and their results\n"
     yield f"This page is generated from the specs and from [`{LONG_RUNS}`]({LONG_RUNS}).\n"
     yield "`checker model --spec SPEC --only NAME` checks a model or a spec mutant. A model passes if everything holds"
-    yield "and TLC finds exactly the number of states below. Small models and spec mutants are checked for each change,"
+    yield "and TLC finds exactly the number of states below. Small models and spec mutants are quick to check again,"
     yield "and leave no record. `--record` records the run of a long model, which counts until its modules or"
     yield "configuration change."
     for spec, suite in suites.items():

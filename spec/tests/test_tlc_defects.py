@@ -3,17 +3,25 @@
 import re
 import zipfile
 from dataclasses import replace
+from datetime import date
 from pathlib import Path
 from typing import Final
 
 import pytest
 
 from checker.cli.model import SPECS
-from checker.modelcheck import model
+from checker.modelcheck import model, results
 from checker.tla import tlc, tlc_config
 from checker.tla.tlc_patch import LAZY_FUNCTION
 
-LONG: Final = {f"{spec}-{m.name}": m for spec, suite in model.read_suites(SPECS).items() for m in suite.long_models}
+REMEDIES_SINCE: Final = date(2026, 12, 31)
+"""Every run from this day on was recorded with the remedies."""
+SUITES: Final = model.read_suites(SPECS)
+LONG: Final = {
+    f"{run.spec}-{run.model}": SUITES[run.spec].model(run.model)
+    for run in results.read_runs(SPECS)
+    if run.day < REMEDIES_SINCE
+}
 DEFERRING: Final = "access-keys"  # TLC keeps a function lazy if its domain is a set of records
 WALKS: Final = tlc.Walks(count=30, length=60, seed=1)
 
@@ -45,11 +53,11 @@ def test_random_behaviours_of_a_long_model_defer_no_except(trapped: tlc.Tool, na
 @pytest.mark.deep
 def test_the_model_that_defers_an_except_has_the_same_states_without_the_remedy() -> None:
     for tool in (tlc.locate(), replace(tlc.locate(), patch=None)):
-        result = model.check_model(tool, LONG[DEFERRING], workers=1, timeout_s=3600)
+        result = model.check_model(tool, SUITES["access"].model("keys"), workers=1, timeout_s=3600)
         assert (result.problem, result.error) == (None, None)
 
 
-def test_no_long_model_checks_liveness() -> None:
+def test_no_model_that_was_recorded_without_the_remedy_checks_liveness() -> None:
     for name, each in LONG.items():
         assert not (
             each.properties and tlc.has_liveness(tlc.locate(), each.module, each.config.read_text(), each.directories)
