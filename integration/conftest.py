@@ -12,6 +12,11 @@ from integration.support import presets
 from integration.support.cluster import Nodes, running
 
 
+@pytest.fixture(scope="session", autouse=True)
+def fork_nodes(is_small: bool) -> None:
+    Nodes.forks = is_small
+
+
 @pytest.fixture(scope="session")
 def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[..., Nodes]]:
     """Returns the cluster with this many nodes and these options, which starts on first use.

@@ -93,7 +93,7 @@ def amberio(home: Path, nodes: int, **fields: Any) -> Iterator[S3Store]:
     with running(Nodes(home, nodes, preset=Preset((key,)), **fields)) as cluster:
         name = f"{nodes} node{'s' if nodes > 1 else ''}{' traced' if cluster.trace else ''}"
         name += f", {workers} workers" if (workers := cluster.limits.get("http_workers")) else ""
-        yield _with_bucket(S3Store(name, cluster.url(), _pids_of(cluster.processes.values()), cluster))
+        yield _with_bucket(S3Store(name, cluster.url(), lambda: list(map(cluster.pid, cluster.processes)), cluster))
 
 
 @contextmanager

@@ -21,7 +21,7 @@ from impl.cli.program import PROGRAM
 from impl.config.file import settings_of
 from impl.config.yaml_reader import read_yaml
 from impl.server import command_line
-from integration.support.clone import DOCUMENTS, Clone
+from integration.project.clone import DOCUMENTS, Clone
 from integration.support.packages import ROOT
 
 BLOCK = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)

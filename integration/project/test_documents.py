@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.support.clone import DOCUMENTS
+from integration.project.clone import DOCUMENTS
 from integration.support.manual import RUNBOOKS, runbook_urls, sections
 from integration.support.packages import ROOT
 from tracegen.cli.ci_job import SUMMARY

@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple
 
 import pytest
 
-from integration.support.clone import Clone
+from integration.project.clone import Clone
 from integration.support.packages import ROOT
 
 pytestmark = pytest.mark.deep

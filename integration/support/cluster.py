@@ -8,7 +8,6 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 import time
@@ -17,7 +16,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cache
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, ClassVar, TypeVar
 from urllib.parse import quote, urlencode
 
 import boto3.session
@@ -25,6 +24,7 @@ import botocore.config
 from botocore.credentials import Credentials
 
 from impl.base.model import slot_of
+from integration.support import forking
 from integration.support.amberio_command import CommandResult, amberio
 from integration.support.presets import ACCOUNTS, NATIVE, Preset, Sections, merged, token
 from tracegen.backends.spawning import free_ports
@@ -37,7 +37,7 @@ START_S = 60.0
 STOP_S = 60.0
 WAIT_S = 60.0
 HEALTH = "/_/api/v1/healthz"
-PROGRAM = (sys.executable, "-m", "impl.server")
+PROGRAM = forking.PROGRAM
 BLOBS = "/_/api/v1/blobs"
 
 
@@ -89,13 +89,15 @@ class Nodes:
     waits_for_peers: bool = True
     seed: str = "n1"
     """Nodes beyond `count` have no configuration file: they join through this one."""
+    forks: ClassVar[bool] = False
+    """Whether nodes are forked to save their imports (forking.py), as they are in `make test` and the gate."""
 
     def __post_init__(self) -> None:
         self.names = [f"n{number}" for number in range(1, self.count + 1)]
         self.ports = dict(zip(self.names, free_ports(self.count), strict=True))
         self.listener_ports = {(node, kind): free_ports(1)[0] for node in self.names for kind in self.listeners}
         self.keys_file = self.root / "keys.yaml"
-        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.processes: dict[str, subprocess.Popen[bytes] | forking.ForkedNode] = {}
 
     def config(self, node: str) -> Path:
         """Write the node's configuration file, and create the credentials file and archive that it names."""
@@ -173,11 +175,13 @@ class Nodes:
 
     def launch(self, node: str) -> None:
         """Start a node without waiting for it."""
-        command = self.command(node)
-        with (self.root / f"{node}.log").open("ab") as log:
-            self.processes[node] = subprocess.Popen(
-                [*command, *self.options], stdout=log, stderr=log, env={**os.environ, **self.environment}
-            )
+        command = [*self.command(node), *self.options]
+        environment, log = {**os.environ, **self.environment}, self.root / f"{node}.log"
+        if self.forks and forking.can_fork(command, self.environment):
+            self.processes[node] = forking.ForkedNode(command, environment, log)
+        else:
+            with log.open("ab") as file:
+                self.processes[node] = subprocess.Popen(command, stdout=file, stderr=file, env=environment)
 
     def stop(self, node: str) -> int:
         """Send SIGTERM and wait; return the exit code."""
