@@ -35,7 +35,7 @@ gate: .venv/.ready  ## what a merge must pass: lint, test, test-gate; AREA=origi
 	$(BIN)/python -m ci.gate --reports "$(or $(REPORTS),build/gate)" --area "$(AREA)"
 
 test-gate: .venv/.ready  ## the last stage of the gate: incidents, the corpus of seeds, models, real nodes, containers, clients
-	$(PYTEST) --suite gate
+	$(PYTEST) --suite gate --numprocesses $$(($(JOBS) * 3 / 2))  # these tests wait for nodes a third of the time
 
 test-deep: atheris  ## every test at full size (hours; needs root); resumes where it was stopped; SHARD=2/8: a part
 	$(PYTEST) --suite deep --shard $(SHARD) --journal build/test-deep

@@ -34,6 +34,8 @@ MARKS: Final = {
 EXAMPLES_DIVISOR: Final = 5
 EXAMPLES_MIN: Final = 5
 CASES_IN_ONE_SHARD_MAX: Final = 20
+LONGEST_MODULES: Final = "integration/simulation/"
+"""These start first. A module runs in one process, so a long one that started late would leave the others idle."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -77,6 +79,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Func
     chosen = {item for item in items if suite in (None, "deep", _first_suite(item))}
     cases = Counter(item.function for item in chosen)
     _keep(config, items, {item for item in chosen if _hash(_unit(item, cases[item.function])) % shards == shard - 1})
+    items.sort(key=lambda item: not item.nodeid.startswith(LONGEST_MODULES))
     for test in {item.function for item in items} if _is_small(config) else ():
         # A profile cannot override a test's own number of examples, and there is no public way to do so.
         if full := getattr(test, "_hypothesis_internal_use_settings", None):

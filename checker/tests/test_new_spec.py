@@ -103,7 +103,7 @@ def test_what_differs_from_the_model_is_noted(cache_manifest: Path) -> None:
         assert note in cache_manifest.read_text()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 @pytest.mark.parametrize(("value", "exit_code"), [("mv_Free", 0), ("Free", 1)])
 def test_a_trace_with_only_parameters_is_checked_including_those_that_next_computes(
     cache_manifest: Path, tmp_path: Path, value: str, exit_code: int

@@ -137,6 +137,7 @@ def test_the_shards_run_each_test_once(run: Run) -> None:
     assert "use K/N" in run(MANY_CASES, "--shard=3/2")[2]
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("passes", [True, False])
 def test_a_resumed_run_keeps_each_first_result_until_the_sources_change(run: Run, passes: bool) -> None:
     tests, options = INTERRUPTED.format(passes), ("--suite=deep", "--journal=journal")

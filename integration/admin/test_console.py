@@ -366,6 +366,7 @@ def test_a_tenants_key_works_unless_it_is_suspended_or_disabled(console: Console
     console.sees("No tenants yet")
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("page", "button", "check"),
     [("buckets", "Create bucket", "GET /{}"), ("users", "Create group", "GET /?Action=GetGroup&GroupName={}")],

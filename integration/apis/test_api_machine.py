@@ -432,19 +432,20 @@ class BrokenNodes(Nodes):
         return list(with_changes(super().command(node), self.root / "changes.json"))
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     "mutant",
     [
         "tombstone-not-found",
         "range-off-by-one",
-        pytest.param("swap-304-and-412", marks=pytest.mark.deep),
-        pytest.param("replay-returns-newest", marks=pytest.mark.deep),
-        pytest.param("etag-of-previous", marks=pytest.mark.deep),
-        pytest.param("used-write-id-replayed", marks=pytest.mark.deep),
-        pytest.param("ignore-if-none-match", marks=pytest.mark.deep),
-        pytest.param("recent-writes-too-short", marks=pytest.mark.deep),
-        pytest.param("condition-before-write-id", marks=pytest.mark.deep),
-        pytest.param("tombstone-forgets-generation", marks=pytest.mark.deep),
+        "swap-304-and-412",
+        "replay-returns-newest",
+        "etag-of-previous",
+        "used-write-id-replayed",
+        "ignore-if-none-match",
+        "recent-writes-too-short",
+        "condition-before-write-id",
+        "tombstone-forgets-generation",
     ],
 )
 def test_an_api_that_breaks_its_word_is_noticed(mutant: str, tmp_path: Path) -> None:

@@ -44,6 +44,7 @@ class Importing(Nodes):
         return any(len(file.name) == 64 for node in self.names for file in (self.disk(node) / "slots").rglob("*"))
 
 
+@pytest.mark.deep
 def test_the_same_bytes_in_the_same_generation_are_shipped_as_their_ciphertext_is_another(tmp_path: Path) -> None:
     with running(first := Importing(tmp_path / "first", 1)):
         assert first.ask("n1", "PUT", "/bucket").status == 200
@@ -95,6 +96,7 @@ def test_a_node_that_may_have_evicted_does_not_start_without_its_archive_unless_
         assert nodes.get("n1", "bucket/key").body == b"small"
 
 
+@pytest.mark.deep
 def test_a_restore_brings_the_parts_of_a_multipart_upload_back_to_the_other_replicas(tmp_path: Path) -> None:
     parts = [bytes(5 * 1024**2), b"the last part"]
     with running(nodes := Importing(tmp_path / "nodes", 2, archive={"evict": True})):

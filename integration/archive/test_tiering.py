@@ -165,6 +165,7 @@ def test_parts_that_no_replica_has_come_from_the_archive_once_and_stay(moto: Mot
     assert moto.seen == []
 
 
+@pytest.mark.deep
 def test_a_write_replaces_only_what_the_default_origin_had_when_it_was_taken_over(moto: Moto, tmp_path: Path) -> None:
     nodes = tiered(moto, tmp_path, 1, mode="write_through")
     nodes.more = {"init_scan": {"enabled": True}}
@@ -259,6 +260,7 @@ def test_operators_see_what_is_where_and_archive_and_restore_on_demand(moto: Mot
     assert back.ask("n1", "POST", "/_/api/v1/archive/restore/demand/nothing").status == 404
 
 
+@pytest.mark.deep
 def test_only_what_the_archive_has_leaves_the_disk_and_is_read_all_the_same(moto: Moto, tmp_path: Path) -> None:
     """Row R1: eviction above a threshold, of confirmed parts only."""
     nodes = tiered(moto, tmp_path, 3, mode="write_back", evict=True)

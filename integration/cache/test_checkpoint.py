@@ -48,6 +48,7 @@ def test_the_status_and_the_metrics_say_what_the_loss_of_the_site_would_cost(mot
         assert "Traceback" not in node.log("n1")
 
 
+@pytest.mark.deep
 def test_an_origin_with_versioning_does_not_grow_with_the_changes_of_settings(moto: Moto, tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, preset=ADMINISTERED, more={"recovery": {"every_s": 0.2}})) as node:
         bucket = attached(node, moto, mode="write_through")

@@ -128,7 +128,7 @@ def test_the_cache_outlasts_a_kill_and_is_fetched_again_if_its_file_is_damaged(m
             assert 0 < moto.sent_bytes <= len(body)
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_two_clusters_and_a_direct_client_lose_no_increment(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
     """Each increment appends its own name, so that the counter shows which of them it holds."""
     first, rng, acknowledged = attached(nodes, moto), random.Random(5), list[bytes]()

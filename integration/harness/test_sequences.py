@@ -42,9 +42,10 @@ def test_a_failure_shrinks_to_a_test_that_fails_only_with_the_bug() -> None:
         call_with(mutants, exec, program, {})
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize(
     ("backend", "workers"),
-    [pytest.param("process", "2", marks=pytest.mark.gate), pytest.param("docker", "1", marks=pytest.mark.containers)],
+    [("process", "2"), pytest.param("docker", "1", marks=pytest.mark.containers)],
 )
 def test_real_nodes_do_what_the_model_says_and_tlc_accepts_their_traces(
     backend: str, workers: str, tmp_path: Path

@@ -401,7 +401,7 @@ def test_a_disk_whose_shards_may_be_needed_is_not_replaced_unless_it_is_given_up
         objects.check()
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_node_writes_through_without_its_failed_disk_and_tlc_accepts_that(moto: Moto, tmp_path: Path) -> None:
     through = {"archive": tiered(moto, tmp_path, 3, mode="write_through").sections()["archive"]}
     with running(cluster(tmp_path, 3, "a", "b", more=through, trace=True)) as nodes:

@@ -147,7 +147,7 @@ def test_the_report_is_one_file_that_fetches_nothing(which: str, request: pytest
 # -- refused -----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_a_broken_server_is_refused_with_the_event_and_what_is_false(refused: CommandResult) -> None:
     assert (refused.exit_code, refused.verdict.status) == (1, "refused")
     first = refused.verdict.refused_events[0]
@@ -159,7 +159,7 @@ def test_a_broken_server_is_refused_with_the_event_and_what_is_false(refused: Co
     assert all(line.startswith("verify: ") for line in refused.errors.splitlines()), "nothing but progress"
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_the_junit_file_of_a_broken_server_has_the_explanation(refused: CommandResult) -> None:
     assert refused.suite.get("failures") in ("1", "2", "3")
     [failure] = refused.suite.findall("testcase[@name='trace']/failure")

@@ -75,7 +75,7 @@ def test_a_translation_that_differs_from_its_algorithm_is_checked_as_written_wit
     assert models("Race.tla", "--translate")[0] == 1
 
 
-@pytest.mark.gate
+@pytest.mark.deep
 def test_each_configuration_in_a_folder_is_checked_as_far_as_the_bundled_tlc_can() -> None:
     Path("Clock.tla").write_text(CLOCK)
     Path("Unused.tla").write_text("not even a module")

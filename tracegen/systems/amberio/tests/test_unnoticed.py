@@ -52,6 +52,7 @@ def test_an_operation_at_a_healthy_node_must_neither_fail_nor_take_long() -> Non
         assert expected in line
 
 
+@pytest.mark.deep
 def test_clients_notice_no_replica_that_hangs_unless_an_upload_waits_for_it(tmp_path: Path) -> None:
     seed = HANGING_EVERY - 1
     assert simulate(hanging(seed), seed, RunPaths(tmp_path / "baseline")).problems == []

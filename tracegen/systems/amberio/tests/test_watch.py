@@ -70,6 +70,7 @@ def asked_twice(baseline: list[list[Line]]) -> list[Line]:
     return [*story[: place + 1], dict(story[place]), *story[place + 1 :]]
 
 
+@pytest.mark.deep
 def test_what_it_refuses_tlc_refuses_at_the_same_event_and_only_that(runs: list[RunPaths], tmp_path: Path) -> None:
     draw = random.Random("corruption")
     baseline = stories(runs[0].root, EVENTS_MAX)
