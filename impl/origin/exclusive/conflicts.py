@@ -4,23 +4,17 @@ A shipment finds one by its probe (`shipper.py`), and a read when the origin no 
 the head is quarantined (`refusals.py`), and both sides stay as they are until an operator has chosen one.
 """
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
-from contextlib import aclosing, suppress
+from contextlib import suppress
 
-import structlog
 from msgspec.structs import replace
 
 from impl.base.errors import (
     AmberioError,
-    ArchiveChanged,
-    ArchiveCorrupted,
     ChecksumMismatch,
     Conflict,
     NeverWritten,
     NotInArchive,
     OriginConflict,
-    RangeNotSatisfiable,
-    ReplacedMeanwhile,
 )
 from impl.base.model import (
     FOREIGN,
@@ -29,8 +23,6 @@ from impl.base.model import (
     Head,
     StreamedBody,
     is_version,
-    object_of,
-    version_id_of,
     with_attribute,
 )
 from impl.node.context import NodeContext
@@ -39,6 +31,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels
+from impl.origin.exclusive.missing_bodies import replaced_meanwhile, report_lost_version
 from impl.origin.exclusive.refusals import OriginQuarantine
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
@@ -48,10 +41,6 @@ from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.retention import Clearance
 from impl.protocol.tiering import Seen, is_conflict
 from impl.protocol.versions import has_history
-
-Body = AsyncGenerator[bytes | memoryview, None]
-
-log = structlog.get_logger(__name__)
 
 
 class Conflicts:
@@ -139,7 +128,7 @@ class Conflicts:
         seen = await self._shipper.seen(path, head)
         now = await self._reader.head(path)  # after the probe, which a later write of ours would explain
         if now is None or now.generation != head.generation:
-            raise _replaced(path)
+            raise replaced_meanwhile(path)
         if now.version != head.version or not _has_changed(now, seen, was_shipped):
             return
         reason = f"someone else has {'replaced' if seen.is_present else 'deleted'} the origin's object"
@@ -188,32 +177,6 @@ class Conflicts:
         return result.head.generation
 
 
-async def watching(path: str, head: Head, body: Body, report: Callable[[str, Head], Awaitable[None]]) -> Body:
-    """Yield a body that may come from the origin, and have `report` find out why if that does not have it.
-
-    Raises ReplacedMeanwhile after a write of this cluster. If someone else has replaced the object, raises
-    OriginConflict, and if deleted, NotInArchive.
-    """
-    try:
-        async with aclosing(body):
-            async for piece in body:
-                yield piece
-    except (ArchiveChanged, NotInArchive, RangeNotSatisfiable, ReplacedMeanwhile) as error:
-        if head.is_imported:
-            await report(path, head)
-        raise _replaced(path) from error
-    except (ChecksumMismatch, ArchiveCorrupted):
-        await report(path, head)
-        raise
-
-
-async def report_lost_version(reader: Reader, path: str, head: Head) -> None:
-    """Raise ChecksumMismatch if only the origin had the missing body of a version's register."""
-    if head.is_imported and await reader.head(path) == head:
-        log.error("a body is lost: its origin no longer has it", path=object_of(path), version=version_id_of(path))
-        raise ChecksumMismatch(f"the origin has lost a version of {object_of(path)!r}; delete that version")
-
-
 def _has_changed(head: Head, seen: Seen, was_shipped: bool) -> bool:
     """Has another writer replaced or deleted the object? Putting back the admitted one counts once ours was there."""
     if head.is_imported:
@@ -231,7 +194,3 @@ def _generation_of_body(head: Head) -> int:
         if write.is_put or write.deleted or write.version != NULL_VERSION:
             break
     return generation
-
-
-def _replaced(path: str) -> ReplacedMeanwhile:
-    return ReplacedMeanwhile(f"{path!r} was replaced while its body was read; try again")

@@ -51,7 +51,7 @@ from impl.origin.bucket import labels
 from impl.origin.disk.file import Usage
 from impl.origin.disk.store import CacheStore
 from impl.origin.exclusive.assigner import Assigner
-from impl.origin.exclusive.conflicts import Conflicts, watching
+from impl.origin.exclusive.conflicts import Conflicts
 from impl.origin.exclusive.discovery import Discovery
 from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.limit import CacheLimit
@@ -60,6 +60,7 @@ from impl.origin.exclusive.fetcher import Fetcher
 from impl.origin.exclusive.importer import Importer
 from impl.origin.exclusive.lanes import Lanes
 from impl.origin.exclusive.lookup import Lookup
+from impl.origin.exclusive.missing_bodies import watching
 from impl.origin.exclusive.overlay import Overlay
 from impl.origin.exclusive.paged import PagedBodies, Pieces
 from impl.origin.exclusive.refusals import OriginQuarantine

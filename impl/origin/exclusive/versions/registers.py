@@ -6,8 +6,8 @@ from impl.node.coordinator.reader import Reader
 from impl.node.register_store import RegisterStore
 from impl.node.store import Confirm
 from impl.origin.exclusive.assigner import Assigner
-from impl.origin.exclusive.conflicts import report_lost_version, watching
 from impl.origin.exclusive.lookup import Lookup
+from impl.origin.exclusive.missing_bodies import report_lost_version, watching
 from impl.origin.exclusive.paged import PagedBodies, Pieces
 from impl.origin.exclusive.restorer import Restorer
 from impl.protocol.change import Result
