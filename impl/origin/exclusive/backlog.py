@@ -81,31 +81,35 @@ class Backlogs:
     async def _barrier(self, call: Barrier) -> BarrierState:
         waiting = self._barriers.pop(call.token, None)
         if waiting is None:
-            waiting = [(path, one.generation) async for path, one in self._queue(call.bucket)] if call.token else []
-        while waiting and await self._is_passed(call, *waiting[-1]):
+            waiting = await self._outstanding(call.bucket) if call.token else []
+        while waiting:
+            path, generation = waiting[-1]
+            register = await self._store.registers.read(path)
+            if _is_blocked(call, path, register):
+                return BarrierState(is_passed=False, quarantined=object_of(path))
+            if not _is_passed(call, register, generation):
+                if len(self._barriers) >= BARRIERS_MAX:
+                    del self._barriers[next(iter(self._barriers))]
+                self._barriers[call.token] = waiting
+                return BarrierState(is_passed=False)
             waiting.pop()
-        if waiting:
-            if len(self._barriers) >= BARRIERS_MAX:
-                del self._barriers[next(iter(self._barriers))]
-            self._barriers[call.token] = waiting
-            return BarrierState(is_passed=False)
-        refused = [path async for path, is_dropped in self._quarantined() if call.bucket or not is_dropped]
-        refused = [path for path in refused if not _is_exempt(call, await self._store.registers.read(path))]
-        needed = next((path for path in map(object_of, refused) if path.startswith(call.needed)), "")
-        return BarrierState(True, needed, await self._overtaken(call.bucket) if call.bucket else 0, self.totals.objects)
+        return BarrierState(True, "", await self._overtaken(call.bucket) if call.bucket else 0, self.totals.objects)
 
-    async def _is_passed(self, call: Barrier, path: str, generation: int) -> bool:
-        register = await self._store.registers.read(path)
-        if register.head is None or not register.waits_for_origin or register.archived >= generation:
-            return True
-        return _is_exempt(call, register)
+    async def _outstanding(self, bucket: str) -> list[tuple[str, int]]:
+        """Return the paths that are queued or quarantined, each with its generation.
+
+        A refusal moves a path from the queue into quarantine, and an overwrite moves it back. The quarantine is
+        therefore read both before and after the queue.
+        """
+        generations: dict[str, int] = {}
+        for listed in (self._quarantined, self._queue, self._quarantined):
+            generations |= {path: register.generation async for path, register in listed(bucket)}
+        return list(generations.items())
 
     async def _overtaken(self, bucket: str) -> int:
         # in this order, as a deletion may move from the queue into quarantine
         registers = {path: register async for path, register in self._queue(bucket)}
-        async for path, _ in self._quarantined():
-            if object_of(path).startswith(f"{bucket}/"):
-                registers[path] = await self._store.registers.read(path)
+        registers |= {path: register async for path, register in self._quarantined(bucket)}
         digest = 0
         for path, register in registers.items():
             if register.head and is_removal(register.head) and register.generation > register.archived + 1:
@@ -133,11 +137,23 @@ class Backlogs:
             if not bucket or object_of(row.path).startswith(f"{bucket}/"):
                 yield row.path, await self._store.registers.read(row.path)
 
-    async def _quarantined(self) -> AsyncIterator[tuple[str, bool]]:
+    async def _quarantined(self, bucket: str) -> AsyncIterator[tuple[str, Register]]:
         after = ""
         while page := await self._store.queries.quarantined(after, self._context.settings.advanced.scan_page_rows):
-            for after, why in page:
-                yield after, why.is_dropped
+            for after, _ in page:
+                if not bucket or object_of(after).startswith(f"{bucket}/"):
+                    yield after, await self._store.registers.read(after)
+
+
+def _is_blocked(call: Barrier, path: str, register: Register) -> bool:
+    """Return whether the barrier needs this path although it is quarantined, so that waiting would not help."""
+    if register.quarantined is None or (register.quarantined.is_dropped and not call.bucket):
+        return False
+    return object_of(path).startswith(call.needed) and not _is_exempt(call, register)
+
+
+def _is_passed(call: Barrier, register: Register, generation: int) -> bool:
+    return not register.waits_for_origin or register.archived >= generation or _is_exempt(call, register)
 
 
 def _is_exempt(call: Barrier, register: Register) -> bool:

@@ -94,10 +94,10 @@ class NodeReport(msgspec.Struct, frozen=True):
 
 
 class BarrierState(msgspec.Struct, frozen=True):
-    """Whether a node has passed a `Barrier`; the other fields are set only then.
+    """Whether a node has passed a `Barrier`.
 
-    `quarantined` is a needed path that is. `overtaken` is a checksum of the waiting deletions whose objects were never
-    shipped. `shipped` changes with each shipment of the node.
+    If it has not, `quarantined` may name a needed path that the origin refuses. If it has, `overtaken` is a checksum of
+    the waiting deletions whose objects were never shipped, and `shipped` changes with each shipment of the node.
     """
 
     is_passed: bool
