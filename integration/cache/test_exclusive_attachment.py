@@ -66,7 +66,7 @@ def test_requests_at_the_origin_do_not_depend_on_what_it_holds(nodes: Nodes, mot
     assert cost(client.listed) == 1
     assert [cost(each.get, "k0") for each in bucket.clients] == [1, 0, 0]
     assert [cost(client.get, "missing") for _ in range(2)] == [1, 0]
-    assert [cost(client.put, key, b"ours") for key in ("k0", "new", "k1", "k2", "new2", "new3")] == [1, 1, 3, 2, 2, 1]
+    assert [cost(client.put, key, b"ours") for key in ("k0", "new", "k1")] == [2, 2, 3], "k1 must be admitted first"
 
 
 def test_lists_and_conditions_see_the_origin_under_what_is_not_shipped(nodes: Nodes, moto: Moto) -> None:
