@@ -288,9 +288,10 @@ class Server(Collector):
         """All metrics of the server."""
         services = self.services
         collectors = self.jobs, self.health, services.verifier.stages, services.catalog.metrics
-        yield from self._environment.totals(family for each in collectors for family in each.collect())
+        families = [family for each in collectors for family in each.collect()]
+        in_use = metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
+        yield from self._environment.totals([*families, in_use])
         yield from task_metrics(self.jobs.all_tasks())
-        yield metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
 
     def in_use(self) -> dict[str, int]:
         """Return how much requests hold of each limited resource. Whatever an idle server still holds has leaked."""
