@@ -34,5 +34,5 @@ def attached(scenario: AmberioScenario) -> AmberioScenario:
 )
 def test_a_scenario_passes_on_an_attached_origin(scenario: AmberioScenario, tmp_path: Path) -> None:
     result = run_case(Case(scenario.seed, scenario=scenario), tmp_path, keep=True)
-    assert result.found == ()
+    assert (result.found, result.is_adequate) == ((), True)
     assert asyncio.run(verify(RunPaths(Path(result.kept)))).status == "accepted"
