@@ -43,6 +43,8 @@ def tapped(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tapped]:
     taps = {name: Wiretap(nodes.ports[name]) for name in ("n2", "n3")}
     nodes.routes = {"n1": {name: tap.address for name, tap in taps.items()}}
     with running(nodes):
+        # a node is healthy once its control channels are connected, but a scan uses the bulk channel
+        wait_until(lambda: all(f'"{name}","channel":"bulk","event":"connected"' in nodes.log("n1") for name in taps))
         yield Tapped(nodes, taps)
     for tap in taps.values():
         tap.close()
