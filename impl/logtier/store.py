@@ -52,7 +52,7 @@ class LogStore:
         return summarised(await self.list(ListQuery(prefix, limit, after)))
 
     async def admit_write(self, path: str) -> None:
-        """Admit every write. The log itself refuses it if it is full."""
+        """Do nothing, because the log itself refuses a write when it has no space left."""
 
     async def store_body(self, path: str, body: BodySource, inline_bytes_max: int) -> Stored:
         return await self._log.objects.store(body, inline_bytes_max)

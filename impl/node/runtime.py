@@ -56,7 +56,7 @@ FREE_SPACE_EVERY_S: Final = 1.0
 
 
 class RequestPath:
-    """A node's replica and coordinator, and the store `registers` on top of them.
+    """Holds the parts of a node that serve requests: its replica, its coordinator, and the store that uses them.
 
     `external_source` is `ExternalCopies.source`. A replica calls it if no other replica has a part that it needs.
     """

@@ -64,7 +64,7 @@ class Cache(Job):
         )
 
     def shared(self, bucket: str, origin: Origin) -> SharedBucket:
-        """A bucket in shared mode, for one request."""
+        """Gives one request access to a bucket whose origin is in shared mode."""
         return SharedBucket(bucket, origin, self.origins, self.owners, self.pages, self._trace)
 
     def traffic(self, bucket: str) -> Traffic:

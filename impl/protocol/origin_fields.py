@@ -1,4 +1,4 @@
-"""How changes set the fields of a head that describe its copy at an exclusive origin. Pure; spec: Tiering.tla.
+"""Computes what a head records about its copy at an exclusive origin. Tiering.tla specifies these fields.
 
 These fields are replicated with the head, so the change function (`change.py`) must compute them. They stay empty in
 a cluster without origins, and a reader of the register protocol can skip this module.
