@@ -12,13 +12,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from impl.base.environment import RealClock
+from impl.components.logtier.appender import Appender
+from impl.components.logtier.hot.files import RealFiles
+from impl.components.logtier.log.etcd import EtcdLog
+from impl.components.logtier.log.file import FileLog
+from impl.components.logtier.log.interface import BLIND, AppendRequest, OrderedLog
 from impl.config.schema import KIB, MIB
 from impl.config.tiers import LogEtcdSettings
-from impl.logtier.appender import Appender
-from impl.logtier.log.etcd import EtcdLog
-from impl.logtier.log.file import FileLog
-from impl.logtier.log.interface import BLIND, AppendRequest, OrderedLog
-from impl.storage.log.files import RealFiles
 from integration.support.cluster import wait_until
 from integration.support.registries import need_servers
 from tracegen.backends.spawning import free_ports

@@ -20,19 +20,19 @@ from pathlib import Path
 from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.base.model import Ballot, Head, Register
 from impl.cluster.clocks import Clocks
+from impl.components.logtier.hot.engine import HotEngine, LogRow
+from impl.components.logtier.hot.files import RealFiles
+from impl.components.logtier.hot.pager import PageLayout
+from impl.components.logtier.log.file import SEGMENT_BYTES, FileLog, LogContents
+from impl.components.logtier.log.interface import BLIND, AppendRequest
+from impl.components.logtier.service import LogService
+from impl.components.logtier.tier import LogEnvironment
 from impl.config.schema import MIB
 from impl.config.tiers import LogSettings
 from impl.host.event_loop import YOUNG_OBJECTS_MAX
-from impl.logtier.log.file import SEGMENT_BYTES, FileLog, LogContents
-from impl.logtier.log.interface import BLIND, AppendRequest
-from impl.logtier.service import LogService
-from impl.logtier.tier import LogEnvironment
 from impl.origin.bucket.directory import open_directory
 from impl.storage import engines
 from impl.storage.engine import Batch, Put
-from impl.storage.log.engine import HotEngine, LogRow
-from impl.storage.log.files import RealFiles
-from impl.storage.log.pager import PageLayout
 from impl.storage.memory import MemoryQuota
 from integration.support.cluster import running
 from integration.support.logged import Logged

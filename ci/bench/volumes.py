@@ -23,10 +23,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
-from impl.services.volumes.log.objects import EMPTY, VolumeObjects
-from impl.services.volumes.log.runs import BlockRun
-from impl.services.volumes.log.tree import ExtentMap
-from impl.services.volumes.tests.rig import Rig
+from impl.components.volumes.log.objects import EMPTY, VolumeObjects
+from impl.components.volumes.log.runs import BlockRun
+from impl.components.volumes.log.tree import ExtentMap
+from impl.components.volumes.tests.rig import Rig
 from integration.block import guest
 from integration.block.nodes import MIB, BlockNodes, run
 from integration.support.cluster import running, wait_until

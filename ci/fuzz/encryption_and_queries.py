@@ -10,14 +10,14 @@ from impl.api.s3.wire.requests import ServerSideEncryptionConfiguration
 from impl.base.errors import BadSeal, KeyUnavailable
 from impl.base.model import ENVELOPE
 from impl.base.s3_errors import InvalidQuery
+from impl.components.select.execution import run
+from impl.components.select.query import SelectJob, SelectObjectContentRequest
 from impl.config.storage import DEFAULT_KEY, EncryptionSettings
 from impl.keys.master import configured
 from impl.services.encryption import frames
 from impl.services.encryption.envelope import Envelope, Method, envelope_of
 from impl.services.encryption.service import key_name
 from impl.services.rules.website import PageUrl, WebsiteConfiguration
-from impl.services.select.execution import run
-from impl.services.select.query import SelectJob, SelectObjectContentRequest
 
 _KEYS: Final = configured(EncryptionSettings(), "a secret")
 _ENVELOPE: Final = Envelope(

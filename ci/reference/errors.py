@@ -12,7 +12,7 @@ from impl.api.s3.wire.error_responses import NODE_ERRORS
 from impl.base import errors, s3_errors
 from impl.base.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.cli.program import EXIT_CODES, NODE_EXIT_CODES, PROGRAM
-from impl.services.catalog import errors as iceberg_errors
+from impl.components.lakehouse.catalog import errors as iceberg_errors
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
 """Errors that end a command, and that no client gets."""

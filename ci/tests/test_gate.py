@@ -11,7 +11,7 @@ from ci.areas import BUDGETS, area_of
 ROOT = Path(__file__).resolve().parents[2]
 JUNIT = """<testsuite>
 <testcase classname="spec.tests.test_a" name="test_one" time="30"/>
-<testcase classname="impl.api.block.tests.test_b" name="test_two" time="0.5"/>
+<testcase classname="impl.components.volumes.block.tests.test_b" name="test_two" time="0.5"/>
 <testcase classname="integration.block.test_c" name="test_three" time="0.5"/>
 </testsuite>"""
 

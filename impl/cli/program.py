@@ -27,10 +27,10 @@ COMMANDS: Final = {
     "Data": {
         "buckets": "cli.buckets:app",
         "origin": "cli.origins:app",
-        "volumes": "cli.volumes:app",
-        "catalog": "cli.catalog:app",
-        "sharing": "cli.sharing:app",
-        "log": "cli.log:app",
+        "volumes": "components.volumes.commands:app",
+        "catalog": "components.lakehouse.catalog_commands:app",
+        "sharing": "components.lakehouse.sharing_commands:app",
+        "log": "components.logtier.commands:app",
     },
     "Access and security": {
         "iam": "cli.iam:app",

@@ -18,8 +18,6 @@ from msgspec.structs import replace
 from prometheus_client import Metric
 
 from impl.access.auth.verifier import Verifier
-from impl.api.block.serving import MEMORY_WAIT_S, Connection, Port
-from impl.api.grpc.metrics import GrpcMetrics
 from impl.api.http.connection import Http2Server
 from impl.api.http.exchange import METHODS, Operation, Request, Response
 from impl.api.http.frontend import Frontend, TrustedProxies
@@ -42,6 +40,9 @@ from impl.base.request_scope import DocumentBudget
 from impl.base.s3_errors import S3Error
 from impl.cluster.handshake import TARGET
 from impl.cluster.secret import Secret
+from impl.components.grpc.metrics import GrpcMetrics
+from impl.components.volumes.block.serving import MEMORY_WAIT_S, Connection, Port
+from impl.components.volumes.gateway import Gateway
 from impl.config.cluster import WILDCARDS
 from impl.config.file import importing
 from impl.config.limits import HttpLimits
@@ -56,7 +57,6 @@ from impl.server.http_workers.messages import Configuration
 from impl.server.http_workers.pool import HttpWorkers, worker_metrics
 from impl.server.process import Reloads
 from impl.server.server import Server
-from impl.services.volumes.gateway import Gateway
 
 _SHOWING_STATE: Final = (ADMIN, "metrics", "internal_admin", "internal_drain")
 
@@ -300,7 +300,7 @@ class SocketListeners(Job):
     async def _start_grpc(self, server: Server, frontend: Frontend, routes: Sequence[Route]) -> Http2Server:
         """Serve gRPC on the connections of `frontend`, through the route that serves S3 there."""
         with importing("grpc"):
-            from impl.api.grpc.server import GrpcServer
+            from impl.components.grpc.server import GrpcServer
         (s3,) = (route for route in routes if route.pattern == PATTERN)
         account_of = partial(_account_of, server.services.verifier, self._clock)
         grpc = GrpcServer(self._settings.grpc, frontend, s3, server.health.is_ready, account_of)
@@ -327,9 +327,9 @@ class SocketListeners(Job):
         self._draining.append(drain)
 
     def _block_handler(self, protocol: str, gateway: Gateway) -> Callable[[Connection], Awaitable[None]]:
-        from impl.api.block.iscsi.target import IscsiServer  # lazy import: most nodes serve no volumes
-        from impl.api.block.nbd.handshake import NbdServer
-        from impl.api.block.nvme.target import NvmeServer
+        from impl.components.volumes.block.iscsi.target import IscsiServer  # lazy import: most nodes serve no volumes
+        from impl.components.volumes.block.nbd.handshake import NbdServer
+        from impl.components.volumes.block.nvme.target import NvmeServer
 
         volumes = self._settings.volumes
         if protocol == "nbd":

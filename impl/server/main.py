@@ -56,7 +56,7 @@ from impl.storage.layout import AUDIT, DirectoryLock, replacement
 from impl.storage.reserve import RealSpace
 
 if TYPE_CHECKING:
-    from impl.logtier.tier import LogEnvironment
+    from impl.components.logtier.tier import LogEnvironment
 
 RELAY_CONCURRENCY = 32
 
@@ -158,7 +158,7 @@ def origin_environment() -> OriginEnvironment:
 
 
 async def _open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogEnvironment":
-    from impl.logtier.opening import open_tier  # lazy import: most nodes have no log
+    from impl.components.logtier.opening import open_tier  # lazy import: most nodes have no log
 
     return await open_tier(settings, node_id, locks, RealClock(), RealRandom())
 

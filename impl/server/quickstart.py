@@ -26,11 +26,11 @@ import msgspec
 
 from impl.access.credentials import Credential
 from impl.access.credentials import load as load_keys
-from impl.api.console.api import PREFIX as CONSOLE
 from impl.base.environment import RealClock
 from impl.base.errors import ConfigError
 from impl.cli.http import HttpClient, Unavailable
 from impl.cli.program import warn
+from impl.components.console.api import PREFIX as CONSOLE
 from impl.config.cluster import WILDCARDS, Replication
 from impl.config.file import load
 from impl.config.schema import Address

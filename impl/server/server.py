@@ -36,17 +36,13 @@ from impl.api.admin.encryption import EncryptionAdmin
 from impl.api.admin.examination import ExaminationAdmin, Finding
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
-from impl.api.admin.log import LogAdmin
 from impl.api.admin.membership import MembershipAdmin
 from impl.api.admin.middleware import Middleware
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.origins import OriginsAdmin
 from impl.api.admin.recovery import RecoveryAdmin
 from impl.api.admin.relay import Relay
-from impl.api.admin.sharing import SharingAdmin
 from impl.api.admin.traces import TracesAdmin
-from impl.api.admin.volumes import VolumesAdmin
-from impl.api.console.api import ConsoleApi
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.api.iam.issuer_client import IssuerClient
@@ -61,6 +57,11 @@ from impl.base import metrics
 from impl.base.background import Job, JobGroup, task_metrics
 from impl.base.errors import ConfigError, NotReady
 from impl.cluster.secret import Secret
+from impl.components.console.api import ConsoleApi
+from impl.components.lakehouse.admin import SharingAdmin
+from impl.components.logtier.admin import LogAdmin
+from impl.components.volumes.admin import VolumesAdmin
+from impl.components.volumes.service import VolumeService
 from impl.config.schema import Address
 from impl.job_processes.pool import Workers
 from impl.keys.cluster_keys import ClusterKeys
@@ -96,12 +97,11 @@ from impl.services.recovery.guards import CheckpointGuards, NoCheckpoint
 from impl.services.recovery.layout import Configuration
 from impl.services.recovery.service import Checkpoints
 from impl.services.recovery.takeover import Takeover
-from impl.services.volumes.service import VolumeService
 from impl.storage.layout import AUDIT
 from impl.tracing.tracer import SharedTrace
 
 if TYPE_CHECKING:
-    from impl.logtier.service import LogService
+    from impl.components.logtier.service import LogService
 
 log = structlog.get_logger("amberio")
 

@@ -15,7 +15,6 @@ from impl.api.http.exchange import METHODS, Handler, Operation, Request, Respons
 from impl.api.http.routes import Route
 from impl.api.iam.api import IamApi
 from impl.api.iam.issuer_client import IssuerClient
-from impl.api.iceberg.errors import error_response
 from impl.api.native.api import NativeApi
 from impl.api.native.guard import AccessGuard
 from impl.api.native.ownership import OwnershipApi
@@ -24,6 +23,11 @@ from impl.base.background import BackgroundTask, every
 from impl.base.environment import Clock, Random
 from impl.base.errors import NoSuchRoute
 from impl.base.request_scope import DocumentBudget
+from impl.components.lakehouse.catalog import maintenance
+from impl.components.lakehouse.catalog.errors import NotInstalled
+from impl.components.lakehouse.catalog.warehouse import Catalog
+from impl.components.lakehouse.iceberg.errors import error_response
+from impl.components.lakehouse.sharing.registry import Registry
 from impl.config.settings import Settings
 from impl.job_processes.pool import Workers
 from impl.keys.cluster_keys import ClusterKeys
@@ -33,9 +37,6 @@ from impl.origin.cache import Cache
 from impl.origin.interface import TieredNode
 from impl.services.buckets.guard import BucketGuard
 from impl.services.buckets.service import Buckets
-from impl.services.catalog import maintenance
-from impl.services.catalog.errors import NotInstalled
-from impl.services.catalog.warehouse import Catalog
 from impl.services.encryption.rotation import Rotation
 from impl.services.encryption.service import Encryption
 from impl.services.jobs.access_logs import AccessLogs
@@ -43,7 +44,6 @@ from impl.services.jobs.lifecycle import Lifecycle
 from impl.services.objects.quotas import Quotas
 from impl.services.objects.writers import Writers
 from impl.services.recovery.guards import CheckpointGuards
-from impl.services.sharing.registry import Registry
 
 
 class Services:
@@ -126,14 +126,14 @@ class Services:
     def _iceberg(self) -> Handler:
         if not self._settings.catalog.enabled:
             return _disabled("catalog")
-        from impl.api.iceberg.api import IcebergApi
+        from impl.components.lakehouse.iceberg.api import IcebergApi
 
         return IcebergApi(self.catalog, self.verifier).handle
 
     def _sharing(self) -> Handler:
         if not self._settings.sharing.enabled:
             return _disabled("sharing")
-        from impl.api.sharing.api import SharingApi
+        from impl.components.lakehouse.delta_sharing.api import SharingApi
 
         return SharingApi(self.shares).handle
 

@@ -19,9 +19,9 @@ from impl.origin.exclusive.store import OriginStore
 from impl.origin.interface import Lag
 
 if TYPE_CHECKING:
-    from impl.logtier.service import LogService
-    from impl.logtier.store import BeforeWrite, LogStore
-    from impl.logtier.tier import LogEnvironment
+    from impl.components.logtier.service import LogService
+    from impl.components.logtier.store import BeforeWrite, LogStore
+    from impl.components.logtier.tier import LogEnvironment
 
 OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogEnvironment"]]
 """Opens the log, the origin and the files of a node's log tier, and adds their locks to the stack."""
@@ -109,7 +109,7 @@ async def open_log(origins: OriginAccess, open_tier: OpenLogTier) -> "LogService
     settings, node_id = context.settings, context.topology.node_id
     if settings.log.backend == "none":
         return None
-    from impl.logtier.service import LogService  # lazy import: most nodes have no log
+    from impl.components.logtier.service import LogService  # lazy import: most nodes have no log
 
     around = await open_tier(_on_first_disk(context), node_id, context.locks)
     assert default is not None and default.fence is not None, "a log needs a default origin"
@@ -123,7 +123,7 @@ def log_with(service: "LogService | None", registers: ObjectWriter, before_write
     """Return a log tier with a `LogStore` that has these arguments, or None if there is no `service`."""
     if service is None:
         return None
-    from impl.logtier.store import LogStore  # lazy import, as above
+    from impl.components.logtier.store import LogStore  # lazy import, as above
 
     return Log(service, LogStore(service, registers, before_write))
 

@@ -17,7 +17,7 @@ striping          says that this node has had stripes, so it maintains them even
 membership        the latest membership that the node has recorded (impl/node/topology.py)
 joined.json       the configuration that a node has fetched with `join` (impl/server/joining.py)
 audit/            the audit log, on the first disk (impl/services/admin/audit_log.py)
-hot/              the log tier's copy of recent entries, on the first disk (impl/logtier/opening.py)
+hot/              the log tier's copy of recent entries, on the first disk (impl/components/logtier/opening.py)
 needs-archive     says that some bodies may be in the archive only (impl/server/configuration.py)
 cache-<node>.db   clean pages and entries of origins, on the first disk; it may be deleted (cache_file.py)
 cache-<node>/     its long runs of pages; it may be deleted too (cache_extents.py)

@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from impl.api.iceberg.api import OPERATIONS as CATALOG_ROWS
-from impl.api.sharing.api import ROUTES as SHARING_ROUTES
 from impl.base import metrics
 from impl.base.request_scope import FREE_BYTES
+from impl.components.lakehouse.delta_sharing.api import ROUTES as SHARING_ROUTES
+from impl.components.lakehouse.iceberg.api import OPERATIONS as CATALOG_ROWS
 from impl.tests.moved import assert_moved
 from integration.lakehouse.iceberg_rig import new, setting
 from integration.support import presets

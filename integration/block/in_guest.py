@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.api.block.nvme.target import PREFIX
+from impl.components.volumes.block.nvme.target import PREFIX
 from integration.block.guest import HOST, booted, build
 from integration.block.nodes import BlockNodes, run
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from impl.api.block.iscsi.target import PREFIX
+from impl.components.volumes.block.iscsi.target import PREFIX
 from impl.config.apis import PROTOCOLS
 from integration.support import presets
 from integration.support.cluster import Nodes

@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 from impl.access.credentials import Identity
 from impl.api.http.exchange import Request
 from impl.api.iam.tests.rig import OWNER, Iam
-from impl.api.iceberg.api import IcebergApi
 from impl.base.request_scope import DocumentBudget
+from impl.components.lakehouse.iceberg.api import IcebergApi
 from impl.protocol.operations import NO_CONDITION
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket

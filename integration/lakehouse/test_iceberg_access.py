@@ -11,8 +11,8 @@ from msgspec.structs import replace
 from impl.access.credentials import ANONYMOUS
 from impl.access.tests.policies import S3, Statement, allow, deny, document
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
-from impl.api.iceberg.api import OPERATIONS
 from impl.base import metrics
+from impl.components.lakehouse.iceberg.api import OPERATIONS
 from impl.tests.moved import assert_moved
 from integration.lakehouse.iceberg_rig import BOB, TABLES, Lake, T, named, new, setting, with_lake
 

@@ -17,12 +17,12 @@ from pyiceberg.typedef import Record
 from impl.access.tests.policies import S3, allow, deny
 from impl.api.iam.tests.rig import OWNER, PROPERTIES, arn
 from impl.base.errors import NoQuorum
+from impl.components.lakehouse.catalog.files import JobFiles
+from impl.components.lakehouse.catalog.formats import rewriting
+from impl.components.lakehouse.catalog.formats.file_io import BucketIO
+from impl.components.lakehouse.catalog.formats.scans import Table
+from impl.components.lakehouse.catalog.formats.tables import TableChange
 from impl.server.tests.rig import WORKERS
-from impl.services.catalog.files import JobFiles
-from impl.services.catalog.formats import rewriting
-from impl.services.catalog.formats.file_io import BucketIO
-from impl.services.catalog.formats.scans import Table
-from impl.services.catalog.formats.tables import TableChange
 from impl.services.encryption.envelope import Method, envelope_of
 from impl.services.encryption.service import AWS_MANAGED_KEY
 from integration.lakehouse.appends import REBASING
@@ -30,7 +30,7 @@ from integration.lakehouse.iceberg_rig import BOB, KEEPING_TWO, TABLES, Lake, T,
 
 pytestmark = pytest.mark.gate
 
-FORMATS = "impl.services.catalog.formats"
+FORMATS = "impl.components.lakehouse.catalog.formats"
 PURGE = "?purgeRequested=true"
 
 
@@ -115,7 +115,7 @@ async def test_a_table_whose_files_others_may_use_is_not_purged(lake: Lake) -> N
 
 @with_lake
 async def test_a_purge_that_fails_after_the_drop_is_not_reported_as_without_effect(lake: Lake) -> None:
-    with patch("impl.services.catalog.files.delete_current", side_effect=NoQuorum()):
+    with patch("impl.components.lakehouse.catalog.files.delete_current", side_effect=NoQuorum()):
         assert [await lake.status(line) for line in (f"DELETE {T}{PURGE}", f"GET {T}")] == [500, 404]
 
 

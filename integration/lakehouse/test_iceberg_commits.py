@@ -7,9 +7,9 @@ from unittest.mock import patch
 
 from impl.base import metrics
 from impl.base.errors import NoQuorum, OutcomeUnknown
-from impl.services.catalog import maintenance, store
-from impl.services.catalog.files import Files
-from impl.services.catalog.formats.properties import expired_snapshots
+from impl.components.lakehouse.catalog import maintenance, store
+from impl.components.lakehouse.catalog.files import Files
+from impl.components.lakehouse.catalog.formats.properties import expired_snapshots
 from impl.tests.moved import assert_moved
 from integration.lakehouse.appends import REBASING, SCHEMA, chain, idempotency_key, manifests
 from integration.lakehouse.iceberg_rig import DOCUMENTS, KEEPING_TWO, TABLES, Lake, T, named, new, setting, with_lake

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from impl.services.catalog import maintenance
+from impl.components.lakehouse.catalog import maintenance
 from integration.lakehouse.iceberg_rig import DOCUMENTS, TABLES, Lake, T, named, new, setting, with_lake
 
 VIEWS = "namespaces/db/views"

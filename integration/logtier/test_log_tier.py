@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 import pytest
 
 from impl.base import metrics
-from impl.logtier.heads import ERA
-from impl.logtier.restoring import BATCH_VERSIONS
+from impl.components.logtier.heads import ERA
+from impl.components.logtier.restoring import BATCH_VERSIONS
 from impl.tests.moved import assert_moved
 from integration.support.cluster import running, wait_until
 from integration.support.logged import Logged, contents, seq_of

@@ -1,4 +1,4 @@
-"""What every backend of `impl/logtier/log/interface.py` must do."""
+"""What every backend of `impl/components/logtier/log/interface.py` must do."""
 
 import asyncio
 import contextlib
@@ -9,12 +9,20 @@ import pytest
 
 from impl.base.environment import RealClock
 from impl.base.errors import LogUnavailable
+from impl.components.logtier.hot.files import RealFiles
+from impl.components.logtier.log.etcd import EtcdLog
+from impl.components.logtier.log.file import FileLog
+from impl.components.logtier.log.interface import (
+    BLIND,
+    CONFLICT,
+    FULL,
+    AppendRequest,
+    FetchedEntries,
+    LogWatermarks,
+    OrderedLog,
+)
+from impl.components.logtier.log.redis import RedisLog
 from impl.config.tiers import LogEtcdSettings
-from impl.logtier.log.etcd import EtcdLog
-from impl.logtier.log.file import FileLog
-from impl.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks, OrderedLog
-from impl.logtier.log.redis import RedisLog
-from impl.storage.log.files import RealFiles
 from integration.support.registries import etcd_server, redis_server
 
 BYTES_MAX = 10**6

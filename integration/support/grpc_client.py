@@ -15,7 +15,7 @@ import grpc
 import pytest
 from google.protobuf.message_factory import GetMessageClass
 
-from impl.api.grpc.schema import PROTO
+from impl.components.grpc.schema import PROTO
 from integration.support import presets
 from integration.support.cluster import Nodes
 from integration.support.presets import KEYS, Preset

@@ -19,20 +19,20 @@ from impl.api.admin.endpoints import Endpoint, endpoint, endpoints_of
 from impl.api.admin.examination import ExaminationAdmin
 from impl.api.admin.lifecycle import LifecycleAdmin
 from impl.api.admin.limits import LimitsAdmin
-from impl.api.admin.log import LogAdmin
 from impl.api.admin.membership import MembershipAdmin
 from impl.api.admin.nodes import NodesAdmin
 from impl.api.admin.openapi import document
 from impl.api.admin.origins import OriginsAdmin
 from impl.api.admin.recovery import RecoveryAdmin
 from impl.api.admin.relay import Relay
-from impl.api.admin.sharing import SharingAdmin
 from impl.api.admin.traces import TracesAdmin
-from impl.api.admin.volumes import VolumesAdmin
 from impl.api.http.exchange import Operation, Request
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
 from impl.base.environment import Clock
+from impl.components.lakehouse.admin import SharingAdmin
+from impl.components.logtier.admin import LogAdmin
+from impl.components.volumes.admin import VolumesAdmin
 
 
 class IdentityQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

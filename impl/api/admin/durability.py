@@ -25,7 +25,7 @@ from impl.services.encryption.service import Encryption
 from impl.services.stores import require_all_logs
 
 if TYPE_CHECKING:
-    from impl.logtier.service import LogService
+    from impl.components.logtier.service import LogService
 
 
 class Count(OfNode, frozen=True):

@@ -8,10 +8,10 @@ import msgspec
 from impl.access.credentials import Identity
 from impl.api.admin.audit import Auditor, kind_of_write
 from impl.api.admin.limits import subjects_of
-from impl.api.console.sandbox import sandboxed
 from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
+from impl.components.console.sandbox import sandboxed
 from impl.services.admin.rate_limits import RateLimiter
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")

@@ -15,10 +15,10 @@ from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.base.errors import AmberioError, OriginUnavailable, OutcomeUnknown
 from impl.base.s3_errors import OriginRefusal
 from impl.cluster.registry.embedded import ExternalRegistry, Wanted, understood
+from impl.components.logtier.cold.reader import ColdTier
+from impl.components.logtier.opening import open_log
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
-from impl.logtier.cold.reader import ColdTier
-from impl.logtier.opening import open_log
 from impl.origin.bucket.opening import open_archive
 from impl.origin.bucket.tree import check_root
 from impl.origin.client.client import OriginClient, OriginLink

@@ -7,6 +7,7 @@ import msgspec
 
 from impl.base.errors import BadSeal, CheckpointDamaged, KeyUnavailable, Unrecoverable
 from impl.base.model import BUCKETS_START, attribute
+from impl.components.volumes.log.objects import OBJECTS_START, each
 from impl.keys.cluster_keys import CANARY, Canary
 from impl.keys.master import MasterKeys
 from impl.origin.bucket.interface import Archive
@@ -14,7 +15,6 @@ from impl.origin.definition import ATTRIBUTE, Origin
 from impl.services.recovery import layout
 from impl.services.recovery.layout import CONFIGURATION, MANIFEST, VOLUMES, Configuration, Manifest, SavedRegister
 from impl.services.recovery.store import SectionReader, SiteStore
-from impl.services.volumes.log.objects import OBJECTS_START, each
 
 ATTEMPTS_MAX: Final = 8
 

@@ -12,12 +12,12 @@ from impl.base.model import (
     UPLOADS_START,
     VOLUMES_START,
 )
+from impl.components.lakehouse.catalog import store as catalog
+from impl.components.lakehouse.sharing import registry
+from impl.components.volumes.catalog import CATALOG
 from impl.origin.exclusive.site import SITE_PATH
-from impl.services.catalog import store as catalog
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES
 from impl.services.recovery.record import RECORD, WAREHOUSES_START
-from impl.services.sharing import registry
-from impl.services.volumes.catalog import CATALOG
 
 SAVED: Final = {
     BUCKETS_START: SETTINGS,

@@ -12,6 +12,11 @@ from msgspec.structs import replace
 from impl.base.environment import Clock
 from impl.base.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
 from impl.base.model import BUCKETS_START, Head, attribute
+from impl.components.lakehouse.catalog import store as catalog
+from impl.components.lakehouse.catalog.files import SCHEME
+from impl.components.volumes.catalog import CATALOG, Volume, VolumeCatalog
+from impl.components.volumes.log.journal import Journal
+from impl.components.volumes.log.objects import OBJECTS_START, VolumeObjects, each
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.cluster_keys import CANARY, Canary, ClusterKeys
 from impl.node.interface import ObjectNode
@@ -20,16 +25,11 @@ from impl.origin.exclusive.backlog import Backlogs
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.interface import RoutedNode
 from impl.services.buckets.transfers import TransferStatus
-from impl.services.catalog import store as catalog
-from impl.services.catalog.files import SCHEME
 from impl.services.recovery.contents import SAVED, section_of
 from impl.services.recovery.layout import CONFIGURATION, SETTINGS, Configuration, SavedRegister, Section
 from impl.services.recovery.record import CheckpointRecord, add_warehouse
 from impl.services.recovery.store import SectionWriter
 from impl.services.registers import live_head, whole_body
-from impl.services.volumes.catalog import CATALOG, Volume, VolumeCatalog
-from impl.services.volumes.log.journal import Journal
-from impl.services.volumes.log.objects import OBJECTS_START, VolumeObjects, each
 
 ATTEMPTS_MAX: Final = 20
 TRANSFER_POLL_S: Final = 0.5

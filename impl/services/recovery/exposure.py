@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 from impl.base.errors import AmberioError
 from impl.base.model import JOURNALS_START, RECENT_WRITES_MAX, object_of
+from impl.components.lakehouse.catalog import store as catalog
+from impl.components.volumes.catalog import CATALOG
+from impl.components.volumes.log.objects import each
 from impl.origin.access import OriginAccess
 from impl.origin.interface import RoutedNode
 from impl.services.buckets.transfers import Transfers
-from impl.services.catalog import store as catalog
 from impl.services.recovery.contents import SAVED, section_of
 from impl.services.recovery.cuts import listed, modes_in
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES
@@ -19,11 +21,9 @@ from impl.services.recovery.publisher import url_of
 from impl.services.recovery.record import CheckpointRecord, read_record
 from impl.services.recovery.service import Checkpoints
 from impl.services.stores import require_all_logs
-from impl.services.volumes.catalog import CATALOG
-from impl.services.volumes.log.objects import each
 
 if TYPE_CHECKING:
-    from impl.logtier.service import LogService
+    from impl.components.logtier.service import LogService
 
 TIMEOUT_S: Final = 5.0
 NAMED_MAX: Final = 20

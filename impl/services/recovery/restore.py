@@ -6,6 +6,7 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.model import BUCKETS_START, CONTROL_START, WholeBody, attribute, with_attribute
+from impl.components.volumes.log.objects import each
 from impl.origin import definition
 from impl.origin.interface import RoutedNode
 from impl.protocol.operations import Condition
@@ -14,7 +15,6 @@ from impl.services.recovery.checkpoint import Checkpoint
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES, SavedRegister
 from impl.services.recovery.record import CheckpointRecord, add_warehouse, change_record
-from impl.services.volumes.log.objects import each
 
 
 async def restore(node: RoutedNode, checkpoint: Checkpoint, epoch: int) -> None:

@@ -33,15 +33,18 @@ from impl.base.errors import (
     Overloaded,
 )
 from impl.base.model import BUCKETS_START, ENVELOPE, SYSTEM_START, VERSIONS_START, Head, attribute, object_of
+from impl.components.lakehouse.catalog import store as catalog
+from impl.components.lakehouse.catalog.entries import CatalogEntry
+from impl.components.lakehouse.catalog.store import TransactionalStore
+from impl.components.volumes.catalog import VolumeCatalog
+from impl.components.volumes.log.objects import OBJECTS_START, Backing, each
+from impl.components.volumes.service import NodeStore
 from impl.keys.cluster_keys import CANARY, ClusterKeys
 from impl.origin.access import OriginAccess
 from impl.origin.definition import KEYS_START
 from impl.origin.interface import RoutedNode
 from impl.services.buckets.guard import is_marked
 from impl.services.buckets.transfers import TransferStatus
-from impl.services.catalog import store as catalog
-from impl.services.catalog.entries import CatalogEntry
-from impl.services.catalog.store import TransactionalStore
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.cutoffs import Cutoffs
 from impl.services.recovery.cuts import SettingsCut, TablesCut, VolumesCut
@@ -50,12 +53,9 @@ from impl.services.recovery.publisher import Cut, Publisher, modes_of, url_of
 from impl.services.recovery.record import RECORD, CheckpointRecord, change_record, is_warehouse, read_record
 from impl.services.recovery.restore import restore_register
 from impl.services.registers import is_ours, live_head
-from impl.services.volumes.catalog import VolumeCatalog
-from impl.services.volumes.log.objects import OBJECTS_START, Backing, each
-from impl.services.volumes.service import NodeStore
 
 if TYPE_CHECKING:
-    from impl.logtier.service import LogService
+    from impl.components.logtier.service import LogService
 
 THROUGH_S: Final = 10.0
 """How long a request waits for the checkpoint with write-through."""

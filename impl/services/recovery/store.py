@@ -8,10 +8,10 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.errors import ArchiveCorrupted, ArchiveRefused, BadSeal, CheckpointDamaged, NotInArchive
+from impl.components.volumes.log.objects import each
 from impl.origin.bucket.interface import Archive
 from impl.services.recovery import layout
 from impl.services.recovery.layout import MANIFEST, Chunk, Manifest, SavedRegister, Section
-from impl.services.volumes.log.objects import each
 
 MANIFESTS_KEPT: Final = 10
 INLINE_BODY_BYTES_MAX: Final = 4096

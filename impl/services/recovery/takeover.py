@@ -29,7 +29,7 @@ from impl.services.recovery.store import SiteStore
 from impl.services.registers import whole_body
 
 if TYPE_CHECKING:
-    from impl.logtier.service import LogService
+    from impl.components.logtier.service import LogService
 
 PINNED: Final = SITE_PATH + "-manifest"
 """The register with the manifest that all nodes restore: a late request of the lost site may replace the origin's."""
@@ -203,7 +203,7 @@ class Takeover(JobGroup):
         """Reseed a log that was lost with the site. Always the same node does, as two would undo each other."""
         if (service := self._log_tier) is None:
             return
-        from impl.logtier.recovery import reseed  # lazy import: most nodes have no log
+        from impl.components.logtier.recovery import reseed  # lazy import: most nodes have no log
 
         tier, seeder = service.tier, self._node.locate(SITE_PATH)[1].nodes[0]
         if (await tier.cold.refresh())[0].term and not (await tier.around.log.fetch(0, 0)).marks.last:

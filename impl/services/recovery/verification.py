@@ -12,19 +12,19 @@ from impl.access.iam.store import START as ACCOUNTS_START
 from impl.base.environment import Random
 from impl.base.errors import AmberioError, CheckpointDamaged, Unrecoverable
 from impl.base.model import BUCKETS_START, attribute
+from impl.components.lakehouse.catalog.files import SCHEME
+from impl.components.volumes.catalog import CATALOG
+from impl.components.volumes.log.objects import each
 from impl.keys.master import MasterKeys
 from impl.origin.bucket import records
 from impl.origin.bucket.fence import read_fence
 from impl.origin.bucket.interface import Archive
 from impl.origin.definition import SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
-from impl.services.catalog.files import SCHEME
 from impl.services.encryption.rotation import sealed_in
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
 from impl.services.recovery.layout import TABLES_START, VOLUMES
 from impl.services.recovery.store import SiteStore
 from impl.services.recovery.version_check import check_records
-from impl.services.volumes.catalog import CATALOG
-from impl.services.volumes.log.objects import each
 
 SAMPLED_CHUNKS: Final = 16
 ATTEMPTS_MAX: Final = 3

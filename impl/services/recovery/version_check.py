@@ -7,10 +7,10 @@ from typing import Final
 from impl.base.environment import Random
 from impl.base.errors import ArchiveChanged, ArchiveCorrupted, NotInArchive
 from impl.base.model import STORED_BYTES, attribute
+from impl.components.volumes.log.objects import each
 from impl.origin.bucket import records
 from impl.origin.bucket.interface import PAGE_MAX
 from impl.services.recovery.store import SiteStore
-from impl.services.volumes.log.objects import each
 
 SAMPLED_RECORDS: Final = 16
 

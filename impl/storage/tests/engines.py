@@ -58,7 +58,7 @@ def memory(directory: Path, cache_bytes: int) -> Store:
 
 
 def log_tier(directory: Path, cache_bytes: int) -> Store:
-    """The hot tier of impl/logtier, which is not among those that `storage.engine` can name."""
+    """The hot tier of impl/components/logtier, which is not among those that `storage.engine` can name."""
     engine = KeyValueEngine(Versions(directory / "hot"))
     return _store(cache_bytes, engine)
 

@@ -3,10 +3,10 @@
 import threading
 from pathlib import Path
 
+from impl.components.logtier.hot.engine import HotEngine, LogRow
+from impl.components.logtier.hot.files import RealFiles
+from impl.components.logtier.hot.pager import PageLayout
 from impl.storage.keyvalue.backend import Changes
-from impl.storage.log.engine import HotEngine, LogRow
-from impl.storage.log.files import RealFiles
-from impl.storage.log.pager import PageLayout
 
 LAYOUT = PageLayout(page_bytes=4096, file_pages=4, pool_bytes=32_768, segment_bytes=65_536, syncs_commits=True)
 REMOVED = 1

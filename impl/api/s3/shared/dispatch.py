@@ -13,12 +13,13 @@ from impl.api.http.exchange import Response
 from impl.api.s3 import cached
 from impl.api.s3.cached import shared_bucket
 from impl.api.s3.call import Handle, S3Call, owner_of, xml_response
-from impl.api.s3.object import object_keys, objects, select
+from impl.api.s3.object import object_keys, objects
 from impl.api.s3.shared import deletes, lists, reads, writes
 from impl.api.s3.shared.forwarding import headers_of, passed_on, query_of, require_checked
 from impl.api.s3.wire import acls, sse
 from impl.api.s3.wire.requests import RestoreRequest
 from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NotImplementedByS3
+from impl.components.select import operation as select
 from impl.origin.client.requests import OriginRequest, content_md5
 
 _NO_ACLS: Final = "Objects in a shared bucket have no ACLs; use a bucket policy."

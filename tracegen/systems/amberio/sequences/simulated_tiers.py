@@ -6,10 +6,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
+from impl.components.logtier.cold.reader import ColdTier
+from impl.components.logtier.recovery import reseed
+from impl.components.logtier.tier import LogEnvironment, LogSizes
 from impl.config.settings import Settings
-from impl.logtier.cold.reader import ColdTier
-from impl.logtier.recovery import reseed
-from impl.logtier.tier import LogEnvironment, LogSizes
 from impl.origin.bucket.remote import RemoteArchive
 from impl.origin.bucket.retries import ArchiveLimits
 from impl.tracing.tracer import SharedTrace

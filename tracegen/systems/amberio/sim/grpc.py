@@ -6,10 +6,10 @@ from unittest.mock import patch
 
 import grpc
 
-from impl.api.grpc import schema
-from impl.api.grpc.server import GrpcServer
 from impl.api.http.router import Router
 from impl.api.s3.api import PATTERN
+from impl.components.grpc import schema
+from impl.components.grpc.server import GrpcServer
 from impl.config.apis import GrpcSettings
 from impl.server.server import Server
 from tracegen.core.cluster import Response
@@ -42,7 +42,10 @@ class SimCall(SimRequest):
         grpcio = SimpleNamespace(add_insecure_port=lambda _: 0, add_generic_rpc_handlers=services.extend)
         relay = SimpleNamespace(source_ip="", is_tls=False, tls_version=None, count_calls=lambda _: None)
         relays = SimpleNamespace(by_peer={"client": relay})
-        with patch("grpc.aio.server", lambda **_: grpcio), patch("impl.api.grpc.server.Relays", lambda *_: relays):
+        with (
+            patch("grpc.aio.server", lambda **_: grpcio),
+            patch("impl.components.grpc.server.Relays", lambda *_: relays),
+        ):
             GrpcServer(GrpcSettings(), router.frontend, s3, self._server.health.is_ready, _no_account)
         await services[0].service(SimpleNamespace(method=self._start_line.path)).stream_stream(None, self._context)
         self.resolve(Response(200, {}, b""))

@@ -1,4 +1,4 @@
-"""Files in memory for `impl/storage/log`, which record every change as `recorder.py` does below a real file system."""
+"""Files in memory for `impl/components/logtier/hot`, which record every change as `recorder.py` does below a real file system."""
 
 import errno
 import itertools
@@ -21,7 +21,7 @@ from tracegen.systems.amberio.sim.recorder import (
 
 
 class MemoryFiles:
-    """Implements `impl.storage.log.files.LogFiles`, beginning with these durable contents.
+    """Implements `impl.components.logtier.hot.files.LogFiles`, beginning with these durable contents.
 
     Each operation is followed by a mark with `responses`, so that `crash_states.crashes` tries a crash after every one.
     While the disk `is_full`, a write fails after some of its bytes.

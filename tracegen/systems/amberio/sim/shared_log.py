@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
 from impl.base.errors import LogUnavailable, OutcomeUnknown
-from impl.logtier.log.file import FileLog, LogContents
-from impl.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
+from impl.components.logtier.log.file import FileLog, LogContents
+from impl.components.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
@@ -80,7 +80,7 @@ class SharedLog:
 
 
 class SimLogClient:
-    """The log as one node reaches it; see `impl.logtier.log.interface.OrderedLog`."""
+    """The log as one node reaches it; see `impl.components.logtier.log.interface.OrderedLog`."""
 
     def __init__(self, shared: SharedLog, node: str) -> None:
         self._shared = shared

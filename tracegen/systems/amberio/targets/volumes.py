@@ -20,10 +20,10 @@ from checker.history.amberio.model import VOLUME_GUARANTEES
 from checker.history.blocks import BlockRequest, find_anomalies
 from checker.verdict import HISTORY, Check, Verdict, run_check
 from impl.base.errors import AmberioError, ChecksumMismatch
+from impl.components.volumes.disk import VolumeDevice
+from impl.components.volumes.log.objects import VolumeLayout
+from impl.components.volumes.service import VolumeService
 from impl.config.apis import VolumeSettings
-from impl.services.volumes.disk import VolumeDevice
-from impl.services.volumes.log.objects import VolumeLayout
-from impl.services.volumes.service import VolumeService
 from impl.tracing.tracer import SharedTrace
 from tracegen.backends.sim.loop import Owner
 from tracegen.core.errors import HarnessError

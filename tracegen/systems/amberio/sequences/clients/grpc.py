@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from google.protobuf.message_factory import GetMessageClass
 
-from impl.api.grpc.schema import object_store
+from impl.components.grpc.schema import object_store
 from tracegen.core.cluster import Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.systems.amberio.model.steps import Document, Reply

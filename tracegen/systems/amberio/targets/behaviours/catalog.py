@@ -7,8 +7,8 @@ from unittest.mock import patch
 import msgspec
 
 from impl.base.model import Attributes
-from impl.services.catalog import store
-from impl.services.catalog.store import KEY_LIFETIME_MS, IdempotencyKey, Transaction, TransactionalStore
+from impl.components.lakehouse.catalog import store
+from impl.components.lakehouse.catalog.store import KEY_LIFETIME_MS, IdempotencyKey, Transaction, TransactionalStore
 from tracegen.systems.amberio.sim.simulation import Simulation
 from tracegen.systems.amberio.targets.behaviours.adapter import (
     Adapter,

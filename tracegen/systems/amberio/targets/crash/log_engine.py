@@ -13,11 +13,11 @@ from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
-from impl.logtier.log.file import LogContents
-from impl.logtier.log.interface import BLIND, AppendRequest
-from impl.storage.log.engine import HotEngine, LogRow, erase
-from impl.storage.log.files import Corrupt, LogFiles
-from impl.storage.log.pager import Image, PageLayout, Pager, Record
+from impl.components.logtier.hot.engine import HotEngine, LogRow, erase
+from impl.components.logtier.hot.files import Corrupt, LogFiles
+from impl.components.logtier.hot.pager import Image, PageLayout, Pager, Record
+from impl.components.logtier.log.file import LogContents
+from impl.components.logtier.log.interface import BLIND, AppendRequest
 from tracegen.systems.amberio.sim.crash_states import crashes
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 

@@ -10,7 +10,7 @@ from typing import Final
 
 import msgspec
 
-from impl.storage.log.pager import Compensation, End, PageLayout, Pager, Record, Update
+from impl.components.logtier.hot.pager import Compensation, End, PageLayout, Pager, Record, Update
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 
 PAGES: Final = (1, 2, 3)

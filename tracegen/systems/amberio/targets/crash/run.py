@@ -16,9 +16,9 @@ import msgspec
 from impl.base.errors import AmberioError, NeverWritten
 from impl.base.model import Register, slot_of
 from impl.cluster.registry.file import DirectoryFile
+from impl.components.logtier.hot.files import RealFiles
 from impl.storage.engines import ENGINES
 from impl.storage.layout import DiskLayout
-from impl.storage.log.files import RealFiles
 from impl.storage.sqlite import migrate
 from tracegen.backends.disk.power import MountedDisk
 from tracegen.core.run_paths import IN_MEMORY, RunPaths

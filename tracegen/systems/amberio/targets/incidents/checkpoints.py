@@ -17,6 +17,9 @@ from msgspec.structs import replace
 from impl.access.credentials import Credential, Credentials, Identity
 from impl.base.errors import AmberioError
 from impl.base.model import BUCKETS_START, attribute
+from impl.components.lakehouse.catalog.entries import CatalogEntry
+from impl.components.lakehouse.catalog.store import Transaction
+from impl.components.volumes.log.objects import VolumeLayout
 from impl.config.recovery import RecoverySettings, SiteSettings
 from impl.config.settings import JobSettings
 from impl.config.storage import KeySettings
@@ -25,12 +28,9 @@ from impl.origin.bucket.interface import Archive, ArchivedObject
 from impl.origin.bucket.remote import RemoteArchive
 from impl.origin.bucket.retries import ArchiveLimits
 from impl.server.server import Server
-from impl.services.catalog.entries import CatalogEntry
-from impl.services.catalog.store import Transaction
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS
 from impl.services.recovery.verification import verify
-from impl.services.volumes.log.objects import VolumeLayout
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
 from tracegen.systems.amberio.scripting import expect, tagging, until, versioning

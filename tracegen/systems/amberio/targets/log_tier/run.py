@@ -15,7 +15,7 @@ import msgspec
 
 from impl.base.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, HistoryExpired, LogGap, OutcomeUnknown
 from impl.base.model import Head, WholeBody
-from impl.logtier.service import LogService
+from impl.components.logtier.service import LogService
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Condition, Delete, Put, Write
 from tracegen.core.run_paths import RunPaths

@@ -10,13 +10,13 @@ import msgspec
 
 from impl.base.model import Head
 from impl.cluster.clocks import Clocks
+from impl.components.logtier.applier import LogEntry
+from impl.components.logtier.cold import manifest as manifests
+from impl.components.logtier.cold.manifest import LogManifest
+from impl.components.logtier.log.interface import BLIND, LogWatermarks
+from impl.components.logtier.service import LogService
+from impl.components.logtier.tier import LogEnvironment, LogSizes
 from impl.config.tiers import LogSettings, WalSettings
-from impl.logtier.applier import LogEntry
-from impl.logtier.cold import manifest as manifests
-from impl.logtier.cold.manifest import LogManifest
-from impl.logtier.log.interface import BLIND, LogWatermarks
-from impl.logtier.service import LogService
-from impl.logtier.tier import LogEnvironment, LogSizes
 from impl.origin.bucket.remote import RemoteArchive
 from impl.origin.bucket.retries import ArchiveLimits
 from impl.tracing.tracer import SharedTrace

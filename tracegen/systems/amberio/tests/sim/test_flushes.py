@@ -11,10 +11,10 @@ from unittest.mock import AsyncMock
 import pytest
 from prometheus_client.samples import Sample
 
+from impl.components.volumes.disk import VolumeDevice
+from impl.components.volumes.log.objects import VolumeLayout
+from impl.components.volumes.service import VolumeService
 from impl.config.apis import VolumeSettings
-from impl.services.volumes.disk import VolumeDevice
-from impl.services.volumes.log.objects import VolumeLayout
-from impl.services.volumes.service import VolumeService
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.tests.sim.test_moves import Operated, run

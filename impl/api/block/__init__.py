@@ -1,5 +1,0 @@
-"""The protocols by which machines use volumes (impl/services/volumes): NBD, iSCSI and NVMe over TCP.
-
-`impl/services/volumes/service.py` puts volumes on a node, and `serving.py` has what the protocols share. They are
-independent of each other.
-"""

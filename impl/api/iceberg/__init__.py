@@ -1,5 +1,0 @@
-"""The Iceberg REST catalog (docs/use/iceberg.md), over `impl/services/catalog`.
-
-operations/   the handlers, each declared with its URL
-api.py        finds the handler of a request; `authentication.py` finds its sender
-"""

@@ -1,0 +1,97 @@
+"""Serves the console's pages and files, to anybody: they say nothing about the cluster but its region."""
+
+from functools import cache
+from importlib import resources
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import xxhash
+
+from impl.api.http.exchange import Operation, Request, Response
+from impl.api.http.routes import Route
+from impl.base.environment import Clock, Random
+from impl.base.errors import NoSuchRoute
+
+if TYPE_CHECKING:
+    import jinja2
+
+PREFIX: Final = "/_console"
+PAGES: Final = {
+    "cluster": "Cluster",
+    "buckets": "Buckets",
+    "objects": "Objects",
+    "cache": "Cache",
+    "tables": "Tables",
+    "shares": "Shares",
+    "users": "Users",
+    "roles": "Roles",
+    "policies": "Policies",
+    "tenants": "Tenants",
+    "simulator": "Simulator",
+    "audit": "Audit log",
+    "verify": "Verify",
+}
+"""Their titles, by the name of their template and script."""
+
+POLICY: Final = (
+    # by nonce, as 'self' would allow every stored object
+    "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; connect-src 'self'; img-src 'self'; "
+    "media-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'"
+)
+_PAGE_HEADERS: Final = (
+    ("Content-Type", "text/html; charset=utf-8"),
+    ("Cache-Control", "no-store"),
+    ("Cross-Origin-Opener-Policy", "same-origin"),
+    ("Referrer-Policy", "no-referrer"),
+)
+_TYPES: Final = {".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8", ".svg": "image/svg+xml"}
+_HERE: Final = Path(str(resources.files("impl.components.console")))
+
+
+class ConsoleApi:
+    """The console of one node. Nothing is imported or read until its first page is asked for."""
+
+    def __init__(self, region: str, clock: Clock, random: Random) -> None:
+        self._region = region
+        self._clock = clock
+        self._random = random
+
+    def routes(self) -> tuple[Route, ...]:
+        """The routes of files and pages."""
+        return (
+            Route(PREFIX + "/static/.+", {"GET": Operation("console_file", self.file)}),
+            Route(PREFIX + "(?:/[a-z]*)?", {"GET": Operation("console_page", self.page)}),
+        )
+
+    async def page(self, request: Request) -> Response:
+        """A page. It has this node's time, so that a browser with a wrong clock can sign."""
+        name = request.path.removeprefix(PREFIX).lstrip("/")
+        if name not in PAGES:
+            return Response(302, (("Location", f"{PREFIX}/cluster"),))
+        nonce = self._random.token()
+        values = {"page": name, "pages": PAGES, "nonce": nonce, "region": self._region, "now_ms": self._clock.now_ms()}
+        body = _templates().get_template(f"{name}.html").render(values).encode()
+        return Response(200, (*_PAGE_HEADERS, ("Content-Security-Policy", POLICY.format(nonce=nonce))), body, len(body))
+
+    async def file(self, request: Request) -> Response:
+        """A script, style sheet or image."""
+        name = request.path.removeprefix(f"{PREFIX}/")
+        if (body := _files().get(name)) is None:
+            raise NoSuchRoute(f"the console has no file {name[:100]!r}")
+        etag = f'"{xxhash.xxh3_64_hexdigest(body)}"'
+        headers = (("Content-Type", _TYPES[Path(name).suffix]), ("ETag", etag), ("Cache-Control", "no-cache"))
+        return Response(304) if request.header(b"if-none-match") == etag else Response(200, headers, body, len(body))
+
+
+@cache
+def _templates() -> "jinja2.Environment":
+    import jinja2
+
+    loader = jinja2.FileSystemLoader(_HERE / "templates")
+    return jinja2.Environment(loader=loader, autoescape=True, undefined=jinja2.StrictUndefined, auto_reload=False)
+
+
+@cache
+def _files() -> dict[str, bytes]:
+    found = (file for file in (_HERE / "static").rglob("*") if file.suffix in _TYPES)
+    return {file.relative_to(_HERE).as_posix(): file.read_bytes() for file in found}

@@ -1,0 +1,131 @@
+"""Compacts the small files of a table, expires its snapshots and removes its orphans. It needs pyiceberg."""
+
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+from impl.components.lakehouse.catalog.commits import MetadataFile, after_commit, apply, copies_of
+from impl.components.lakehouse.catalog.entries import CatalogEntry, MaintenancePlan, is_within
+from impl.components.lakehouse.catalog.errors import CatalogError, CommitFailed, NoSuchFile
+from impl.components.lakehouse.catalog.files import Files, JobFiles
+from impl.components.lakehouse.catalog.formats import jobs
+from impl.components.lakehouse.catalog.formats.tables import Json, TableChange
+from impl.components.lakehouse.catalog.resources import Resource
+from impl.components.lakehouse.catalog.store import Transaction
+
+ACTION: Final = "MaintainTable"
+
+
+async def maintain(table: Resource, plan: MaintenancePlan) -> dict[str, int]:
+    """Execute a plan, and return how much each step has done."""
+    done = {}
+    if plan.compact_below_bytes is not None:
+        done["compacted_files"] = await _compact(table, plan.compact_below_bytes)
+    if plan.expire_after_s is not None:
+        done["expired_snapshots"] = await _expire(table, plan.expire_after_s, plan.keep_snapshots)
+    if plan.orphans_after_s is not None:
+        done["removed_orphans"] = await _remove_orphans(table, plan.orphans_after_s)
+    table.warehouse.catalog.metrics.maintenance.update(done)
+    return {step.replace("_", "-"): count for step, count in done.items()}
+
+
+async def to_purge(resource: Resource, action: str) -> list[tuple[Files, str]]:
+    """Its files. Call this before the drop, after which another table may take the location. Raises CatalogError."""
+    directories, metadata = await _directories_of(resource, action), resource.entry.metadata_location
+    with suppress(NoSuchFile):
+        _check_collectable(resource, await summary_of(resource, directories[0].at(metadata)))
+    return [(files, location) for files in directories for location in await files.times_ms()]
+
+
+async def _directories_of(resource: Resource, action: str) -> tuple[Files, ...]:
+    """Its directory and that of its filtered copies, to delete from. Raises CatalogError if they are not its alone."""
+    warehouse, files = resource.warehouse, await resource.files(action)
+    for s3_action in ("s3:GetObject", "s3:DeleteObject"):
+        files.require(s3_action, f"{files.directory}/")
+    async for path, other in warehouse.catalog.store.summaries(f"{warehouse.start}t/"):
+        is_below = any(is_within(other[field], files.directory) for field in ("location", "metadata"))
+        is_above = any(is_within(files.directory, f"{other['location']}/{name}") for name in ("data", "metadata"))
+        if path != resource.path and (is_below or is_above):
+            raise CatalogError(f"another table has files below {files.directory}, too, so none is deleted there")
+    copies = files.at(copies_of(resource))
+    return (files, copies) if copies.may_all("s3:GetObject") and copies.may_all("s3:DeleteObject") else (files,)
+
+
+async def summary_of(table: Resource, file: Files) -> jobs.TableSummary:
+    return await table.warehouse.catalog.run(partial(jobs.summarize, file.directory), JobFiles(file))
+
+
+async def _metadata_file(table: Resource, transaction: Transaction[CatalogEntry]) -> Files:
+    """The table's metadata file now, if the table still is where it was."""
+    now = (await table.within(transaction)).require(ACTION)
+    summary = await summary_of(table, file := await now.metadata_file())
+    if not table.entry.location == now.entry.location == summary.directory:
+        raise CommitFailed(f"{table.label} was moved or replaced meanwhile; try again")
+    _check_collectable(table, summary)
+    return file
+
+
+def _check_collectable(table: Resource, summary: jobs.TableSummary) -> None:
+    if not summary.collectable:
+        raise CatalogError(f"{table.label} has gc.enabled=false: other tables may use its files")
+
+
+async def _compact(table: Resource, below_bytes: int) -> int:
+    """Rows are rewritten once. Only the manifests are written again if others commit meanwhile."""
+    catalog, files = table.warehouse.catalog, await table.job_files(ACTION)
+    merge = partial(jobs.merge_files, table.entry.metadata_location, below_bytes)
+    added, removed = await catalog.run(merge, files, is_long=True)
+
+    async def commit(transaction: Transaction[CatalogEntry]) -> MetadataFile:
+        file, now_ms = await _metadata_file(table, transaction), catalog.clock.now_ms()
+        change = await catalog.run(partial(jobs.replace_files, file.directory, added, removed, now_ms), files)
+        if change is None:
+            raise CommitFailed(f"rows of {table.label} were changed while it was compacted; try again")
+        return await apply(table, change, transaction)
+
+    if removed and (version := await catalog.store.change(table.path, commit)):
+        await after_commit(table, version)
+    return len(removed)
+
+
+async def _expire(table: Resource, after_s: int, keep: int) -> int:
+    catalog = table.warehouse.catalog
+
+    async def commit(transaction: Transaction[CatalogEntry]) -> tuple[int, MetadataFile] | None:
+        file = await _metadata_file(table, transaction)
+        job = partial(jobs.expire, file.directory, catalog.clock.now_ms(), after_s * 1000, keep)
+        refs, ids = await catalog.run(job, JobFiles(file))
+        updates: list[Json] = [{"action": "remove-snapshot-ref", "ref-name": name} for name in refs]
+        updates += [{"action": "remove-snapshots", "snapshot-ids": ids}] if ids else []
+        return (len(ids), await apply(table, TableChange([], updates), transaction)) if updates else None
+
+    if (expired := await catalog.store.change(table.path, commit)) is None:
+        return 0
+    count, version = expired
+    await after_commit(table, version)
+    return count
+
+
+async def _remove_orphans(table: Resource, after_s: int) -> int:
+    """Spec: List, then Fence. That protects what the server writes for a commit; only age protects a client's files."""
+    catalog, (files, *copies) = table.warehouse.catalog, await _directories_of(table, ACTION)
+    before_ms = catalog.clock.now_ms() - after_s * 1000
+    old = [location for location, at_ms in (await files.times_ms()).items() if at_ms <= before_ms]
+    fenced = await catalog.store.change(table.path, partial(_metadata_file, table))
+    assert fenced is not None, "only a change with a key is replayed"
+    orphans = await catalog.run(
+        partial(jobs.find_orphans, fenced.directory, old), JobFiles(fenced, files), is_long=True
+    )
+    for location in orphans:
+        await files.delete(location)
+    return len(orphans) + sum([await _remove_copies(each, before_ms) for each in copies])
+
+
+async def _remove_copies(files: Files, before_ms: int) -> int:
+    """A filtered copy goes as a whole, its metadata first: the next reader then makes it again."""
+    times, length = await files.times_ms(), len(files.directory) + 1
+    young = {location[length:].partition("/")[0] for location, at_ms in times.items() if at_ms > before_ms}
+    old = [location for location in times if location[length:].partition("/")[0] not in young]
+    for location in sorted(old, key=lambda location: not location.endswith(".json")):
+        await files.delete(location)
+    return len(old)

@@ -1,0 +1,86 @@
+"""The table properties that concern the catalog ("Configuration", Iceberg's manual). Each is honoured or refused. Pure.
+
+All other properties are for engines, and are only stored.
+"""
+
+import re
+from typing import Final
+
+from impl.components.lakehouse.catalog.errors import CatalogError
+from impl.components.lakehouse.catalog.formats import rebase
+from impl.components.lakehouse.catalog.formats.tables import Json, ancestry, snapshots_of
+
+DELETE_AFTER_COMMIT: Final = "write.metadata.delete-after-commit.enabled"
+SNAPSHOT_AGE: Final = "history.expire.max-snapshot-age-ms"
+SNAPSHOTS_KEPT: Final = "history.expire.min-snapshots-to-keep"
+REF_AGE: Final = "history.expire.max-ref-age-ms"
+DELETED_MAX: Final = 200
+"""Metadata files that one commit deletes. Any others are orphans, for maintenance."""
+_COUNTS: Final = (SNAPSHOT_AGE, SNAPSHOTS_KEPT, REF_AGE, "write.metadata.previous-versions-max")
+_FORMS: Final = {
+    **dict.fromkeys((DELETE_AFTER_COMMIT, "gc.enabled", rebase.PROPERTY), ("(?i)true|false", "true or false")),
+    **dict.fromkeys(_COUNTS, ("[0-9]{1,19}", "a number that is not negative")),
+    "write.metadata.compression-codec": ("(?i)none", "none: the catalog does not compress metadata files"),
+}
+"""For each property, the values that the catalog can honour: as a pattern, and in words."""
+
+
+def check(metadata: Json, base: Json) -> None:
+    """Raises CatalogError if a property has a new value that the catalog would ignore."""
+    home = f"{metadata['location'].rstrip('/')}/metadata"
+    forms = _FORMS | {"write.metadata.path": (f"{re.escape(home)}/?", f"{home}, where the catalog writes metadata")}
+    for name, (pattern, wanted) in forms.items():
+        value = _value(metadata, name)
+        if value is not None and value != _value(base, name) and not re.fullmatch(pattern, value):
+            raise CatalogError(f"the property {name} is {value[:200]!r}; use {wanted}")
+
+
+def is_true(metadata: Json, name: str, default: bool) -> bool:
+    """The value of a boolean property."""
+    return default if (value := _value(metadata, name)) is None else value.lower() == "true"
+
+
+def obsolete_files(base: Json, metadata: Json) -> list[str]:
+    """The metadata files that a commit drops from the log, if the table wants them deleted.
+
+    A writer can forge the log, so only the table's own metadata files are named.
+    """
+    if not is_true(metadata, DELETE_AFTER_COMMIT, False):
+        return []
+    before, after = ({each["metadata-file"] for each in one.get("metadata-log", ())} for one in (base, metadata))
+    own = re.compile(rf"{re.escape(metadata['location'].rstrip('/'))}/metadata/[^/]{{1,200}}\.metadata\.json")
+    return sorted(filter(own.fullmatch, before - after))[:DELETED_MAX]
+
+
+def expired_refs(metadata: Json, now_ms: int) -> list[str]:
+    """The branches and tags that are older than their `max-ref-age-ms`, or the table's. `main` never expires."""
+    known, default_ms = snapshots_of(metadata), int(_value(metadata, REF_AGE) or 2**63)
+    return [
+        name
+        for name, ref in metadata.get("refs", {}).items()
+        if name != "main" and now_ms - known[ref["snapshot-id"]]["timestamp-ms"] > ref.get("max-ref-age-ms", default_ms)
+    ]
+
+
+def expired_snapshots(metadata: Json, now_ms: int, age_ms: int, keep: int) -> list[int]:
+    """The snapshots to remove (Iceberg Table Spec, "Snapshot Retention Policy").
+
+    Where the table's properties retain more than `age_ms` and `keep`, they apply.
+    """
+    age_ms = max(age_ms, int(_value(metadata, SNAPSHOT_AGE) or 0))
+    keep = max(keep, int(_value(metadata, SNAPSHOTS_KEPT) or 0))
+    known = snapshots_of(metadata)
+    kept = {metadata.get("current-snapshot-id")}
+    kept |= {id_ for id_, each in known.items() if each["timestamp-ms"] > now_ms - age_ms}
+    for ref in metadata.get("refs", {}).values():
+        kept.add(ref["snapshot-id"])
+        for depth, each in enumerate(ancestry(metadata, ref["snapshot-id"]) if ref["type"] == "branch" else ()):
+            is_young = each["timestamp-ms"] > now_ms - ref.get("max-snapshot-age-ms", age_ms)
+            if is_young or depth < ref.get("min-snapshots-to-keep", keep):
+                kept.add(each["snapshot-id"])
+    return [id_ for id_ in known if id_ not in kept]
+
+
+def _value(metadata: Json, name: str) -> str | None:
+    value = metadata.get("properties", {}).get(name)
+    return None if value is None else str(value)

@@ -1,0 +1,185 @@
+"""Decides what a caller may do to a namespace, a table or a view, and with whose rights its files are used.
+
+1. The evaluator of `impl/access` decides on `iceberg:` actions, with the policies and roles of all levels of the name.
+2. While no level has any, the matching permission of S3 on the objects below the name is enough. S3's explicit denials
+   always count.
+3. A caller whom a data filter names may only read.
+4. Files are used with the caller's own rights in the bucket. Only if the owner has set a storage key does a right by
+   rule 1 extend to the directory of a managed table, and never beyond what that key may do.
+"""
+
+from dataclasses import dataclass, replace
+from functools import cached_property
+
+from impl.access.authorizer import not_authorized, request_of
+from impl.access.evaluator import Evaluation, Protection, evaluate
+from impl.access.policy import Policy
+from impl.access.policy_conditions import of_tags
+from impl.components.lakehouse.catalog import policies
+from impl.components.lakehouse.catalog.entries import (
+    BLANK,
+    CatalogEntry,
+    DataFilter,
+    EntryKind,
+    Name,
+    dotted,
+    is_within,
+    slashed,
+)
+from impl.components.lakehouse.catalog.errors import CatalogError, Forbidden, NoSuchNamespace, NoSuchTable, NoSuchView
+from impl.components.lakehouse.catalog.files import Files, JobFiles, key_of
+from impl.components.lakehouse.catalog.store import Transaction
+from impl.components.lakehouse.catalog.warehouse import Warehouse
+
+
+@dataclass(frozen=True)
+class Resource:
+    """What a caller has named. `found` is in its register, and `ancestors` in those above, from the warehouse down."""
+
+    warehouse: Warehouse
+    kind: EntryKind
+    name: Name
+    ancestors: tuple[CatalogEntry, ...]
+    found: CatalogEntry | None = None
+
+    @classmethod
+    async def find(cls, warehouse: Warehouse, kind: EntryKind, name: Name) -> "Resource":
+        """Read what there is; this checks no right."""
+        store = warehouse.catalog.store
+        above = [await store.get(warehouse.namespace_path(name[:depth])) or BLANK for depth in range(len(name))]
+        resource = cls(warehouse, kind, name, tuple(above))
+        return resource.having(await store.get(resource.path))
+
+    def having(self, entry: CatalogEntry | None) -> "Resource":
+        """The same name with another entry."""
+        return replace(self, found=entry)
+
+    async def within(self, transaction: Transaction[CatalogEntry]) -> "Resource":
+        """The same name as a transaction reads it. It may be another table by now, so check rights again."""
+        return self.having(await transaction.get(self.path))
+
+    @property
+    def path(self) -> str:
+        """The path of its register."""
+        return (self.warehouse.namespace_path if self.kind == "namespace" else self.warehouse.member_path)(self.name)
+
+    @property
+    def parent_path(self) -> str:
+        """The path of its namespace's register."""
+        return self.warehouse.namespace_path(self.name[:-1])
+
+    @property
+    def label(self) -> str:
+        """Its name with that of the warehouse."""
+        return dotted((self.warehouse.bucket.name, *self.name))
+
+    @property
+    def entry(self) -> CatalogEntry:
+        """Its entry. Raises NoSuchNamespace, NoSuchTable or NoSuchView."""
+        if self.found is not None and self.found.kind == self.kind:
+            return self.found
+        if not self.name:
+            return BLANK
+        missing = {"namespace": NoSuchNamespace, "table": NoSuchTable, "view": NoSuchView}[self.kind]
+        raise missing(f"{self.kind.title()} does not exist: {dotted(self.name)}")
+
+    @property
+    def levels(self) -> tuple[CatalogEntry, ...]:
+        """The entries from the warehouse down to its own."""
+        return (*self.ancestors, self.found or BLANK)
+
+    @property
+    def tags(self) -> dict[str, str]:
+        """Its own tags and the inherited ones. Those win, or the owner of a table could shed a denial from above."""
+        return {key.lower(): value for entry in reversed(self.levels) for key, value in entry.tags.items()}
+
+    @cached_property
+    def filters(self) -> tuple[DataFilter, ...]:
+        """The data filters that name the caller."""
+        if self.found is None or self.warehouse.is_owner:
+            return ()
+        principal = self.warehouse.identity.principal
+        names = {"*", *principal.names, *principal.account_names}
+        return tuple(
+            each for each in self.found.filters if not names.isdisjoint((*each.principals, *each.principal_ids))
+        )
+
+    def decide(self, action: str) -> Evaluation:
+        """Rules 1 to 3. The owner can always replace a policy, so that none locks a warehouse forever."""
+        warehouse, verdict, s3_action = self.warehouse, self._by_catalog(action), policies.S3_ACTION[action]
+        if warehouse.authorizer.may_all or (warehouse.is_owner and action in ("GetPolicy", "PutPolicy")):
+            return Evaluation("allowed", verdict.request, why="the warehouse is the caller's own")
+        if self.filters and action not in policies.READING:
+            return Evaluation("explicitDeny", verdict.request, why="a data filter applies to the caller")
+        by_s3 = warehouse.authorizer.decide(s3_action, None if "Bucket" in s3_action else f"{slashed(self.name)}/")
+        if by_s3.outcome == "explicitDeny" or (by_s3 and self._policy is None and verdict.outcome == "implicitDeny"):
+            return by_s3
+        return verdict
+
+    def require(self, *actions: str) -> "Resource":
+        """Itself, if the caller may do all these. Raises AccessDenied."""
+        warehouse = self.warehouse
+        for action in actions:
+            verdict = self.decide(action)
+            warehouse.catalog.metrics.decisions["allowed" if verdict else "denied"] += 1
+            if not verdict:
+                raise not_authorized(warehouse.identity.principal, warehouse.bucket.owner, verdict)
+        return self
+
+    async def files(self, action: str) -> Files:
+        """Its directory, for an action that the caller may do (rule 4). Raises AccessDenied, Forbidden."""
+        warehouse, entry, key = self.warehouse, self.require(action).entry, self.levels[0].storage_key
+        if key is None or warehouse.is_owner or not entry.is_managed or not self._by_catalog(action):
+            return warehouse.own_files(entry.location)
+        lent = replace(warehouse, identity=await warehouse.catalog.holder_of(key)).own_files(entry.location)
+
+        def may(s3_action: str, key: str) -> bool:
+            return lent.may(s3_action, key) and warehouse.authorizer.decide(s3_action, key).outcome != "explicitDeny"
+
+        return replace(lent, may=may)
+
+    async def metadata_file(self) -> Files:
+        """Its current metadata file, unfiltered. Raises AccessDenied, Forbidden, NoSuchTable, NoSuchView."""
+        files = await self.files(f"Load{self.kind.title()}")
+        if self.filters:
+            raise Forbidden(f"a data filter applies to the caller in {self.label}")
+        return files.at(self.entry.metadata_location)
+
+    async def job_files(self, action: str) -> JobFiles:
+        """For a job: its metadata file, and its directory for an action. Raises as `metadata_file` does."""
+        return JobFiles(await self.metadata_file(), await self.files(action))
+
+    @property
+    def base_location(self) -> str:
+        """The bucket, or the prefix that the encryption policies above it require."""
+        return max([self.warehouse.location, *(entry.location_prefix for entry in self.ancestors)], key=len)
+
+    def new_location(self) -> str:
+        """A directory that nothing else uses, not even a table that once had this name."""
+        return f"{self.base_location}/{slashed(self.name)}/{self.warehouse.catalog.random.token()}"
+
+    def check_choice(self, location: str, name: Name) -> None:
+        """Raises Forbidden if anybody but the bucket's owner chooses a location outside the directory of `name`."""
+        key_of(self.warehouse.bucket, location)
+        directory = f"{self.base_location}/{slashed(name)}"
+        if not self.warehouse.is_owner and not is_within(location, directory):
+            raise Forbidden(f"only the owner of the bucket may use {location} here; use a location below {directory}/")
+
+    def check_prefixes(self, location: str) -> None:
+        """Raises CatalogError unless a location obeys the encryption policies of all namespaces above."""
+        for prefix in (entry.location_prefix for entry in self.ancestors):
+            if prefix and not is_within(location, prefix):
+                raise CatalogError(f"the encryption policy requires a location below {prefix}/, not {location[:200]}")
+
+    @cached_property
+    def _policy(self) -> Policy | None:
+        return policies.combined(tuple(policies.documents(self.name, self.levels)))
+
+    def _by_catalog(self, action: str) -> Evaluation:
+        bucket, principal, policy = self.warehouse.bucket, self.warehouse.identity.principal, self._policy
+        properties = self.warehouse.properties.with_parameters(of_tags("aws:resourcetag/", self.tags))
+        arn = policies.arn_of(bucket.name, self.name)
+        request = request_of(principal, f"iceberg:{action}", arn, bucket.owner, properties)
+        is_blocked = policy is not None and bucket.blocked.restrict_public_buckets and policy.is_public
+        is_own = principal.account == bucket.owner != ""
+        return evaluate(principal, request, Protection(is_own, policy, only_denies=is_blocked))

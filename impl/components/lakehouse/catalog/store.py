@@ -1,0 +1,287 @@
+"""Transactions over registers, applied once for each idempotency key. Spec: Catalog.tla, whose actions are named here.
+
+A change of one register is one conditional write. A change of several leaves an intent in each, and takes effect when
+its record turns from pending to committed, as in Percolator (Peng and Dabek, 2010). Without a record it is aborted.
+"""
+
+import hashlib
+import uuid
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import suppress
+from typing import Final, Generic, NamedTuple, Protocol, TypeVar
+
+import msgspec
+
+from impl.base.environment import Clock, Random
+from impl.base.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
+from impl.base.model import SYSTEM_START, Attributes, Head, WholeBody, attribute
+from impl.base.request_scope import LISTING_BYTES, reserve
+from impl.components.lakehouse.catalog.errors import CatalogError, CommitFailed
+from impl.node.interface import ObjectNode
+from impl.protocol.operations import Condition
+from impl.services.registers import PathQueues, live_head, walk, whole_body
+
+START: Final = SYSTEM_START + "i/"
+RECORDS: Final = START + "_transactions/"
+ATTEMPTS_MAX: Final = 100
+KEYS_MAX: Final = 512
+KEY_LIFETIME_MS: Final = 30 * 60_000
+VALUE_BYTES_MAX: Final = 1024 * 1024
+DECODED_FACTOR: Final = 12
+"""How many times its size a register takes in memory, if it is full of short strings."""
+TIMEOUT_S: Final = 0.25
+"""How long a writer waits for a transaction before it aborts it, for each register of that transaction."""
+PAUSE_S: Final = 0.02
+_PENDING, _COMMITTED = "pending", "committed"
+"""The etags of a record."""
+_STATUS: Final = "status"
+
+
+class Value(Protocol):
+    """The content of a register: a struct."""
+
+    @property
+    def summary(self) -> Attributes:
+        """What a listing shows of it."""
+
+
+V = TypeVar("V", bound=Value)
+T = TypeVar("T")
+
+
+class IdempotencyKey(NamedTuple):
+    """An idempotency key, with the time at which its client made it."""
+
+    made_ms: int
+    digest: bytes
+
+    @classmethod
+    def of(cls, text: str, scope: str, now_ms: int) -> "IdempotencyKey":
+        """The key in a header. Keys of different scopes never collide. Raises CatalogError."""
+        with suppress(ValueError):
+            parsed = uuid.UUID(text)
+            if parsed.version == 7 and (made_ms := parsed.int >> 80) <= now_ms + KEY_LIFETIME_MS:
+                return cls(made_ms, hashlib.sha256(parsed.bytes + scope.encode()).digest()[:12])
+        raise CatalogError(f"Idempotency-Key is {text[:50]!r}; send a UUID of version 7 that is not from the future")
+
+
+class _State(msgspec.Struct, Generic[V], frozen=True, omit_defaults=True):
+    """`keys` are those of the latest changes. No key that was made after `forgotten_ms` has been forgotten."""
+
+    value: V | None = None
+    keys: tuple[IdempotencyKey, ...] = ()
+    forgotten_ms: int = -1
+
+    def after(self, value: V | None, key: IdempotencyKey | None) -> "_State[V]":
+        keys = self.keys if key is None else tuple(sorted((*self.keys, key)))
+        if len(keys) > KEYS_MAX:
+            return _State(value, keys[1:], keys[0].made_ms)
+        return _State(value, keys, self.forgotten_ms)
+
+
+class _Cell(msgspec.Struct, Generic[V], frozen=True, omit_defaults=True):
+    """A register. It will have the state `intent` if the transaction with this `record` commits."""
+
+    state: _State[V]
+    intent: _State[V] | None = None
+    record: str = ""
+
+
+class _Replayed(Exception):
+    """An earlier attempt with the same key has committed."""
+
+
+class Transaction(Generic[V]):
+    """One attempt at a change. It commits only if all that it has read is unchanged.
+
+    `undo` takes what is to be done if it has certainly failed, such as deleting a file that it wrote.
+    """
+
+    def __init__(self, read: Callable[[str], Awaitable[tuple[str, _State[V]]]], key: IdempotencyKey | None) -> None:
+        self.key = key
+        self.seen: dict[str, tuple[str, _State[V]]] = {}
+        self.values: dict[str, V | None] = {}
+        self.undo: list[Callable[[], Awaitable[object]]] = []
+        self._read = read
+
+    async def get(self, path: str) -> V | None:
+        """The value of a register (spec: Read). Raises OutcomeUnknown if the key may have been forgotten."""
+        if path not in self.seen:
+            _, state = self.seen[path] = await self._read(path)
+            if self.key in state.keys:
+                raise _Replayed
+            if self.key is not None and self.key.made_ms <= state.forgotten_ms:
+                raise OutcomeUnknown(f"{KEYS_MAX} newer Idempotency-Keys have followed this one; load the table to see")
+            self.values[path] = state.value
+        return self.values[path]
+
+    def put(self, path: str, value: V | None) -> None:
+        """Replace a value that was read; None removes it. Raises TooLarge."""
+        assert path in self.seen, "every write is conditional"
+        if (size_bytes := len(msgspec.msgpack.encode(value))) > VALUE_BYTES_MAX:
+            raise TooLarge(f"the entry would have {size_bytes} bytes; at most {VALUE_BYTES_MAX} are kept")
+        self.values[path] = value
+
+
+class TransactionalStore(Generic[V]):
+    """Registers with values of one type. `counts` has the outcomes of attempts, for the metrics."""
+
+    def __init__(self, kind: type[V], node: ObjectNode, clock: Clock, random: Random) -> None:
+        self.counts = Counter[str]()
+        self._decode: Callable[[bytes], _Cell[V]] = msgspec.msgpack.Decoder(_Cell[kind]).decode  # type: ignore[valid-type]
+        self._node = node
+        self._clock = clock
+        self._random = random
+        self._queues = PathQueues()
+
+    async def get(self, path: str) -> V | None:
+        """The current value of a register. Linearizable, and never waits for a transaction."""
+        return (await self._read(path, is_writer=False))[1].value
+
+    async def summaries(self, prefix: str, after: str | None = None) -> AsyncIterator[tuple[str, dict[str, str]]]:
+        """The paths that have a value, in order, each with the summary of its value."""
+        await reserve("listing", LISTING_BYTES)
+        async for path, head in walk(self._node, prefix, after=after):
+            status = attribute(head.attributes, _STATUS)
+            if not status:
+                yield path, dict(head.attributes)
+            elif status == "intent" and (value := await self.get(path)) is not None:
+                yield path, dict(value.summary)
+
+    async def change(
+        self, queue: str, decide: Callable[[Transaction[V]], Awaitable[T]], key: IdempotencyKey | None = None
+    ) -> T | None:
+        """Commit what `decide` does, and return its result; None if the change with this key was made before.
+
+        It is called again after each conflict. On one node, changes with the same `queue` take turns. Raises
+        CommitFailed, the errors of `decide` and those of the node. Only after OutcomeUnknown may it have committed.
+        """
+        async with self._queues.turn(queue):
+            for _ in range(ATTEMPTS_MAX):
+                transaction = Transaction(self._read, key)
+                try:
+                    result = await decide(transaction)
+                except _Replayed:
+                    self.counts["replayed"] += 1
+                    return None
+                except (CatalogError, InvalidArgument, TooLarge, QuotaExceeded, Overloaded):
+                    self.counts["refused"] += 1
+                    await _undo(transaction)
+                    raise
+                if await self._commit(transaction):
+                    self.counts["committed"] += 1
+                    return result
+                self.counts["retried"] += 1
+                await _undo(transaction)
+                await self._clock.sleep(PAUSE_S * self._random.uniform())
+        raise CommitFailed(f"the commit conflicted {ATTEMPTS_MAX} times; try again")
+
+    async def resolve(self, path: str) -> None:
+        """Replace a register's intent by the outcome of its transaction, which is aborted if it has timed out."""
+        await self._read(path)
+
+    async def tidy(self, path: str, head: Head) -> None:
+        """Remove what a crash or a drop has left in a listed register, once no retry can need it."""
+        if self._clock.now_ms() - head.updated_at_ms < 2 * KEY_LIFETIME_MS:
+            return
+        if path.startswith(RECORDS):
+            await self._delete(path, _PENDING)
+            if (record := await live_head(self._node, path)) is not None:
+                await self._complete(path, await self._paths_of(path, record))
+        elif attribute(head.attributes, _STATUS) == "dropped":
+            await self._delete(path, head.etag or "")
+        elif attribute(head.attributes, _STATUS) == "intent":
+            await self._read(path)
+
+    async def _commit(self, transaction: Transaction[V]) -> bool:
+        """Spec: Swap; or Begin, Prepare and Commit. A common order keeps two transactions from failing each other."""
+        seen, paths = transaction.seen, sorted(transaction.seen)
+        wanted = {path: seen[path][1].after(transaction.values[path], transaction.key) for path in paths}
+        if len(paths) == 1:
+            return await self._swap(paths[0], seen[paths[0]][0], _Cell(wanted[paths[0]]))
+        record = RECORDS + self._random.token()
+        await self._write(record, paths, "", _PENDING)
+        for path in paths:
+            etag, state = seen[path]
+            if not await self._swap(path, etag, _Cell(state, wanted[path], record)):
+                await self._delete(record, _PENDING)
+                return False
+        if not await self._write(record, paths, _PENDING, _COMMITTED):
+            return False
+        with suppress(AmberioError):  # it has committed; readers will complete it
+            await self._complete(record, paths)
+        return True
+
+    async def _complete(self, record: str, paths: list[str]) -> None:
+        """Spec: Resolve for each register, then Forget."""
+        for path in paths:
+            await self.get(path)
+        await self._delete(record, _COMMITTED)
+
+    async def _read(self, path: str, is_writer: bool = True) -> tuple[str, _State[V]]:
+        """The etag of a register ("" if it is absent) and its state. Spec: Notice and Resolve."""
+        for _ in range(ATTEMPTS_MAX):
+            if (head := await live_head(self._node, path)) is None:
+                return "", _State()
+            await reserve(path, DECODED_FACTOR * head.size_bytes)
+            etag, cell = head.etag or "", self._decode(await whole_body(self._node, path, head))
+            if cell.intent is None:
+                return etag, cell.state
+            record = await live_head(self._node, cell.record)
+            if record is None or record.etag == _COMMITTED:
+                await self._swap(path, etag, _Cell(cell.state if record is None else cell.intent))
+            elif is_writer:
+                await self._await_decision(cell.record, record)
+            else:
+                return etag, cell.state
+        raise Overloaded("one transaction after another holds this table; try again")
+
+    async def _await_decision(self, path: str, record: Head) -> None:
+        """Wait for a pending transaction to time out, and then abort it (spec: Abort)."""
+        deadline_s = self._clock.monotonic_s() + TIMEOUT_S * len(await self._paths_of(path, record))
+        while self._clock.monotonic_s() < deadline_s:
+            await self._clock.sleep(PAUSE_S)
+            if (now := await live_head(self._node, path)) is None or now.etag != _PENDING:
+                return
+        self.counts["aborted"] += await self._delete(path, _PENDING)
+
+    async def _paths_of(self, path: str, record: Head) -> list[str]:
+        return msgspec.msgpack.decode(await whole_body(self._node, path, record), type=list[str])
+
+    async def _swap(self, path: str, etag: str, cell: _Cell[V]) -> bool:
+        if cell.intent is not None:
+            summary: Attributes = ((_STATUS, "intent"),)
+        elif cell.state.value is not None:
+            summary = cell.state.value.summary
+        elif cell.state.keys:
+            summary = ((_STATUS, "dropped"),)
+        else:
+            return not etag or await self._delete(path, etag)
+        return await self._write(path, cell, etag, self._random.token(), summary)
+
+    async def _write(self, path: str, content: object, etag: str, new_etag: str, summary: Attributes = ()) -> bool:
+        stored = await self._node.store(path, WholeBody(msgspec.msgpack.encode(content)))
+        written = await self._node.write(
+            path,
+            msgspec.structs.replace(stored, etag=new_etag),
+            condition=Condition("etag_is", etag) if etag else Condition("absent"),
+            write_id=None,
+            content_type="",
+            attributes=summary,
+        )
+        return written.outcome != "refused"
+
+    async def _delete(self, path: str, etag: str) -> bool:
+        return (await self._node.delete(path, condition=Condition("etag_is", etag), write_id=None)).outcome != "refused"
+
+
+def has_intent(head: Head) -> bool:
+    """Does the value of this register depend on the record of a transaction?"""
+    return attribute(head.attributes, _STATUS) == "intent"
+
+
+async def _undo(transaction: Transaction[V]) -> None:
+    for step in transaction.undo:
+        with suppress(AmberioError):  # maintenance removes orphans
+            await step()

@@ -1,0 +1,169 @@
+"""The log-authoritative tier: its watermarks, its restore drill, and restores of a bucket to a sequence number."""
+
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Annotated
+
+import msgspec
+
+from impl.api.admin.endpoints import endpoint
+from impl.base.errors import InvalidArgument, NeverWritten
+from impl.base.model import LOGS_START
+from impl.components.lakehouse.catalog.entries import dotted
+from impl.components.lakehouse.catalog.files import SCHEME
+from impl.components.lakehouse.catalog.warehouse import Catalog
+from impl.components.logtier.interface import DrillReport, LogStatus, Rehydrated, Restored
+from impl.node.versions.flusher import Flusher
+from impl.origin.interface import TieredNode
+from impl.protocol.operations import NO_CONDITION
+from impl.services.encryption.rotation import Rotation
+from impl.services.rules.bucket import of_head, path_of
+
+if TYPE_CHECKING:
+    from impl.components.logtier.service import LogService
+
+Seq = Annotated[int, msgspec.Meta(ge=0, lt=2**53)]
+
+
+class Release(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Entries up to `seq` may be shipped."""
+
+    seq: Seq
+
+
+class KeyRange(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The keys of a bucket that begin with `prefix`; `after` is the `next_after` of the page before."""
+
+    bucket: str
+    prefix: str = ""
+    after: str | None = None
+
+
+class Restore(KeyRange, frozen=True, kw_only=True):
+    """Give keys the versions that they had at the sequence number `at`.
+
+    With `is_outside_tables`, the caller states that no table has files below the prefix, outside its own location.
+    """
+
+    at: Seq
+    dry_run: bool = False
+    is_outside_tables: bool = False
+
+
+class FormerLog(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A log that is no longer configured, by its `log.name`."""
+
+    name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9-]{1,200}$")]
+
+
+class LogAdmin:
+    """The operations on the tier; `service` is None on a node without one."""
+
+    def __init__(
+        self, node: TieredNode, service: "LogService | None", catalog: Catalog, rotation: Rotation, flusher: Flusher
+    ) -> None:
+        self._node = node
+        self._service = service
+        self._buckets = catalog.buckets
+        self._catalog = catalog
+        self._flusher = flusher
+        self._rotation = rotation
+
+    @endpoint("GET", "/log", "GetLogStatus")
+    async def status(self) -> LogStatus:
+        """The watermarks of the log and its archive, and this node's position."""
+        return await self._log().status()
+
+    @endpoint("POST", "/log/release", "ReleaseLog")
+    async def release(self, params: Release) -> LogStatus:
+        """Raise the log's low-water mark, where `log.low_water_mark` is `manual`."""
+        await self._log().tier.around.log.release(params.seq)
+        return await self.status()
+
+    @endpoint("POST", "/log/drill", "RunRestoreDrill")
+    async def drill(self) -> DrillReport:
+        """Read all of the log's archive, and prove that it and the log together lack nothing."""
+        return await self._log().drill.run(is_full=True)
+
+    @endpoint("POST", "/log/forget", "ForgetLog")
+    async def forget(self, params: FormerLog) -> FormerLog:
+        """Give up a log that is no longer configured: keys, tenants and tables that only it needs may then go."""
+        if params.name == self._node.log_name:
+            raise InvalidArgument(f"the log {params.name} is in use; remove it from the configuration first")
+        written = await self._node.delete(LOGS_START + params.name, condition=NO_CONDITION, write_id=None)
+        if written.outcome == "unchanged":
+            raise NeverWritten(f"the cluster knows of no log {params.name}; give its log.name")
+        return params
+
+    @endpoint("POST", "/buckets/{bucket}/restore", "RestoreBucket")
+    async def restore(self, params: Restore) -> Restored:
+        """Restore a page of keys to a sequence number, by new writes. Continue from `next_after` until that is null."""
+        prefix = await self._prefix(params)
+        await self._check_owner(params.bucket, params.at)
+        if params.after is None:
+            await self._check_tables(params.bucket, prefix, params.at, params.is_outside_tables)
+        return await self._log().objects.restore(
+            prefix, params.at, params.after, params.dry_run, self._rotation.renewed, self._flusher.after_write
+        )
+
+    @endpoint("POST", "/buckets/{bucket}/rehydrate", "RehydrateBucket")
+    async def rehydrate(self, params: KeyRange) -> Rehydrated:
+        """Take a page of objects back into this node's hot tier. Continue from `next_after` until that is null."""
+        return await self._log().objects.rehydrate(await self._prefix(params), params.after)
+
+    def _log(self) -> "LogService":
+        if self._service is None:
+            raise InvalidArgument("this cluster has no log; see log.backend in docs/operate/log-tier.md")
+        return self._service
+
+    async def _check_owner(self, name: str, at: int) -> None:
+        """Any account can take the name of a deleted bucket, and must not be given its objects."""
+        await self._log().tier.at_least(at)
+        head = await self._log().objects.head(path_of(name), at)
+        if head is None or head.deleted:
+            return await self._check_no_blobs(name, at)
+        then, now = of_head(name, head), await self._buckets.require(name)
+        if then.creation_id != now.creation_id and (owner := self._buckets.account_of(then.owner)) != now.owner:
+            raise InvalidArgument(
+                f"at {at}, {name} was a bucket of {owner!r}, and now it is another, of {now.owner!r}; "
+                f"give it to {owner!r} first"
+            )
+
+    async def _check_no_blobs(self, name: str, at: int) -> None:
+        """What was stored under the name while it was not a bucket belonged to root keys."""
+        owner = (await self._buckets.require(name)).owner
+        if self._buckets.is_root(owner):
+            return
+        async with aclosing(
+            self._log().objects.heads(f"{name}/", None, at, self._node.advanced.list_page_paths)
+        ) as heads:
+            async for path, head in heads:
+                if head.version_ids:
+                    raise InvalidArgument(
+                        f"at {at}, {path!r} was in no bucket, and now {name} belongs to {owner!r}; "
+                        "give it to an account of root keys first"
+                    )
+
+    async def _check_tables(self, name: str, prefix: str, at: int, is_outside_tables: bool) -> None:
+        """The catalog has no history. A table whose metadata file existed then needs no later file.
+
+        Any other may name files anywhere in the bucket, as with `write.data.path`, or after a change of its location.
+        """
+        async for table, summary in self._catalog.members_of(await self._buckets.require(name)):
+            directory, metadata = (
+                each.removeprefix(SCHEME) for each in (summary["location"] + "/", summary["metadata"])
+            )
+            overlaps = prefix.startswith(directory) or directory.startswith(prefix) or metadata.startswith(prefix)
+            if is_outside_tables and not overlaps:
+                continue
+            if (head := await self._log().objects.head(metadata, at)) is None or head.deleted:
+                raise InvalidArgument(
+                    f"the {summary['kind']} {dotted(table)} has changed since {at}, and could lose its files; choose a "
+                    f"prefix that has none of them, outside {summary['location']}, and give --outside-tables; or drop "
+                    "it first and then register an earlier metadata file"
+                )
+
+    async def _prefix(self, params: KeyRange) -> str:
+        await self._buckets.require(params.bucket)
+        if not self._log().tier.settings.decides(f"{params.bucket}/"):
+            raise InvalidArgument(f"the bucket {params.bucket} is not among log.buckets, so it has no log")
+        return f"{params.bucket}/{params.prefix}"

@@ -1,0 +1,70 @@
+"""Group commit: the proposals that arrive while one request to the log is in progress share the next."""
+
+import asyncio
+from collections import deque
+from typing import Final
+
+from impl.base.errors import AmberioError, LogUnavailable, OutcomeUnknown, Overloaded
+from impl.components.logtier.log.interface import AppendRequest, OrderedLog
+
+BATCH_BYTES: Final = 4 * 1024 * 1024
+BATCH_MAX: Final = 1000
+WAITING_BYTES_MAX: Final = 256 * 1024 * 1024
+
+_Waiting = tuple[AppendRequest, "asyncio.Future[int]"]
+
+
+class Appender:
+    """Appends to a log that may hold `bytes_max`."""
+
+    def __init__(self, ordered: OrderedLog, bytes_max: int) -> None:
+        self._log = ordered
+        self._bytes_max = bytes_max
+        self._waiting: deque[_Waiting] = deque()
+        self._waiting_bytes = 0
+        self._sending: asyncio.Task[None] | None = None
+
+    async def append(self, proposal: AppendRequest) -> int:
+        """The result of `OrderedLog.append`. Raises as that does, and Overloaded."""
+        if self._waiting_bytes >= WAITING_BYTES_MAX:
+            raise Overloaded("too much is waiting for the log; slow down")
+        response = asyncio.get_running_loop().create_future()
+        self._waiting.append((proposal, response))
+        self._waiting_bytes += len(proposal.payload)
+        if self._sending is None or self._sending.done():
+            self._sending = asyncio.create_task(self._send_all())
+        seq: int = await response
+        return seq
+
+    def close(self) -> None:
+        if self._sending is not None:
+            self._sending.cancel()
+
+    async def _send_all(self) -> None:
+        while self._waiting:
+            batch = self._take()
+            try:
+                seqs = await self._log.append([proposal for proposal, _ in batch], self._bytes_max)
+                for (_, response), seq in zip(batch, seqs, strict=True):
+                    if not response.done():
+                        response.set_result(seq)
+            except AmberioError as error:
+                _fail(batch, error)
+                while self._waiting:  # or each batch would wait for a timeout of its own
+                    _fail(self._take(), LogUnavailable(str(error)))
+            finally:
+                _fail(batch, OutcomeUnknown("the append was interrupted"))
+
+    def _take(self) -> list[_Waiting]:
+        batch: list[_Waiting] = []
+        before_bytes = self._waiting_bytes
+        while self._waiting and len(batch) < BATCH_MAX and before_bytes - self._waiting_bytes < BATCH_BYTES:
+            batch.append(self._waiting.popleft())
+            self._waiting_bytes -= len(batch[-1][0].payload)
+        return batch
+
+
+def _fail(batch: list[_Waiting], error: AmberioError) -> None:
+    for _, response in batch:
+        if not response.done():
+            response.set_exception(error)

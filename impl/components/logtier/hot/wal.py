@@ -1,0 +1,174 @@
+"""A write-ahead log: records in segment files, each named by its log sequence number (LSN), which is its position.
+
+A record is its length, a flag, a CRC32C and its bytes, compressed by zstd if that saves space. The checksum covers the
+LSN, so a record is valid in one place only. A segment is synced before the next one exists: only the last can be torn.
+"""
+
+import struct
+from bisect import bisect_right
+from collections.abc import Iterator
+from itertools import islice
+from typing import Final
+
+import zstandard
+from awscrt.checksums import crc32c
+
+from impl.components.logtier.hot.files import Corrupt, LogFiles
+
+MAGIC: Final = b"AMBWAL01"
+COMPRESSED_BYTES_MIN: Final = 512
+BUFFER_BYTES_MAX: Final = 1024 * 1024
+CANDIDATES_MAX: Final = 1024
+"""The most candidate offsets checked for the last record: client data can make every offset look like one."""
+_HEADER: Final = struct.Struct("<I?I")
+_COVERED: Final = struct.Struct("<QI?")
+
+
+class Wal:
+    """Opens the log and cuts off a torn end. Raises Corrupt, OSError; after either, it must be opened again.
+
+    `end` is the LSN of the next record, and all records below `durable` are synced. If the caller syncs each record
+    before the next (`is_each_synced`), a bad record in front of a good one is corrupt, and is not taken for the end.
+    """
+
+    def __init__(
+        self, files: LogFiles, segment_bytes: int, *, compresses: bool = True, is_each_synced: bool = False
+    ) -> None:
+        self._files = files
+        self._segment_bytes = segment_bytes
+        self._compressor = zstandard.ZstdCompressor(level=1) if compresses else None
+        self._decompressor = zstandard.ZstdDecompressor()
+        self._buffer = bytearray()
+        self._bases = [int(name[4:-4]) for name in files.names() if name.startswith("wal-")] or [0]
+        self.end = self._find_end(is_each_synced)
+        # what a killed process wrote may be in the kernel's cache only
+        files.sync(_name(self._bases[-1]))
+        files.sync_names()
+        self.durable = self.end
+
+    @property
+    def start(self) -> int:
+        """The LSN of the oldest record that is kept."""
+        return self._bases[0] + len(MAGIC)
+
+    @property
+    def segments(self) -> int:
+        return len(self._bases)
+
+    def missing_files(self) -> list[str]:
+        """The segments that are no longer in the directory."""
+        return sorted(set(map(_name, self._bases)).difference(self._files.names()))
+
+    def append(self, record: bytes) -> int:
+        """Add a record, in memory at first; returns its LSN."""
+        if self.end - self._bases[-1] >= self._segment_bytes:
+            self._seal()
+        is_compressed = False
+        if self._compressor is not None and len(record) >= COMPRESSED_BYTES_MIN:
+            compressed = self._compressor.compress(record)
+            if len(compressed) < len(record):
+                record, is_compressed = compressed, True
+        lsn = self.end
+        self._buffer += _HEADER.pack(len(record), is_compressed, _checksum(lsn, record, is_compressed))
+        self._buffer += record
+        self.end += _HEADER.size + len(record)
+        if len(self._buffer) >= BUFFER_BYTES_MAX:
+            self.write()
+        return lsn
+
+    def write(self) -> None:
+        """Hand all records to the system, in one call: they then survive a kill, but not a power cut."""
+        if self._buffer:
+            base = self._bases[-1]
+            self._files.write(_name(base), self.end - len(self._buffer) - base, bytes(self._buffer))
+            self._buffer.clear()
+
+    def force(self) -> None:
+        """Make all records durable, with one sync."""
+        if self.durable < self.end:
+            self.write()
+            self._files.sync(_name(self._bases[-1]))
+            self.durable = self.end
+
+    def read(self, lsn: int) -> bytes:
+        """The record at this LSN."""
+        return next(self.records(lsn))[1]
+
+    def records(self, lsn: int) -> Iterator[tuple[int, bytes]]:
+        """The records from this LSN to the current end, each with its LSN."""
+        self.write()
+        end = self.end
+        if not self._bases[0] <= lsn <= end:
+            raise Corrupt(f"the WAL has {self.start} to {end}, but {lsn} is needed")
+        while lsn < end:
+            base = self._bases[bisect_right(self._bases, lsn) - 1]
+            if lsn == base:
+                lsn += len(MAGIC)
+                continue
+            record, after = self._at(base, lsn)
+            if record is None:
+                raise Corrupt(f"{_name(base)} has a bad record at {lsn - base}")
+            yield lsn, record
+            lsn = after
+
+    def drop_before(self, lsn: int) -> None:
+        """Delete the segments that end at or before this LSN."""
+        while len(self._bases) > 1 and self._bases[1] <= lsn:
+            self._files.remove(_name(self._bases.pop(0)))
+            self._files.sync_names()  # or a power cut might bring back one and not the next
+
+    def _seal(self) -> None:
+        self.force()
+        self._files.write(_name(self.end), 0, MAGIC)
+        self._files.sync(_name(self.end))
+        self._files.sync_names()
+        self._bases.append(self.end)
+        self.durable = self.end = self.end + len(MAGIC)
+
+    def _find_end(self, is_each_synced: bool) -> int:
+        base = self._bases[-1]
+        name, lsn = _name(base), base + len(MAGIC)
+        begin = self._files.read(name, 0, len(MAGIC) + 1)
+        if len(begin) <= len(MAGIC):
+            self._files.write(name, 0, MAGIC)
+        elif not begin.startswith(MAGIC):
+            raise Corrupt(f"{name} begins with {begin[:-1]!r}, and this version reads {MAGIC!r}")
+        record, after = self._at(base, lsn)
+        while record is not None:
+            lsn = after
+            record, after = self._at(base, lsn)
+        if is_each_synced and (self._at(base, after)[0] is not None or self._ends_with_a_record(base, lsn)):
+            raise Corrupt(f"{name} has a bad record at {lsn - base}")
+        self._files.truncate(name, lsn - base)
+        return lsn
+
+    def _ends_with_a_record(self, base: int, bad: int) -> bool:
+        """Does a good record end the segment, after this bad one? Its length may be corrupt, and so lead nowhere."""
+        name = _name(base)
+        rest = self._files.read(name, bad - base, self._files.size_bytes(name) - (bad - base))
+        last = len(rest) - _HEADER.size
+        starts = (at for at in range(last - 1, 0, -1) if _HEADER.unpack_from(rest, at)[0] == last - at)
+        return any(self._at(base, bad + at)[0] is not None for at in islice(starts, CANDIDATES_MAX))
+
+    def _at(self, base: int, lsn: int) -> tuple[bytes | None, int]:
+        """The record, or None if it is bad; and where it claims to end."""
+        name, offset = _name(base), lsn - base + _HEADER.size
+        header = self._files.read(name, lsn - base, _HEADER.size)
+        if len(header) < _HEADER.size:
+            return None, lsn
+        size_bytes, is_compressed, checksum = _HEADER.unpack(header)
+        if size_bytes > BUFFER_BYTES_MAX and offset + size_bytes > self._files.size_bytes(name):
+            return None, lsn
+        record, after = self._files.read(name, offset, size_bytes), base + offset + size_bytes
+        if len(record) < size_bytes or checksum != _checksum(lsn, record, is_compressed):
+            return None, after
+        return (self._decompressor.decompress(record) if is_compressed else record), after
+
+
+def _name(base: int) -> str:
+    return f"wal-{base:020}.log"
+
+
+def _checksum(lsn: int, record: bytes, is_compressed: bool) -> int:
+    checksum: int = crc32c(record, crc32c(_COVERED.pack(lsn, len(record), is_compressed)))
+    return checksum

@@ -1,0 +1,59 @@
+"""Opens the log that the configuration names, and the tier of a node."""
+
+from contextlib import ExitStack
+from pathlib import Path
+from typing import TYPE_CHECKING, cast
+
+from impl.base.environment import Clock, Random, RealDisk
+from impl.base.errors import ConfigError
+from impl.components.logtier.claim import Claim
+from impl.components.logtier.hot.files import RealFiles
+from impl.components.logtier.log.file import FileLog
+from impl.components.logtier.log.interface import OrderedLog
+from impl.components.logtier.tier import LogEnvironment
+from impl.config.settings import Settings
+from impl.origin.bucket.opening import open_archive
+from impl.storage.layout import HOT
+from impl.tracing.tracer import open_shared_trace
+
+if TYPE_CHECKING:
+    from impl.components.logtier.log.etcd import EtcdLog
+
+
+def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
+    """The log, which need not be reachable yet. Raises ConfigError."""
+    own = settings.log
+    if own.backend == "redis":
+        from impl.components.logtier.log.redis import RedisLog  # lazy import: its client takes a while to import
+
+        return RedisLog(own.url, own.password, own.name, own.timeout_s)
+    if own.backend == "etcd":
+        from impl.components.logtier.log.etcd import EtcdLog  # lazy import: its client takes a while to import
+
+        return EtcdLog(own.etcd, own.name, own.timeout_s, clock)
+    return _open_files(own.directory or Path(), locks, clock)
+
+
+def _open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
+    """The log in a directory, which stays locked until `locks` is closed. Raises ConfigError."""
+    files = RealFiles(directory)
+    try:
+        locks.enter_context(files.locked())
+    except BlockingIOError:
+        raise ConfigError(f"log.directory is {directory}: another process uses it; stop that first") from None
+    except OSError as error:
+        raise ConfigError(f"log.directory is {directory}: {error.strerror}; name a writable directory") from None
+    return FileLog(files, clock)
+
+
+async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> LogEnvironment:
+    """What the tier of a node runs on. Raises ConfigError."""
+    own, trace = settings.log, open_shared_trace("log", settings.log.trace_file, node_id, locks)
+    files = RealFiles(settings.node(node_id).disks[0].path / HOT, is_data_only=own.wal.sync != "fsync")
+    ordered = open_log(settings, locks, clock)
+    # the node's write-back scheduler begins a new archive; to us, an empty directory is one that is not mounted
+    archive = await open_archive(settings.archive, True, clock, random, RealDisk())
+    prefix, claim = settings.archive.key_prefix + own.prefix, None
+    if own.backend == "etcd":
+        claim = Claim(cast("EtcdLog", ordered).identity, archive, prefix)
+    return LogEnvironment(ordered, archive, prefix, files, clock, random, trace, claim=claim)

@@ -1,0 +1,295 @@
+"""Keys and values, as the log decides them: linearizable updates, and exact reads at any sequence number."""
+
+import asyncio
+import sys
+import zlib
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Final, TypeVar
+from weakref import WeakValueDictionary
+
+import msgspec
+
+from impl.base.environment import Clock, Random
+from impl.base.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
+from impl.components.logtier import heads
+from impl.components.logtier.appender import Appender
+from impl.components.logtier.applier import Applier, HotTier, LogEntry, LogMeter
+from impl.components.logtier.claim import Claim
+from impl.components.logtier.cold.compaction import newest
+from impl.components.logtier.cold.reader import CACHE_BYTES, ColdTier
+from impl.components.logtier.cold.runs import size_of
+from impl.components.logtier.hot.engine import HotEngine, LogRow
+from impl.components.logtier.hot.files import LogFiles
+from impl.components.logtier.hot.pager import PageLayout
+from impl.components.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, AppendRequest, OrderedLog
+from impl.config.tiers import LogSettings
+from impl.origin.bucket.interface import Archive
+from impl.tracing.tracer import SharedTrace
+
+ATTEMPTS_MAX: Final = 32
+BACKOFF_S: Final = 0.002
+FULL_RETRY_S: Final = 0.1
+WAIT_S: Final = 1.0
+"""How long a subscription waits for an entry before it asks the log again."""
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class LogSizes:
+    """Sizes that no setting changes; the simulator makes them small."""
+
+    page_bytes: int = PageLayout().page_bytes
+    file_pages: int = PageLayout().file_pages
+    block_bytes: int = 64 * 1024
+    cache_bytes: int = CACHE_BYTES
+    scan_bytes: int = 4 * 1024 * 1024
+    part_bytes: int = 1024 * 1024
+    run_bytes_max: int = 16 * 1024**3
+
+
+@dataclass(frozen=True)
+class LogEnvironment:
+    """What a tier is made of. `files` are those of the hot tier, and `prefix` is its place in the archive."""
+
+    log: OrderedLog
+    archive: Archive
+    prefix: str
+    files: LogFiles
+    clock: Clock
+    random: Random
+    trace: SharedTrace = field(default_factory=SharedTrace)
+    sizes: LogSizes = LogSizes()
+    claim: Claim | None = None
+    """For a log whose address the nodes need not agree on."""
+
+
+class Scanned(msgspec.Struct, frozen=True):
+    """Rows in the order of their keys. With `has_more`, the range may continue after the last."""
+
+    rows: list[LogRow]
+    has_more: bool
+
+
+class LogTier:
+    """One node's part of the tier. Methods raise NotReady, and what the archive raises where that must be read."""
+
+    def __init__(self, settings: LogSettings, around: LogEnvironment) -> None:
+        sizes, wal = around.sizes, settings.wal
+        layout = PageLayout(
+            sizes.page_bytes,
+            sizes.file_pages,
+            settings.pool_bytes,
+            wal.segment_bytes,
+            wal.compression,
+            wal.sync != "none",
+        )
+        self.settings = settings
+        self.around = around
+        self.meter = LogMeter()
+        self.hot = HotTier(around.files, layout, around.clock, self.meter, around.trace)
+        self.cold = ColdTier(around.archive, around.prefix, around.trace, sizes.cache_bytes)
+        self.applier = Applier(around.log, self.hot, self.cold, around.clock, self.meter, around.trace, around.claim)
+        self._appender = Appender(around.log, settings.bytes_max)
+        self._key_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._appended = 0
+
+    async def now(self) -> int:
+        """A sequence number that covers every write which was acknowledged before this call. Asks the log."""
+        trace = self.around.trace
+        request = self.around.random.token() if trace.is_on else ""
+        trace.emit("Begin", request=request)
+        try:
+            async with self._in_time():
+                await self.applier.catch_up()
+            seq = self.hot.state.applied
+            if seq < self.applier.caught_up:
+                raise NotReady("the hot tier is being rebuilt")
+        except BaseException:
+            trace.emit("GiveUp", request=request)
+            raise
+        trace.emit("Respond", request=request, seq=seq)
+        return seq
+
+    async def at_least(self, seq: int, lag_s: float | None = None) -> int:
+        """A sequence number not below this one. The log is asked if it must be, or has not been within `lag_s`.
+
+        Raises InvalidArgument if the log has not reached it.
+        """
+        applied = self.hot.state.applied
+        is_fresh = lag_s is None or self.around.clock.monotonic_s() - self.applier.fresh_s <= lag_s
+        if not is_fresh or applied < max(seq, self.applier.caught_up):
+            applied = await self.now()
+        if applied < seq:
+            raise InvalidArgument(f"there is no sequence number {seq} yet; the log ends at {applied}")
+        return applied
+
+    async def read(self, key: str, at: int) -> LogRow | None:
+        """The newest version of a key up to `at`, which this node has reached (spec: Read). Raises HistoryExpired."""
+        row, purged = await self._from_hot(at, lambda engine: engine.read(key, at))
+        if row is None and purged:
+            row = await self.cold.consult(purged, at, lambda runs: self.cold.find(runs, key, at))
+            self.meter.cold_reads += 1
+            if row is not None and at >= purged:
+                await self._keep([row], purged)
+        else:
+            self.meter.hot_reads += 1
+        self.around.trace.emit("Read", key=key, at=at, found=row.seq if row else 0)
+        return row
+
+    async def scan(self, prefix: str, after: str, at: int, limit: int) -> Scanned:
+        """What `read` finds for the next keys after `after` that begin with `prefix`; a bounded number of bytes."""
+        return (await self._scan(prefix, after, at, limit))[0]
+
+    async def rehydrate(self, prefix: str, after: str, limit: int) -> Scanned:
+        """As `scan` of the present, and keep what came from the archive in the hot tier."""
+        page, purged = await self._scan(prefix, after, await self.now(), limit)
+        await self._keep(page.rows, purged)
+        return page
+
+    async def update(self, key: str, decide: Callable[[LogRow | None], tuple[bytes | None, T]]) -> tuple[int, T]:
+        """Replace a key's value atomically. `decide` returns the new value, or None to leave it, and a result.
+
+        It may be called several times. Returns its last result, and the sequence number at which that took effect.
+        Raises Overloaded if the log is full; and OutcomeUnknown, the only error after which the value may change.
+        """
+        turn = self._key_locks.setdefault(key, asyncio.Lock())
+        async with self._in_time():
+            await turn.acquire()
+        try:
+            for attempt in range(ATTEMPTS_MAX):
+                at = await self.now() if attempt else await self._guess()
+                try:
+                    value, response = decide(await self.read(key, at))
+                except HistoryExpired:
+                    continue
+                if value is None and attempt:  # a refusal on a guess does not count, as no log has checked it
+                    return at, response
+                if value is not None and (seq := await self._append(key, at, value)) != CONFLICT:
+                    return seq, response
+                await self.around.clock.sleep(attempt * BACKOFF_S * self.around.random.uniform())
+        finally:
+            turn.release()
+        raise Overloaded(f"{key!r} is changing too often; slow down")
+
+    async def put(self, key: str, value: bytes) -> int:
+        """Write a key that `update` is never used on, whatever it holds. Raises as `update` does."""
+        return await self._append(key, BLIND, value)
+
+    async def follow(self) -> None:
+        """Wait for entries and apply them: one pass of a background task."""
+        await self.applier.catch_up()
+        await self.around.log.wait(self.hot.state.applied, min(WAIT_S, self.settings.follower_lag_s / 2))
+
+    async def purge(self) -> None:
+        """Shrink the hot tier to its budget, as far as the archive has its entries.
+
+        The indexes of the runs are read first, so that new keys can be written while the archive is down.
+        """
+
+        def shrink(engine: HotEngine) -> None:
+            began_s = self.around.clock.monotonic_s()
+            if engine.purge(archived, self.settings.hot_bytes, heads.stays_hot):
+                self.meter.checkpoint.add(self.around.clock.monotonic_s() - began_s)
+                self.around.trace.emit("Checkpoint")
+            self.around.trace.emit("Purge", seq=engine.state.purged)
+
+        if self.applier.marks.lwm > self.cold.manifest.hwm:
+            await self.cold.refresh()
+        is_over = self.hot.state.size_bytes > self.settings.hot_bytes
+        archived = self.cold.manifest.hwm if is_over else self.hot.state.purged
+        await self.cold.consult(archived, sys.maxsize, self.cold.load_indexes)
+        if is_over:
+            await self.hot.run(shrink)
+
+    async def close(self) -> None:
+        self._appender.close()
+        await self.hot.close()
+
+    async def _guess(self) -> int:
+        """A recent sequence number, without asking the log if this node follows it, and has its own writes."""
+        if self.around.clock.monotonic_s() - self.applier.fresh_s > 2 * WAIT_S:
+            return await self.now()
+        async with self._in_time():
+            await self.applier.reach(self._appended)
+        return self.hot.state.applied
+
+    async def _append(self, key: str, read_at: int, value: bytes) -> int:
+        token, stripe = int(self.around.random.token()[:15], 16), zlib.crc32(key.encode()) % STRIPES
+        proposal = AppendRequest(token, stripe, read_at, msgspec.msgpack.encode(LogEntry(key, read_at, value)))
+        until_s = self.around.clock.monotonic_s() + self.settings.timeout_s / 2
+        while (seq := await self._appender.append(proposal)) == FULL:
+            if self.around.clock.monotonic_s() >= until_s:
+                self.meter.appends["full"] += 1
+                raise Overloaded(f"the log holds log.bytes_max, {self.settings.bytes_max} bytes, until it is shipped")
+            await self.around.clock.sleep(FULL_RETRY_S)
+        self.meter.appends["conflict" if seq == CONFLICT else "appended"] += 1
+        if seq != CONFLICT:
+            self._appended = max(self._appended, seq)
+            self.around.trace.emit("Acknowledge", seq=seq)
+        return seq
+
+    async def _scan(self, prefix: str, after: str, at: int, limit: int) -> tuple[Scanned, int]:
+        bytes_max = self.around.sizes.scan_bytes
+        hot, purged = await self._from_hot(at, lambda engine: _page(engine.scan(prefix, after, at), limit, bytes_max))
+        if not purged:
+            return hot, purged
+
+        async def page_of(rows: AsyncIterator[LogRow]) -> Scanned:
+            page, size_bytes = [], 0
+            async for row in rows:
+                page.append(row)
+                size_bytes += size_of(row)
+                if len(page) == limit or size_bytes >= bytes_max:
+                    return Scanned(page, True)
+            return Scanned(page, False)
+
+        start, end = max(prefix, after + "\0"), _above(prefix)
+        cold = await self.cold.consult(
+            purged, at, lambda runs: page_of(newest(self.cold.merged(runs, start, end, at), at))
+        )
+        ends = [page.rows[-1].key for page in (hot, cold) if page.has_more]
+        merged = {row.key: row for row in (*cold.rows, *hot.rows) if not ends or row.key <= min(ends)}
+        rows = [merged[key] for key in sorted(merged)]
+        return Scanned(rows[:limit], bool(ends) or len(rows) > limit), purged
+
+    async def _from_hot(self, at: int, query: Callable[[HotEngine], T]) -> tuple[T, int]:
+        """What `query` finds, and up to where the hot tier was purged at that instant."""
+        found, state = await self.hot.run(lambda engine: (query(engine), engine.state))
+        if state.applied < at:
+            raise NotReady("the hot tier is being rebuilt")
+        return found, state.purged
+
+    async def _keep(self, rows: list[LogRow], purged: int) -> None:
+        def keep(engine: HotEngine) -> None:
+            for row in engine.keep(rows, purged):
+                self.meter.rehydrated_bytes += len(row.value)
+                self.around.trace.emit("Keep", seq=row.seq)
+
+        if self.hot.state.size_bytes <= 2 * self.settings.hot_bytes:  # else it cannot be purged at present
+            await self.hot.run(keep)
+
+    @asynccontextmanager
+    async def _in_time(self) -> AsyncIterator[None]:
+        try:
+            async with asyncio.timeout(2 * self.settings.timeout_s):
+                yield
+        except TimeoutError:
+            raise NotReady("this node has not caught up with the log in time") from None
+
+
+def _above(prefix: str) -> str | None:
+    """The first text after all that begin with `prefix`; None if there is none."""
+    prefix = prefix.rstrip("\U0010ffff")
+    return prefix[:-1] + chr(ord(prefix[-1]) + 1) if prefix else None
+
+
+def _page(rows: Iterable[LogRow], limit: int, bytes_max: int) -> Scanned:
+    page, size_bytes = [], 0
+    for row in rows:
+        page.append(row)
+        size_bytes += size_of(row)
+        if len(page) == limit or size_bytes >= bytes_max:
+            return Scanned(page, True)
+    return Scanned(page, False)

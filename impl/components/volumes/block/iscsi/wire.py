@@ -1,0 +1,143 @@
+"""iSCSI's protocol data units: framing, digests and sequence numbers (RFC 7143, sections 4.2.2 and 11)."""
+
+import struct
+from collections.abc import Iterable
+from enum import IntEnum
+from typing import Final, NamedTuple
+
+from impl.components.volumes.block.serving import Connection, ProtocolViolation, digest
+
+HEADER_BYTES: Final = 48
+SEGMENT_BYTES_MAX: Final = 256 * 1024
+WINDOW: Final = 64
+"""The commands that an initiator may have in progress."""
+FINAL, CONTINUE, IMMEDIATE = 0x80, 0x40, 0x40
+NO_TAG: Final = 0xFFFFFFFF
+SERIAL: Final = 2**32
+
+
+class Opcode(IntEnum):
+    """The kinds of PDUs; the target's begin at 0x20."""
+
+    NOP_OUT = 0x00
+    COMMAND = 0x01
+    TASK_MANAGEMENT = 0x02
+    LOGIN = 0x03
+    TEXT = 0x04
+    DATA_OUT = 0x05
+    LOGOUT = 0x06
+    NOP_IN = 0x20
+    RESPONSE = 0x21
+    TASK_MANAGEMENT_RESPONSE = 0x22
+    LOGIN_RESPONSE = 0x23
+    TEXT_RESPONSE = 0x24
+    DATA_IN = 0x25
+    LOGOUT_RESPONSE = 0x26
+    R2T = 0x31
+    REJECT = 0x3F
+
+
+class Pdu(NamedTuple):
+    """What an initiator sent."""
+
+    header: bytes
+    segment: bytes
+
+    @property
+    def opcode(self) -> int:
+        return self.header[0] & 0x3F
+
+    @property
+    def flags(self) -> int:
+        return self.header[1]
+
+    @property
+    def lun(self) -> bytes:
+        return self.header[8:16]
+
+    @property
+    def tag(self) -> int:
+        return self.word(16)
+
+    def word(self, offset: int) -> int:
+        """The 32-bit field at an offset of the header."""
+        return int.from_bytes(self.header[offset : offset + 4])
+
+
+class Header(NamedTuple):
+    """The fields of a target's PDU, except lengths and sequence numbers. `tail` is its last three words."""
+
+    opcode: Opcode
+    tag: int
+    flags: int = FINAL
+    response: int = 0
+    status: int = 0
+    lun: bytes = b""
+    transfer_tag: int = 0
+    tail: tuple[int, int, int] = (0, 0, 0)
+
+
+class Link:
+    """A connection, with what its login has negotiated."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        self.has_header_digest = self.has_data_digest = False
+        self.segment_bytes = 8192
+        self.burst_bytes = 256 * 1024
+        self.expected = 0
+        """ExpCmdSN."""
+        self._status_number = 0
+
+    async def receive(self) -> Pdu:
+        """The next PDU. Raises Violation if it is too large, or a digest is wrong."""
+        receive = self.connection.receive
+        await self.connection.writer.drain()
+        header = await receive(HEADER_BYTES)
+        additional = await receive(4 * header[4])
+        if self.has_header_digest and await receive(4) != digest(header, additional):
+            raise ProtocolViolation("an iSCSI header digest is wrong")
+        length = int.from_bytes(header[5:8])
+        if length > SEGMENT_BYTES_MAX:
+            raise ProtocolViolation(f"an iSCSI segment of {length} bytes; at most {SEGMENT_BYTES_MAX} are allowed")
+        padded = await receive(length + -length % 4)
+        if padded and self.has_data_digest and await receive(4) != digest(padded):
+            raise ProtocolViolation("an iSCSI data digest is wrong")
+        return Pdu(header, padded[:length])
+
+    def is_in_order(self, pdu: Pdu) -> bool:
+        """Count a request. False if its CmdSN is not the next: with one connection, it must then be ignored."""
+        if pdu.header[0] & IMMEDIATE or pdu.opcode == Opcode.DATA_OUT:
+            return True
+        if pdu.word(24) != self.expected:
+            return False
+        self.expected = (self.expected + 1) % SERIAL
+        return True
+
+    def send(self, fields: Header, segment: bytes = b"") -> None:
+        """Send a PDU."""
+        window_end = (self.expected + max(WINDOW - len(self.connection.requests), 0) - 1) % SERIAL
+        header = struct.pack(
+            ">4BI8s8I",
+            *(fields.opcode, fields.flags, fields.response, fields.status, len(segment), fields.lun),
+            *(fields.tag, fields.transfer_tag, self._status_number, self.expected, window_end, *fields.tail),
+        )
+        if fields.opcode not in (Opcode.DATA_IN, Opcode.R2T):
+            self._status_number = (self._status_number + 1) % SERIAL
+        padding = bytes(-len(segment) % 4)
+        self.connection.send(
+            header + (digest(header) if self.has_header_digest else b""),
+            segment,
+            padding + (digest(segment, padding) if segment and self.has_data_digest else b""),
+        )
+
+
+def parse_keys(segment: bytes) -> dict[str, str]:
+    """The keys and values of a login or text request."""
+    pairs = (pair.partition("=") for pair in segment.decode(errors="replace").split("\0") if pair)
+    return {key: value for key, _, value in pairs}
+
+
+def render_keys(pairs: Iterable[tuple[str, object]]) -> bytes:
+    """The segment with these keys and values."""
+    return "".join(f"{key}={value}\0" for key, value in pairs).encode()

@@ -1,0 +1,124 @@
+"""The commands that read and write blocks (SBC-3, clause 5). Each returns its bytes for the initiator, if any."""
+
+import struct
+from typing import Final
+
+from impl.components.volumes.block.scsi.task import (
+    COMPARE_BLOCKS_MAX,
+    UNMAP_BLOCKS_MAX,
+    UNMAP_DESCRIPTORS_MAX,
+    WRITE_SAME_BLOCKS_MAX,
+    ScsiError,
+    Sense,
+    Task,
+    require,
+)
+from impl.components.volumes.disk import STATUS_BYTES_MAX
+from impl.components.volumes.log.journal import SECTOR_BYTES
+from impl.components.volumes.log.objects import MIB
+from impl.components.volumes.log.runs import alternating
+
+BYTCHK, NDOB, UNMAP = 0x02, 0x01, 0x08
+ANY_COUNT: Final = 2**32
+
+
+async def read(task: Task) -> bytes:
+    """READ."""
+    return await task.disk.read(*task.blocks())
+
+
+async def write(task: Task) -> None:
+    """WRITE, and WRITE AND VERIFY. If too few bytes came, their whole blocks are written, and the residual says so."""
+    start, end = task.blocks()
+    content = task.take(end - start)
+    await task.disk.write(start, content[: len(content) - len(content) % SECTOR_BYTES], is_durable=True)
+
+
+async def verify(task: Task) -> None:
+    """VERIFY: the blocks can be read, and with BYTCHK, they are those that were sent."""
+    stored = await read(task)
+    if task.cdb[1] & BYTCHK:
+        _compare(stored, _exactly(task, len(stored)))
+
+
+async def synchronize_cache(task: Task) -> None:
+    """SYNCHRONIZE CACHE."""
+    task.blocks(ANY_COUNT)
+    await task.disk.flush()
+
+
+async def prefetch(task: Task) -> None:
+    """PRE-FETCH."""
+    await task.disk.prefetch(*task.blocks(ANY_COUNT))
+
+
+async def compare_and_write(task: Task) -> None:
+    """COMPARE AND WRITE, atomically."""
+    start, end = task.blocks(COMPARE_BLOCKS_MAX)
+    both = _exactly(task, 2 * (end - start))
+
+    def swap(stored: bytes) -> bytes:
+        _compare(stored, both[: end - start])
+        return both[end - start :]
+
+    if both:
+        await task.disk.modify(start, end, swap)
+
+
+async def or_write(task: Task) -> None:
+    """ORWRITE, atomically."""
+    start, end = task.blocks()
+    if bits := int.from_bytes(_exactly(task, end - start)):
+        await task.disk.modify(start, end, lambda stored: (int.from_bytes(stored) | bits).to_bytes(len(stored)))
+
+
+async def write_same(task: Task) -> None:
+    """WRITE SAME. Zeros are unmapped and anything else is written, whatever the bit UNMAP says."""
+    start, end = task.blocks(WRITE_SAME_BLOCKS_MAX)
+    require(start < end)
+    block = _exactly(task, 0 if task.cdb[1] & NDOB else SECTOR_BYTES)
+    if not any(block):
+        await task.disk.discard(start, end)
+    else:
+        for at in range(start, end, MIB):
+            await task.disk.write(at, block * (min(MIB, end - at) // SECTOR_BYTES))
+    await task.disk.flush()
+
+
+async def unmap(task: Task) -> None:
+    """UNMAP."""
+    parameters = task.take(task.number(7, 9))
+    require(not parameters or len(parameters) >= 8, Sense.PARAMETER_LIST_LENGTH)
+    listed = parameters[8 : 8 + int.from_bytes(parameters[2:4])]
+    descriptors = list(struct.iter_unpack(">QI4x", listed[: len(listed) - len(listed) % 16]))
+    ranges = [task.range_of(block, count) for block, count in descriptors]
+    require(len(ranges) <= UNMAP_DESCRIPTORS_MAX, Sense.INVALID_PARAMETER)
+    require(sum(count for _, count in descriptors) <= UNMAP_BLOCKS_MAX, Sense.INVALID_PARAMETER)
+    for start, end in ranges:
+        await task.disk.discard(start, end)
+    await task.disk.flush()
+
+
+async def get_lba_status(task: Task) -> bytes:
+    """GET LBA STATUS."""
+    start, _ = task.range_of(task.number(2, 10), 1)
+    end, allocation_bytes = min(start + STATUS_BYTES_MAX, task.disk.size_bytes), task.number(10, 14)
+    pieces = list(alternating(await task.disk.allocated(start, end), start, end))[
+        : max((allocation_bytes - 8) // 16, 1)
+    ]
+    descriptors = b"".join(
+        struct.pack(">QIB3x", low // SECTOR_BYTES, (high - low) // SECTOR_BYTES, not is_mapped)
+        for low, high, is_mapped in pieces
+    )
+    return (struct.pack(">I4x", len(descriptors) + 4) + descriptors)[:allocation_bytes]
+
+
+def _exactly(task: Task, size_bytes: int) -> bytes:
+    require(len(task.received) == size_bytes)
+    return task.take(size_bytes)
+
+
+def _compare(stored: bytes, expected: bytes) -> None:
+    if stored != expected:
+        differing_bits = (int.from_bytes(stored) ^ int.from_bytes(expected)).bit_length()
+        raise ScsiError(Sense.MISCOMPARE, len(stored) - (differing_bits + 7) // 8)

@@ -1,0 +1,92 @@
+"""Deletes the objects and journals that no volume or snapshot needs: mark and sweep. Spec: Sharing.tla.
+
+It relies on no clock and no lock. An object that nothing names yet is safe for one of two reasons:
+
+- A writer's objects are named after a record beyond its last checkpoint, and those are spared.
+- All others are made, or shared, within a change of the catalog. The collector lists its candidates first, and marks
+  within a change of its own, so either it sees the other change, or that one starts over.
+"""
+
+from collections.abc import AsyncIterator
+from itertools import groupby
+from typing import Final
+
+import msgspec
+
+from impl.base.model import JOURNALS_START
+from impl.components.volumes.catalog import Volume, VolumeCatalog, Volumes
+from impl.components.volumes.log.journal import Journal
+from impl.components.volumes.log.objects import OBJECTS_START, each, origin_of
+
+CANDIDATES_MAX: Final = 200_000
+"""Paths that are checked at a time; the maps of a family that has more are read several times."""
+
+
+class Collected(msgspec.Struct):
+    """How many registers were deleted, and the size of the objects among them."""
+
+    registers: int = 0
+    size_bytes: int = 0
+
+
+class VolumeCollector:
+    """Any number of them may run concurrently, on any nodes."""
+
+    def __init__(self, catalog: VolumeCatalog) -> None:
+        self._catalog = VolumeCatalog(
+            catalog.backing, catalog.clock
+        )  # its own, or attachments would queue behind its marking
+        self._store = catalog.backing.store
+        self.collected_bytes = 0
+
+    async def collect(self) -> Collected:
+        """Check everything once. Raises ChecksumMismatch if a map cannot be read: what lies below it is unknown."""
+        collected = Collected()
+        async for paths in self._candidates():
+            garbage = await self._garbage(paths)
+            await each(self._store.delete, garbage)
+            collected.registers += len(garbage)
+            objects = (path.rpartition("/")[2] for path in garbage if path.startswith(OBJECTS_START))
+            collected.size_bytes += sum(origin_of(name).size_bytes for name in objects)
+        self.collected_bytes += collected.size_bytes
+        return collected
+
+    async def _candidates(self) -> AsyncIterator[list[str]]:
+        paths: list[str] = []
+        for prefix in (JOURNALS_START, OBJECTS_START):
+            async for path, _ in self._store.tags(prefix):
+                paths.append(path)
+                if len(paths) == CANDIDATES_MAX:
+                    yield paths
+                    paths = []
+        if paths:
+            yield paths
+
+    async def _garbage(self, paths: list[str]) -> list[str]:
+        by_folder = groupby((path.rpartition("/") for path in paths), key=lambda parts: parts[0])
+        unmarked = {folder: {name for _, _, name in group} for folder, group in by_folder}
+        seen: set[str] = set()
+
+        async def mark(volumes: Volumes) -> None:
+            """Marks stay from one attempt to the next, so a repetition reads only what is new."""
+            nonlocal seen
+            visited = set(seen)  # a walk that fails has seen pages, but not all below them
+            for volume in volumes.values():
+                unmarked.pop(JOURNALS_START + volume.home.journal, None)
+                if names := unmarked.get(OBJECTS_START + volume.home.family):
+                    await self._mark(volume, names, visited)
+            seen = visited
+
+        await self._catalog.change(mark)
+        return [f"{folder}/{name}" for folder, names in unmarked.items() for name in sorted(names)]
+
+    async def _mark(self, volume: Volume, names: set[str], seen: set[str]) -> None:
+        """Remove from `names` all that a volume or its snapshots need."""
+        journal = Journal(self._catalog.backing, volume.home)
+        last = await journal.last()
+        names -= {name for name in names if name.startswith(volume.home.journal) and origin_of(name).seq > last.base}
+        names.discard(volume.snapshots)
+        snapshots = await self._catalog.snapshots(volume)
+        for root in (last.root, *(snapshot.root for snapshot in snapshots.values())):
+            async for name, page in journal.tree.pages(root, seen):
+                names -= {name, *(run.extent for run in page.runs)}

@@ -1,0 +1,163 @@
+"""Puts volumes on a node: their store is its registers, and its view of the cluster says which holders are alive."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from functools import partial
+from typing import Final, Protocol, TypeVar
+
+import msgspec
+from prometheus_client import Metric
+
+from impl.base import metrics
+from impl.base.background import BackgroundTask, Job, every
+from impl.base.environment import Clock, Random
+from impl.base.errors import AmberioError, DiskFull
+from impl.base.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody, inline_limit_bytes
+from impl.components.volumes.catalog import VolumeCatalog, VolumeHolder
+from impl.components.volumes.collector import VolumeCollector
+from impl.components.volumes.gateway import MAINTAIN_EVERY_S, Gateway
+from impl.components.volumes.log.objects import OBJECTS_START, Backing, TaggedValue
+from impl.components.volumes.operations import Operations
+from impl.config.apis import VolumeSettings
+from impl.node.interface import ObjectNode
+from impl.protocol.operations import NO_CONDITION, Condition
+from impl.tracing.tracer import SharedTrace
+
+RETRY_S: Final = 0.1
+PAGE: Final = 1000
+
+Result = TypeVar("Result")
+
+
+class VolumeNode(ObjectNode, Protocol):
+    """What volumes need of their node."""
+
+    async def prepare(self, path: str) -> None: ...
+
+
+class VolumeService(Job):
+    """The volumes of one node, with their metrics."""
+
+    def __init__(
+        self,
+        node: VolumeNode,
+        settings: VolumeSettings,
+        clock: Clock,
+        random: Random,
+        fetch_missing: Callable[[str], Awaitable[None]],
+        trace: SharedTrace | None = None,
+    ) -> None:
+        self._node = node
+        self.store = NodeStore(node, clock, random, settings.timeout_s, fetch_missing)
+        self._backing = Backing(self.store, random, settings.cache_bytes, trace)
+        catalog = VolumeCatalog(self._backing, clock)
+        self.gateway = Gateway(catalog, VolumeHolder(node.node_id, node.incarnation), self._is_alive)
+        self.operations = Operations(self.gateway)
+        self.collector = VolumeCollector(catalog)
+        self.tasks = (
+            BackgroundTask("volumes", self.gateway.maintain, every(clock, MAINTAIN_EVERY_S), waits_first=True),
+            BackgroundTask("volume garbage", self._sweep, every(clock, settings.collect_every_s), waits_first=True),
+        )
+
+    def collect(self) -> Iterator[Metric]:
+        """The metrics of volumes, for Prometheus."""
+        meters = self.gateway.meters.items()
+        yield metrics.VOLUME_REQUEST_SECONDS.by(
+            {(name, kind): times for name, meter in meters for kind, times in meter.times.items()}
+        )
+        yield metrics.VOLUME_BYTES.by(
+            {(name, kind): meter.size_bytes[kind] for name, meter in meters for kind in ("read", "write")}
+        )
+        yield metrics.VOLUME_ERRORS.by({(name,): meter.errors.total() for name, meter in meters})
+        yield metrics.VOLUME_THROTTLED_SECONDS.by({(name,): meter.throttled_s for name, meter in meters})
+        yield metrics.VOLUMES_ATTACHED.of(self.gateway.attached)
+        yield metrics.VOLUME_COLLECTED_BYTES.of(self.collector.collected_bytes)
+        extents = self._backing.extents
+        yield metrics.VOLUME_CACHE_BYTES.of(extents.size_bytes + self._backing.pages.size_bytes)
+        yield metrics.VOLUME_CACHE_READS.by({("hit",): extents.hits, ("miss",): extents.misses})
+
+    def _is_alive(self, holder: VolumeHolder) -> bool:
+        return any(
+            member.node_id == holder.node
+            and member.status != "down"
+            and (member.incarnation or 0) <= holder.incarnation
+            for member in self._node.members()
+        )
+
+    async def _sweep(self) -> None:
+        if self._node.by_preference([member.node_id for member in self._node.members()])[0] == self._node.node_id:
+            await self.collector.collect()
+
+
+class NodeStore:
+    """A `Store` whose tags are ETags. Hosts do not retry a disk's errors, so it does, for `timeout_s`."""
+
+    def __init__(
+        self,
+        node: VolumeNode,
+        clock: Clock,
+        random: Random,
+        timeout_s: float,
+        fetch_missing: Callable[[str], Awaitable[None]],
+    ) -> None:
+        self._node = node
+        self._clock = clock
+        self._random = random
+        self._timeout_s = timeout_s
+        self._fetch_missing = fetch_missing
+        """Restores an object that a recovery has not brought back yet."""
+
+    async def get(self, path: str, known: TaggedValue | None = None) -> TaggedValue | None:
+        return await self._patiently(partial(self._get, path, known))
+
+    async def put(self, path: str, value: TaggedValue, expected: int | None = None) -> bool:
+        condition = NO_CONDITION
+        if expected is not None:
+            condition = Condition("etag_is", str(expected)) if expected else Condition("absent")
+        return await self._patiently(partial(self._put, path, value, condition, self._random.token()))
+
+    async def prepare(self, path: str) -> None:
+        await self._node.prepare(path)
+
+    async def delete(self, path: str) -> None:
+        await self._patiently(partial(self._node.delete, path, condition=NO_CONDITION, write_id=None))
+
+    async def tags(self, prefix: str) -> AsyncIterator[tuple[str, int]]:
+        after: str | None = prefix
+        while after is not None:
+            page = await self._patiently(partial(self._node.list, prefix, PAGE, after, False))
+            for path, head in page.items:
+                yield path, int(head.etag or 0)
+            after = page.next_after
+
+    async def _get(self, path: str, known: TaggedValue | None) -> TaggedValue | None:
+        head = await self._node.head(path)
+        if head is None and path.startswith(OBJECTS_START):
+            await self._fetch_missing(path)
+            head = await self._node.head(path)
+        if head is None or head.etag is None:
+            return None
+        tag = int(head.etag)
+        if known is not None and known.tag == tag:
+            return known
+        if head.body is not None:
+            return TaggedValue(tag, head.body)
+        return TaggedValue(tag, b"".join([piece async for piece in self._node.body(path, head, 0, head.size_bytes)]))
+
+    async def _put(self, path: str, value: TaggedValue, condition: Condition, write_id: str) -> bool:
+        stored = Stored(value.body, (), len(value.body), str(value.tag))
+        if len(value.body) > inline_limit_bytes(path):
+            in_parts = await self._node.store(path, WholeBody(value.body), INLINE_BODY_BYTES_MAX)
+            stored = msgspec.structs.replace(in_parts, etag=stored.etag)
+        written = await self._node.write(path, stored, condition=condition, write_id=write_id, content_type="")
+        return written.outcome != "refused"
+
+    async def _patiently(self, attempt: Callable[[], Awaitable[Result]]) -> Result:
+        end_s = self._clock.monotonic_s() + self._timeout_s
+        while True:
+            try:
+                return await attempt()
+            except AmberioError as error:
+                may_pass = error.status == 503 or isinstance(error, DiskFull)
+                if not may_pass or self._clock.monotonic_s() >= end_s:
+                    raise
+            await self._clock.sleep(RETRY_S)
