@@ -17,8 +17,8 @@ from impl.components.logtier.hot.files import RealFiles
 from impl.components.logtier.log.etcd import EtcdLog
 from impl.components.logtier.log.file import FileLog
 from impl.components.logtier.log.interface import BLIND, AppendRequest, OrderedLog
+from impl.components.logtier.settings import LogEtcdSettings
 from impl.config.schema import KIB, MIB
-from impl.config.tiers import LogEtcdSettings
 from integration.support.cluster import wait_until
 from integration.support.registries import need_servers
 from tracegen.backends.spawning import free_ports

@@ -26,9 +26,9 @@ from impl.components.logtier.hot.pager import PageLayout
 from impl.components.logtier.log.file import SEGMENT_BYTES, FileLog, LogContents
 from impl.components.logtier.log.interface import BLIND, AppendRequest
 from impl.components.logtier.service import LogService
+from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment
 from impl.config.schema import MIB
-from impl.config.tiers import LogSettings
 from impl.host.event_loop import YOUNG_OBJECTS_MAX
 from impl.origin.bucket.directory import open_directory
 from impl.storage import engines

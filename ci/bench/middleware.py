@@ -13,6 +13,7 @@ from impl.api.admin.middleware import Middleware
 from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.base.environment import RealClock
+from impl.components.console.sandbox import sandboxed
 
 REQUESTS = 20_000
 ROUNDS = 5
@@ -37,7 +38,7 @@ async def main() -> None:
     """Print the difference between the best rounds with and without."""
     limits = LimitsAdmin(MagicMock(head=AsyncMock(return_value=None)), MagicMock(), MagicMock(), RealClock())
     bare = Route("/.*", {"GET": Operation("s3_get_object", _handle), "PUT": Operation("s3_put_object", _handle)})
-    [wrapped] = Middleware(MagicMock(), limits, audits_objects=False, has_console=True).around([bare])
+    [wrapped] = Middleware(MagicMock(), limits, audits_objects=False, filters=[sandboxed]).around([bare])
     for method in bare.operations:
         before, after = [min([await _cost_us(route, method) for _ in range(ROUNDS)]) for route in (bare, wrapped)]
         print(f"{method}: {after - before:.1f} µs more")

@@ -15,8 +15,13 @@ import coverage
 SOURCES: Final = Path(__file__).resolve().parents[2] / "impl"
 LEFT_OUT: Final = (
     "cli/",
-    "api/console",
-    "api/block",
+    "components/console",
+    "components/lakehouse/catalog_commands.py",
+    "components/lakehouse/sharing_commands.py",
+    "components/logtier/commands.py",
+    "components/volumes/block",
+    "components/volumes/commands.py",
+    "components/volumes/transfer.py",
     "server/__main__.py",
     "server/cache_command.py",
     "server/command_line.py",

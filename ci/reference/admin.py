@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from impl.api.admin.api import ENDPOINTS
 from impl.api.admin.openapi import summary
+from impl.server.components import ADMIN_ENDPOINTS
 
 _BEGIN: Final = """\
 # Admin API
@@ -23,5 +23,5 @@ def document() -> str:
     """The page."""
     return _BEGIN + "".join(
         f"| `{each.method} {each.path}` | {', '.join(each.needs) or 'any key'} | {summary(each)} |\n"
-        for each in ENDPOINTS
+        for each in ADMIN_ENDPOINTS
     )

@@ -1,4 +1,4 @@
-"""docs/reference/configuration.md and the configuration's JSON schema, from the declarations in impl/config."""
+"""docs/reference/configuration.md and the configuration's JSON schema, from the declarations of settings."""
 
 import ast
 import functools
@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from impl.config.schema import Agreed, Derived, Range, Section, Setting, full_key, settings_in
 from impl.config.settings import Settings
+from impl.server.components import ServerSettings
 
 _INTRODUCTION: Final = """\
 # Configuration
@@ -38,7 +39,7 @@ class DocumentedKey(NamedTuple):
     is_agreed: bool
 
 
-def keys(section: type[Section] = Settings, parent: str = "", is_agreed: bool = False) -> Iterator[DocumentedKey]:
+def keys(section: type[Section] = ServerSettings, parent: str = "", is_agreed: bool = False) -> Iterator[DocumentedKey]:
     """All keys below a section, aliases included. Raises KeyError for a setting that has no docstring."""
     for setting in settings_in(section):
         name, *aliases = (full_key(parent, key) for key in setting.keys)
@@ -53,7 +54,7 @@ def keys(section: type[Section] = Settings, parent: str = "", is_agreed: bool = 
 
 def document() -> str:
     """The page: a table for each section, and one for the keys at the top level."""
-    summaries = {each.keys[0]: inspect.getdoc(each.kind) for each in settings_in(Settings) if each.is_section}
+    summaries = {each.keys[0]: inspect.getdoc(each.kind) for each in settings_in(ServerSettings) if each.is_section}
     tables: dict[str, list[str]] = {}
     for name, setting, description, is_agreed in keys():
         section, key = name.split(".", 1) if "." in name else ("", name)
@@ -88,6 +89,8 @@ def json_schema() -> dict[str, Any]:
 @functools.cache
 def _docstrings(section: type) -> dict[str, str]:
     """The docstrings of a section's fields. Python discards them, so they are read from the source."""
+    if section is ServerSettings:  # a generated class, which adds only sections
+        return _docstrings(Settings)
     found = {} if section is Section else dict(_docstrings(section.__bases__[0]))
     for pair in itertools.pairwise(ast.iter_child_nodes(ast.parse(inspect.getsource(section)).body[0])):
         match pair:

@@ -13,6 +13,8 @@ from impl.base import errors, s3_errors
 from impl.base.errors import AmberioError, ConfigError, InternalError, RegistryUnavailable
 from impl.cli.program import EXIT_CODES, NODE_EXIT_CODES, PROGRAM
 from impl.components.lakehouse.catalog import errors as iceberg_errors
+from impl.components.logtier import errors as log_errors
+from impl.components.volumes import errors as volume_errors
 
 OF_COMMANDS: Final = (ConfigError, RegistryUnavailable)
 """Errors that end a command, and that no client gets."""
@@ -81,7 +83,7 @@ def _of_s3() -> list[Sequence[str]]:
 
 
 def _of_the_native_api() -> Iterator[Sequence[str]]:
-    for kind in _defined_in(errors):
+    for kind in (*_defined_in(errors), *_defined_in(log_errors), *_defined_in(volume_errors)):
         in_s3 = next(NODE_ERRORS[base] for base in kind.__mro__ if base in NODE_ERRORS)
         yield f"`{kind.code}`", str(kind.status), f"`{in_s3.code}`", *_why(kind)
 

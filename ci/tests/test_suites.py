@@ -111,7 +111,7 @@ def test_inputs_depend_neither_on_chance_nor_on_the_commit_nor_on_other_tests(
 
 
 def test_an_area_runs_only_the_tests_in_its_folders(run: Run, tmp_path: Path) -> None:
-    for folder in ("impl/node", "impl/api", "impl/components/volumes/block"):
+    for folder in ("impl/node", "impl/api", "impl/services/recovery"):
         (tmp_path / folder).mkdir(parents=True)
         (tmp_path / folder / f"test_{Path(folder).name}.py").write_text(f"{HEAD}\ndef test_it(): note({folder!r})")
     assert run(MARKED, "--area=apis")[:2] == (0, {"impl/api": 1})

@@ -235,30 +235,6 @@ class RegisterLost(NotReady):
         self.promised_round = promised_round
 
 
-class LogUnavailable(NotReady):
-    """The ordered log cannot be reached, or cannot be used; nothing was done."""
-
-    code = "LogUnavailable"
-    remedy = "Check that the log is running, then retry ([log tier](../operate/log-tier.md))."
-
-
-class LogGap(NotReady):
-    """The log, the archive and this node do not form one history without a gap; nothing was done."""
-
-    code = "LogGap"
-    remedy = (
-        "Restore what was lost, or continue from the archive "
-        "([log tier](../operate/log-tier.md#when-something-is-lost))."
-    )
-
-
-class HistoryExpired(InvalidArgument):
-    """The sequence number is older than `log.retention_s`."""
-
-    code = "HistoryExpired"
-    remedy = "Use one that is not below the floor, which `amberio log status` shows."
-
-
 class NoQuorum(AmberioError):
     """Too few replicas answered, and none was asked to accept: certainly nothing was written."""
 
@@ -388,27 +364,6 @@ class UpgradeIncomplete(AmberioError):
 
     code, status = "UpgradeIncomplete", 409
     remedy = "Start the nodes that the message names with the new release ([upgrades](../operate/upgrades.md))."
-
-
-class VolumeConflict(AmberioError):
-    """The volume is in use or has snapshots, or the name is taken; nothing was changed."""
-
-    code, status = "VolumeConflict", 409
-    remedy = "Do what the message says ([volumes](../use/volumes.md))."
-
-
-class VolumeDenied(AmberioError):
-    """The client is not among the volume's hosts, or the export is read-only."""
-
-    code, status = "VolumeDenied", 403
-    remedy = "Add the host, or write to a clone ([volumes](../use/volumes.md))."
-
-
-class VolumeLost(AmberioError):
-    """The node no longer holds the volume; writes that were not flushed may be lost."""
-
-    code, status, outcome = "VolumeLost", 503, "unknown"
-    remedy = "Connect again, and recover as after a loss of power ([volumes](../use/volumes.md))."
 
 
 class PeerError(AmberioError):

@@ -1,6 +1,5 @@
-"""`amberio backup` and `amberio restore`: of a node's disks, the cluster's configuration, and logged buckets."""
+"""`amberio backup` and `amberio restore`: of a node's disks, and of the cluster's configuration."""
 
-import os
 from collections.abc import Callable
 from pathlib import Path
 from typing import Annotated
@@ -12,10 +11,9 @@ from impl.api.admin.configuration import Backup
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, size, table
-from impl.cli.program import Config, LocalNode, warn
+from impl.cli.program import Config, LocalNode, load_settings, warn
 from impl.cli.session import Session
 from impl.config.cluster import NodeSettings
-from impl.config.file import load
 from impl.host.progress import progress
 from impl.services.admin import node_backup
 from impl.storage.layout import NEEDS_ARCHIVE
@@ -29,6 +27,7 @@ restore_app = group("Restore a node, the configuration, or a logged bucket.")
 
 @command(backup_app, "backup node n1.zip --conf config.yaml --node n1", name="node")
 def back_up_node(
+    context: typer.Context,
     file: File,
     config: Config,
     node: LocalNode = None,
@@ -36,7 +35,7 @@ def back_up_node(
     as_json: AsJson = False,
 ) -> None:
     """Copy all disks of a stopped node into a file. Run it on the node's machine."""
-    settings = load(config, os.environ)
+    settings = load_settings(context, config)
     own = node_backup.with_all_disks(settings.node(node))
     if node_backup.has_stripes(own) and not all_stopped:
         raise CommandError(
@@ -44,19 +43,21 @@ def back_up_node(
             "stop all nodes until each is copied, and confirm with --all-stopped"
         )
     _copy(node_backup.back_up, own, file, as_json)
-    if settings.log.backend != "none":
+    if settings.external_log:
         warn("not in the backup: logged buckets, which are in the log and the archive")
     if any((disk.path / NEEDS_ARCHIVE).exists() for disk in own.disks):
         warn("not in the backup: evicted and imported bodies, which only the archive has")
 
 
 @command(restore_app, "restore node n1.zip --conf config.yaml --node n1", name="node")
-def restore_node(file: File, config: Config, node: LocalNode = None, as_json: AsJson = False) -> None:
+def restore_node(
+    context: typer.Context, file: File, config: Config, node: LocalNode = None, as_json: AsJson = False
+) -> None:
     """Fill the empty disks of a stopped node from a backup. Run it as the node's user.
 
     Once started, the node catches up from the others. If ALL nodes are restored, run start --restored for each first.
     """
-    _copy(node_backup.restore, load(config, os.environ).node(node), file, as_json)
+    _copy(node_backup.restore, load_settings(context, config).node(node), file, as_json)
 
 
 @command(backup_app, "backup config cluster.json", name="config")
@@ -92,43 +93,6 @@ def restore_configuration(
         results = session.admin("POST", "/configuration/import", backup=backup, replace=replace, dry_run=dry_run)
     session.show(results, table(("register", "would be" if dry_run else "result"), results.items()))
     raise typer.Exit(1 if "different" in results.values() else 0)
-
-
-@command(restore_app, "restore bucket photos --at 1200 --dry-run", "restore bucket photos --at 1200", name="bucket")
-def restore_bucket(
-    session: Session,
-    bucket: Annotated[str, typer.Argument(help="A logged bucket.")],
-    at: Annotated[int, typer.Option(min=0, metavar="SEQ", help="A sequence number, as in the header x-amberio-seq.")],
-    prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
-    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
-    outside_tables: Annotated[
-        bool, typer.Option("--outside-tables", help="State that no Iceberg table has files below --prefix.")
-    ] = False,
-) -> None:
-    """Put the objects of a logged bucket back as they were at a sequence number, by new writes.
-
-    It can be repeated, and undone by another restore. Exits with 1 if an object lock is in the way, or no key has the
-    prefix. It is refused if an Iceberg table of the bucket has changed since, which could lose its files.
-    """
-    before = session.admin("GET", "/log")["last"]
-    wanted = {"at": at, "prefix": prefix, "dry_run": dry_run, "is_outside_tables": outside_tables}
-    counts, locked, after = {"restored": 0, "deleted": 0, "unchanged": 0}, [], None
-    with progress(f"restoring {bucket}") as shown:
-        while True:
-            page = session.admin("POST", f"/buckets/{bucket}/restore", after=after, **wanted)
-            counts = {name: count + page[name] for name, count in counts.items()}
-            locked += page["locked"]
-            summary = ", ".join(f"{count:,} {name}" for name, count in counts.items())
-            shown.update(summary)
-            if (after := page["next_after"]) is None:
-                break
-    end = "this was a dry run" if dry_run else f"to undo this, restore it --at {before}"
-    lines = (*(f"left as it is, since it is locked: {path!r}" for path in locked), f"{bucket}: {summary}; {end}")
-    session.show({**counts, "locked": locked, "before": before}, *lines)
-    is_unmatched = bool(prefix) and not locked and not any(counts.values())
-    if is_unmatched:
-        warn(f"no key begins with {prefix!r}, nor did any at {at}")
-    raise typer.Exit(1 if locked or is_unmatched else 0)
 
 
 def _copy(copy: Copy, node: NodeSettings, file: Path, as_json: bool) -> None:

@@ -1,6 +1,5 @@
 """`amberio drain` and `undrain`. Unlike `amberio nodes drain`, they need the configuration, but no access key."""
 
-import os
 import time
 from pathlib import Path
 from typing import Final
@@ -14,9 +13,8 @@ from impl.base.errors import ConfigError
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import call_internal_api
 from impl.cli.nodes import Wait
-from impl.cli.program import Config, LocalNode
+from impl.cli.program import Config, LocalNode, load_settings
 from impl.cluster.secret import Secret
-from impl.config.file import load
 from impl.config.tls import peer_context
 from impl.host.progress import progress
 
@@ -27,24 +25,28 @@ undrain_app = group()
 
 
 @command(drain_app, "drain --conf config.yaml --node n1")
-def drain(config: Config, node: LocalNode = None, wait: Wait = 30.0, as_json: AsJson = False) -> None:
+def drain(
+    context: typer.Context, config: Config, node: LocalNode = None, wait: Wait = 30.0, as_json: AsJson = False
+) -> None:
     """Divert new work from a running node. Exits with 1 if requests are still in progress after --wait.
 
     Its /_/api/v1/healthz returns 503, so that load balancers avoid it; other nodes list it last for its slots, and take
     over its background work. It still serves any request, and votes until it is stopped. No data is moved: while it is
     stopped, its slots have one replica less. It drains until undrain, or until it restarts.
     """
-    raise typer.Exit(_set_draining(config, node, wanted=True, wait_s=wait, as_json=as_json))
+    raise typer.Exit(_set_draining(context, config, node, wanted=True, wait_s=wait, as_json=as_json))
 
 
 @command(undrain_app, "undrain --conf config.yaml --node n1")
-def undrain(config: Config, node: LocalNode = None, as_json: AsJson = False) -> None:
+def undrain(context: typer.Context, config: Config, node: LocalNode = None, as_json: AsJson = False) -> None:
     """Return a draining node to service."""
-    _set_draining(config, node, wanted=False, wait_s=0, as_json=as_json)
+    _set_draining(context, config, node, wanted=False, wait_s=0, as_json=as_json)
 
 
-def _set_draining(config: Path, node: str | None, *, wanted: bool, wait_s: float, as_json: bool) -> int:
-    settings = load(config, os.environ)
+def _set_draining(
+    context: typer.Context, config: Path, node: str | None, *, wanted: bool, wait_s: float, as_json: bool
+) -> int:
+    settings = load_settings(context, config)
     node_id, address = settings.node(node).node_id, settings.node(node).peer_addr
     secret, clock = Secret(settings.auth.cluster_secret), RealClock()
     tls = peer_context(settings.peer_tls, is_server=False) if settings.peer_tls is not None else None

@@ -3,6 +3,7 @@
 This is the only module of the package that a starting node imports.
 """
 
+import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -10,11 +11,14 @@ from typing import Annotated, Final
 
 import typer
 
+from impl.config.settings import Settings
 from impl.host.printable import printable
 from impl.host.progress import progress_hidden
 
 PROGRAM: Final = "python -m impl.server"
 RUN: Final = "Run a node"
+DATA: Final = "Data"
+"""The heading under which the commands of components are shown, too."""
 COMMANDS: Final = {
     RUN: {"cache": "server.cache_command:app", "drain": "cli.drain:drain_app", "undrain": "cli.drain:undrain_app"},
     "Cluster": {
@@ -24,13 +28,9 @@ COMMANDS: Final = {
         "members": "cli.members:app",
         "doctor": "server.doctor.command:app",
     },
-    "Data": {
+    DATA: {
         "buckets": "cli.buckets:app",
         "origin": "cli.origins:app",
-        "volumes": "components.volumes.commands:app",
-        "catalog": "components.lakehouse.catalog_commands:app",
-        "sharing": "components.lakehouse.sharing_commands:app",
-        "log": "components.logtier.commands:app",
     },
     "Access and security": {
         "iam": "cli.iam:app",
@@ -63,6 +63,15 @@ HttpWorkers = Annotated[
 ]
 Host = Annotated[str | None, typer.Option(help="Where to listen; 127.0.0.1 by default.")]
 Port = Annotated[int | None, typer.Option(help="The first node's; by default the first free one from 8080.")]
+
+
+def load_settings(context: typer.Context, file: Path) -> Settings:
+    """Read and check a configuration file. Raises ConfigError.
+
+    Only the server knows the sections of all components, so it passes its reader to commands in `context.obj`.
+    """
+    settings: Settings = context.obj(file, os.environ)
+    return settings
 
 
 def epilog(examples: Sequence[str], exit_codes: Sequence[str] = EXIT_CODES) -> str:

@@ -20,7 +20,7 @@ RETIRED: Final = {"log.address": "None"}
 
 def agreed_values(settings: Settings) -> dict[str, str]:
     """The values of the settings that are declared `Agreed`, as short texts by key. They contain no secrets."""
-    return RETIRED | {key: _shortened(ascii(value)) for key, value in _canonical_values(Settings, settings, "")}
+    return RETIRED | {key: _shortened(ascii(value)) for key, value in _canonical_values(type(settings), settings, "")}
 
 
 def _canonical_values(kind: type[Section], section: Section | None, parent: str) -> Iterator[tuple[str, object]]:

@@ -1,18 +1,15 @@
 """The sections of the APIs that clients use, and of who may use them."""
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from ipaddress import ip_address, ip_network
 from pathlib import Path
-from typing import Annotated, Final, Literal, Self, get_args
+from typing import Annotated, Final, Literal, Self
 from urllib.parse import urlsplit
 
-from impl.config.schema import GIB, KIB, MIB, Agreed, Confidential, Match, Range, Seconds, Section
-from impl.config.source import HIDDEN, Source
-from impl.config.tls import PeerTlsSettings
+from impl.config.schema import MIB, Agreed, Confidential, Match, Range, Seconds, Section
+from impl.config.source import Source
 
-BlockProtocol = Literal["nbd", "iscsi", "nvme"]
-PROTOCOLS: Final[tuple[BlockProtocol, ...]] = get_args(BlockProtocol)
 PART_BYTES_MIN: Final = 5 * MIB
 """AWS's minimum size of each part of a multipart upload but the last."""
 
@@ -22,8 +19,6 @@ _HOST_NAME: Final = Match(
     rf"(?=.{{1,253}}\Z){_LABEL}(?:\.{_LABEL})*", "use lower-case host names without a port, such as s3.example.org"
 )
 _TARGET_URL: Final = re.compile(r"https?://[\w.:\[\]-]+(/[!-~]*)?", re.ASCII)
-_CHAP_SECRET: Final = Match(".{12,}", "it is too short; use 12 random characters or more")
-"""RFC 7143, section 9.2.1, requires 96 bits."""
 
 
 class TargetSettings(Section, frozen=True):
@@ -137,85 +132,6 @@ class NativeSettings(Section, frozen=True):
 
     anonymous: bool = False
     """Anyone may do anything through the native API. For tests and trusted networks."""
-
-
-class GrpcSettings(Section, frozen=True):
-    """The gRPC API (docs/use/grpc.md)."""
-
-    enabled: bool = False
-    """Serve gRPC on the ports for clients. With access keys, it needs `s3.simple_keys`."""
-    calls_max: Annotated[int, Range(1, 65536)] = 128
-    """Concurrent calls. Beyond it, the address with the most calls loses its slowest."""
-    message_bytes_max: Annotated[int, Range(KIB, GIB)] = 4 * MIB
-    """The size of one message. Larger objects are streamed."""
-
-
-class CatalogSettings(Section, frozen=True):
-    """The Iceberg catalog (docs/use/iceberg.md)."""
-
-    enabled: bool = True
-    """Serve the catalog, and maintain its tables."""
-
-
-class SharingSettings(Section, frozen=True):
-    """Delta Sharing (docs/use/delta-sharing.md)."""
-
-    enabled: bool = True
-    """Serve shares to recipients."""
-
-
-class ConsoleSettings(Section, frozen=True):
-    """The web console (docs/operate/console.md).
-
-    Nodes must agree: behind one address, a page that one serves without a sandbox could read the console of another.
-    """
-
-    enabled: Annotated[bool, Agreed()] = True
-    """Serve the console, and put stored pages into a sandbox."""
-
-
-class ChapAccount(Section, frozen=True):
-    """An iSCSI user."""
-
-    user: str
-    """The name of an iSCSI user."""
-    secret: Annotated[str, _CHAP_SECRET]
-    """Its secret, 12 characters or more."""
-    target_secret: Annotated[str, _CHAP_SECRET] = ""
-    """For mutual CHAP: with this, the node authenticates to the user, as `amberio`."""
-
-    def validated(self, source: Source) -> Self:
-        if self.secret and self.secret == self.target_secret:
-            source.error("target_secret", HIDDEN, "it equals secret, which allows a reflection attack; use another")
-        return self
-
-
-class VolumeSettings(Section, frozen=True):
-    """Block volumes (docs/use/volumes.md). NBD clients authenticate by `tls`, and iSCSI clients by `chap`."""
-
-    anonymous: tuple[BlockProtocol, ...] = ()
-    """The protocols that need no authentication. For trusted networks."""
-    tls: PeerTlsSettings | None = None
-    chap: tuple[ChapAccount, ...] = ()
-    cache_bytes: Annotated[int, Range(0, 2**50)] = 128 * MIB
-    """The read cache of all volumes at a node."""
-    timeout_s: Seconds = 30.0
-    """How long a request waits for a quorum before it fails."""
-    collect_every_s: Seconds = 3600.0
-    """The interval between scans for unreferenced extents."""
-    trace_file: Path | None = None
-    """For tests on one machine: all nodes append the events of `Volume.tla` to this file."""
-
-    def check_cluster(self, source: Source, served: Collection[str]) -> None:
-        """Check that clients can authenticate for each protocol that some node serves."""
-        for protocol, means, remedy in (
-            ("nbd", self.tls, "give volumes.tls, or "),
-            ("iscsi", self.chap, "give volumes.chap, or "),
-            ("nvme", None, ""),
-        ):
-            if protocol in served and not means and protocol not in self.anonymous:
-                why = f"no client could authenticate at {protocol}_bind_addr"
-                source.error("anonymous", list(self.anonymous), f"{why}; {remedy}add {protocol} on a trusted network")
 
 
 def is_secure(url: str) -> bool:

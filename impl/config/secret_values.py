@@ -10,6 +10,7 @@ from typing import Final
 VARIABLE: Final = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
 """`${NAME}`: taken from the environment of the node that reads it."""
 _SECRET: Final = re.compile(r"(?:.*_)?(?:secret|password|token|credentials|access_key_id|secret_access_key)")
+_URL: Final = re.compile(r"""\b([a-z]+://)(?:[^\s"/]*@)?([^\s"'/?\\]*)[^\s"\\]*""")
 
 
 def written_secrets(tree: object, key: str = "") -> Iterator[tuple[str, str]]:
@@ -55,3 +56,8 @@ def _below(key: str, name: object) -> str:
 def names_a_secret(name: object) -> bool:
     """Does a key with this name hold a secret?"""
     return isinstance(name, str) and _SECRET.fullmatch(name) is not None
+
+
+def only_hosts(text: str) -> str:
+    """The text with each URL cut down to its host: the rest may be a password, or a webhook's token."""
+    return _URL.sub(r"\1\2", text)

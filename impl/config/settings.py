@@ -1,22 +1,14 @@
 """The root of the configuration, and the rules that involve several sections."""
 
 from collections.abc import Mapping
-from typing import Annotated, Self
+from pathlib import Path
+from typing import Annotated, Any, ClassVar, Protocol, Self, TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
 from impl.base.errors import ConfigError
-from impl.config.apis import (
-    AccessSettings,
-    CatalogSettings,
-    ConsoleSettings,
-    GrpcSettings,
-    NativeSettings,
-    S3Settings,
-    SharingSettings,
-    VolumeSettings,
-)
+from impl.config.apis import AccessSettings, NativeSettings, S3Settings
 from impl.config.cluster import (
     AuthSettings,
     DiskSettings,
@@ -38,7 +30,7 @@ from impl.config.recovery import RecoverySettings, SiteSettings
 from impl.config.schema import Address, Derived, Key, Range, Section
 from impl.config.source import Source, suggest
 from impl.config.storage import BodySettings, EncryptionSettings, ReedSolomon, StorageSettings
-from impl.config.tiers import ArchiveSettings, CacheSettings, LogSettings, ScanSettings
+from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.protocol.upgrade import NEWEST, OLDEST
 
@@ -52,8 +44,72 @@ class JobSettings(Section, frozen=True):
     """Count the multipart uploads in progress, for the metrics."""
 
 
+class ExternalLogSettings(Protocol):
+    """The facts that the node and origins need about a log that stores some buckets instead of the registers."""
+
+    @property
+    def name(self) -> str:
+        """The name under which the cluster records that it has used the log."""
+
+    @property
+    def prefix(self) -> str:
+        """The folder of the default origin that holds the log's own files, which are not objects."""
+
+    @property
+    def directories(self) -> Mapping[str, Path]:
+        """The local directories that the log occupies, by the keys of their settings."""
+
+    @property
+    def followers(self) -> tuple[str, ...]:
+        """The nodes that never ship the log."""
+
+    @property
+    def retention_s(self) -> float:
+        """The time for which the log keeps replaced versions readable."""
+
+    def decides(self, path: str) -> bool:
+        """Return whether the log stores this path."""
+
+    def why_not_shared(self, members: int) -> str | None:
+        """Return why a cluster of this many nodes cannot use the log, or None if it can."""
+
+
+class ComponentSection(Section, frozen=True):
+    """A top-level section that a component declares in its own folder. Each of its settings must have a default."""
+
+    KEY: ClassVar[str]
+    """The section's key in the configuration file."""
+    IS_FOR_CLIENTS: ClassVar[bool] = False
+    """Whether the section names no machines or files, so that `amberio recover` can copy it from a lost site."""
+
+    def check_cluster(self, source: Source, settings: "Settings") -> None:
+        """Report the errors that involve other sections. `source` is the position of this section."""
+
+    def certificates(self, node: NodeSettings) -> Mapping[str, PeerTlsSettings]:
+        """Return the certificates that the component uses on a node, by their keys, for `amberio doctor` to check."""
+        return {}
+
+    def external_log(self) -> ExternalLogSettings | None:
+        """Return the settings of the external log, if this section configures one."""
+        return None
+
+    def inherited(self, saved: Mapping[str, Any], successor: "Settings") -> dict[str, Any]:
+        """Return the section that a recovered site needs to find the component's data; it is empty if none is needed.
+
+        This method is called on the section of the lost site, whose configuration file is `saved`. It raises
+        ConfigError if the settings of the `successor` would hide data.
+        """
+        return {}
+
+
+_OfComponent = TypeVar("_OfComponent", bound=ComponentSection)
+
+
 class Settings(Section, frozen=True):
-    """The whole configuration, in the order of the reference page."""
+    """The whole configuration, in the order of the reference page.
+
+    A server uses the subclass `ServerSettings` (impl/server/components.py), which adds the sections of its components.
+    """
 
     nodes: Annotated[tuple[NodeSettings, ...], Key("initial_cluster.nodes")]
     replication: Annotated[Replication, Key("initial_cluster.replication"), Derived("by the number of nodes")]
@@ -63,11 +119,6 @@ class Settings(Section, frozen=True):
     s3: S3Settings = S3Settings()
     access: AccessSettings = AccessSettings()
     native: NativeSettings = NativeSettings()
-    grpc: GrpcSettings = GrpcSettings()
-    catalog: CatalogSettings = CatalogSettings()
-    sharing: SharingSettings = SharingSettings()
-    console: ConsoleSettings = ConsoleSettings()
-    volumes: VolumeSettings = VolumeSettings()
     tls: TlsSettings | None = None
     peer_tls: PeerTlsSettings | None = None
     storage: StorageSettings = StorageSettings()
@@ -76,7 +127,6 @@ class Settings(Section, frozen=True):
     cache: CacheSettings = CacheSettings()
     archive: ArchiveSettings = ArchiveSettings()
     init_scan: ScanSettings = ScanSettings()
-    log: LogSettings = LogSettings()
     recovery: RecoverySettings = RecoverySettings()
     site: SiteSettings = SiteSettings()
     registry: RegistrySettings = RegistrySettings()
@@ -100,7 +150,25 @@ class Settings(Section, frozen=True):
     @property
     def is_recoverable(self) -> bool:
         """Does it keep a checkpoint and fences? A cluster of followers only reads the archive of another."""
-        return self.recovery.enabled and any(node.node_id not in self.log.followers for node in self.nodes)
+        return self.recovery.enabled and not all(self.is_follower(node.node_id) for node in self.nodes)
+
+    @property
+    def external_log(self) -> ExternalLogSettings | None:
+        """The settings of the log in which a component stores some buckets, or None if all paths are registers."""
+        return next(filter(None, (section.external_log() for section in self.of_components())), None)
+
+    def is_follower(self, node_id: str) -> bool:
+        """Return whether a node only reads what other nodes ship from the external log."""
+        return (log := self.external_log) is not None and node_id in log.followers
+
+    def of(self, kind: type[_OfComponent]) -> _OfComponent:
+        """Return the section of a component, as in `settings.of(GrpcSettings)`."""
+        section: _OfComponent = getattr(self, kind.KEY)
+        return section
+
+    def of_components(self) -> list[ComponentSection]:
+        """Return the sections of all installed components."""
+        return [value for value in msgspec.structs.astuple(self) if isinstance(value, ComponentSection)]
 
     def node(self, node_id: str | None) -> NodeSettings:
         """The settings of one node; None means the only one. Raises ConfigError if there is no such node."""
@@ -120,8 +188,9 @@ class Settings(Section, frozen=True):
         if len(nodes) > 1 and not source.has("limits.lame_duck_s"):
             limits = replace(limits, lame_duck_s=LAME_DUCK_S)
         self._check_addresses(source)
-        self._check_grpc(source.at("grpc"))
         self._check_storage(source)
+        for section in self.of_components():
+            section.check_cluster(source.at(section.KEY), self)
         return replace(
             self,
             nodes=nodes,
@@ -145,21 +214,6 @@ class Settings(Section, frozen=True):
         ids = [node.node_id for node in self.nodes]
         for name in sorted(self.routes.keys() - ids):
             source.error(f"routes.{name}", "an unknown key", suggest(name, ids))
-        served = {protocol for node in self.nodes for protocol, _ in node.block_bind_addrs}
-        self.volumes.check_cluster(source.at("volumes"), served)
-
-    def _check_grpc(self, source: Source) -> None:
-        if not self.grpc.enabled:
-            if any(node.grpc_bind_addr for node in self.nodes):
-                source.error("enabled", "false", "a node has a grpc_bind_addr; use true, or remove the address")
-            return
-        if not self.s3.enabled:
-            source.error("enabled", "true", "gRPC is served through the S3 API; set s3.enabled to true")
-        if self.s3.credentials_file and not self.s3.simple_keys:
-            source.error("enabled", "true", "clients send their secret with each call; allow that with s3.simple_keys")
-        if (least := 8 * self.grpc.message_bytes_max) > self.limits.documents_bytes_max:
-            remedy = f"use less, or set limits.documents_bytes_max to {least} or more"
-            source.error("message_bytes_max", self.grpc.message_bytes_max, remedy)
 
     def _check_storage(self, source: Source) -> None:
         several = ", ".join(node.node_id for node in self.nodes if len(node.disks) > 1)
@@ -170,8 +224,6 @@ class Settings(Section, frozen=True):
             source.error("init_scan.enabled", "true", remedy)
         if self.site.epoch and not self.site.url and self.archive.kind == "none":
             source.error("site.url", "missing", "without the section `archive`, name an origin, as s3://bucket/")
-        if self.log.backend != "none":
-            self.log.check_cluster(source.at("log"), self.archive, [node.node_id for node in self.nodes])
 
     def _validated_bodies(self, source: Source) -> BodySettings:
         bodies, storage, archive = self.bodies, self.storage, self.archive

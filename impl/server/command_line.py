@@ -13,6 +13,7 @@ from typer.core import TyperCommand, TyperGroup
 from impl.base.errors import AmberioError
 from impl.cli.program import (
     COMMANDS,
+    DATA,
     NODE_EXIT_CODES,
     PROGRAM,
     RUN,
@@ -31,6 +32,8 @@ from impl.host.event_loop import run
 from impl.host.private_files import PRIVATE_UMASK
 from impl.host.release import release
 from impl.node.startup.opening import accept_copies, accept_settings, initialise
+from impl.server.components import COMPONENTS
+from impl.server.config_file import load
 from impl.server.configuration import from_file
 from impl.server.main import node_environment, serve
 
@@ -51,7 +54,7 @@ app = typer.Typer(
         ["cache s3://photos --size 100G", "quickstart ./data", "--config config.yaml --node n1"], NODE_EXIT_CODES
     ),
     no_args_is_help=True,
-    context_settings={"help_option_names": HELP},
+    context_settings={"help_option_names": HELP, "obj": load},
 )
 
 NodeId = Annotated[str, typer.Option(metavar="ID", help="One of the cluster's nodes.")]
@@ -79,14 +82,18 @@ def commands(called: str = "") -> TyperGroup:
     """The commands. If `called` is one of them, no module is imported for the others: a node must start fast."""
     found = typer.main.get_command(app)
     assert isinstance(found, TyperGroup)
-    is_known = called in found.commands or any(called in names for names in COMMANDS.values())
-    for heading, apps in COMMANDS.items():
-        for name, location in apps.items():
-            if name == called or not is_known:
+    of_components = {name: location for component in COMPONENTS for name, location in component.commands}
+    headings = (*COMMANDS.items(), (DATA, of_components))
+    is_known = called in found.commands or any(called in names for _, names in headings)
+    for heading, apps in headings:
+        for words, location in apps.items():
+            group, _, name = words.rpartition(" ")
+            if (group or name) == called or not is_known:
                 command = typer.main.get_command(pkgutil.resolve_name(f"impl.{location}"))
-                assert isinstance(command, TyperCommand | TyperGroup)
-                command.name, command.rich_help_panel = name, heading
-                found.add_command(command)
+                parent = found.commands[group] if group else found
+                assert isinstance(command, TyperCommand | TyperGroup) and isinstance(parent, TyperGroup)
+                command.name, command.rich_help_panel = name, None if group else heading
+                parent.add_command(command)
     return found
 
 

@@ -18,7 +18,6 @@ from impl.cluster.registry.agreement import AgreedCluster, agree, registry_of
 from impl.cluster.registry.embedded import Cluster, Wanted, recorded
 from impl.cluster.registry.file import EveryDisk
 from impl.config.cluster import NodeSettings
-from impl.config.file import Tree, examine, load, read_tree
 from impl.config.secret_values import without_secrets
 from impl.config.settings import Settings
 from impl.config.source import Errors
@@ -26,6 +25,7 @@ from impl.config.tls import TlsContext, peer_context, server_context
 from impl.origin.exclusive.tier import default_id
 from impl.protocol.membership import Member, Membership
 from impl.protocol.placement import Site
+from impl.server.config_file import Tree, examine, load, read_tree
 from impl.storage.layout import DISK_TABLE, NEEDS_ARCHIVE
 from impl.storage.multidisk.discovery import with_disks_in_use
 

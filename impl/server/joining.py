@@ -17,12 +17,12 @@ from impl.cli.program import warn
 from impl.cluster.registry.agreement import agree
 from impl.cluster.registry.file import EveryDisk
 from impl.cluster.secret import Secret
-from impl.config.file import settings_of
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.source import Errors
 from impl.config.tls import PeerTlsSettings, peer_context
 from impl.host.private_files import exposed_mode
+from impl.server.config_file import settings_of
 from impl.server.configuration import SECRET_VARIABLE, NodeConfig, SharedConfig, check_files, wanted_cluster, with_data
 from impl.storage.layout import JOINED
 from impl.storage.multidisk.discovery import with_disks_in_use

@@ -1,23 +1,20 @@
-"""The sockets of a server: HTTP for clients and for other nodes, TLS, gRPC, and the block protocols.
+"""The sockets of a server: HTTP for clients and for other nodes, TLS, and the protocols of components.
 
 A node may have a port for other nodes and operators only (`peer_bind_addr`), so that it can be firewalled. That port
 serves links between nodes, the internal API, health and metrics, with limits that clients cannot exhaust. Without it,
 nodes connect to `bind_addr`, where `Router.vital` and reserved connections keep capacity for them.
 
-The libraries of gRPC and OpenTelemetry are imported only if those are configured.
+The library of OpenTelemetry is imported only if a collector is configured.
 """
 
 import asyncio
-import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, suppress
-from functools import partial
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final
 
 from msgspec.structs import replace
 from prometheus_client import Metric
 
-from impl.access.auth.verifier import Verifier
 from impl.api.http.connection import Http2Server
 from impl.api.http.exchange import METHODS, Operation, Request, Response
 from impl.api.http.frontend import Frontend, TrustedProxies
@@ -31,25 +28,19 @@ from impl.api.monitoring.health import HealthApi
 from impl.api.monitoring.metrics import METRICS, HttpMetrics, frontend_metrics
 from impl.api.monitoring.paths import MONITORING
 from impl.api.native.guard import ADMIN
-from impl.api.s3.api import PATTERN
 from impl.base.background import Job
 from impl.base.environment import Clock, Random
 from impl.base.errors import NotReady
 from impl.base.metrics import CERTIFICATE_EXPIRY
 from impl.base.request_scope import DocumentBudget
-from impl.base.s3_errors import S3Error
 from impl.cluster.handshake import TARGET
 from impl.cluster.secret import Secret
-from impl.components.grpc.metrics import GrpcMetrics
-from impl.components.volumes.block.serving import MEMORY_WAIT_S, Connection, Port
-from impl.components.volumes.gateway import Gateway
-from impl.config.cluster import WILDCARDS
-from impl.config.file import importing
+from impl.components.interface import Listening, Ports
+from impl.config.extras import importing
 from impl.config.limits import HttpLimits
 from impl.config.monitoring import HEALTH as HEALTH_OPERATION
-from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.config.tls import Certificate, PeerTls, TlsContext, peer_context
+from impl.config.tls import Certificate, PeerTls, TlsContext
 from impl.host.systemd import report_started
 from impl.node.startup.bootstrap import Uninitialised
 from impl.server.configuration import NodeConfig, tls_context
@@ -84,14 +75,12 @@ class SocketListeners(Job):
         self._random = random
         self._http_server = http_server
         self._metrics = HttpMetrics(settings.logging.access_every)
-        self._grpc_metrics = GrpcMetrics((), ())
         self._frontends: list[Frontend] = []
         self._for_clients: Listener
-        self._draining: list[Callable[[float], Awaitable[None]]] = []
+        self._of_components: list[Listening] = []
         self._closing = AsyncExitStack()
         self._tls: TlsContext | None = None
         self._certificate: Certificate | None = None
-        self._volumes_tls: TlsContext | None = None
         self._pem = b""
         if settings.tls is not None and config.me.tls_bind_addr is not None:
             self._tls, self._pem = _load_certificate(settings)
@@ -133,7 +122,6 @@ class SocketListeners(Job):
 
     async def open(self, server: Server) -> None:
         me, runtime, routes = self._config.me, server.runtime, self._with_spans(server.routes)
-        await self._open_block_ports(server.volumes.gateway)
         listeners = []
         if self._worker_count > 1:
             routes = tuple(route.wrapped(self._after_reports) for route in routes)
@@ -145,10 +133,14 @@ class SocketListeners(Job):
             listeners.append(await self._listen(router, self._closing, for_nodes=True))
         router = self._client_router(server, routes)
         self._frontends.append(router.frontend)
-        grpc = await self._start_grpc(server, router.frontend, routes) if self._settings.grpc.enabled else None
+        ports = Ports(router.frontend, routes, server.health.is_ready, self._closing)
+        for component in server.components:
+            if listening := await component.listen(ports):
+                self._of_components.append(listening)
+        http2 = next((each.http2 for each in self._of_components if each.http2), None)
         if self._worker_count > 1:
-            self._start_workers(server, router)
-        self._for_clients = await self._listen(router, self._closing, for_nodes=False, http2=grpc)
+            self._start_workers(server, router, has_http2=http2 is not None)
+        self._for_clients = await self._listen(router, self._closing, for_nodes=False, http2=http2)
         self.tasks = [each.time_limits for each in (*listeners, self._for_clients)]
         self.tasks += self._workers.tasks if self._workers else ()
         if self._tls is not None and me.tls_bind_addr is not None:
@@ -158,7 +150,8 @@ class SocketListeners(Job):
 
     def in_flight(self) -> int:
         at_workers = self._workers.in_flight() if self._workers else 0
-        return sum(frontend.in_flight for frontend in self._frontends) + len(self._grpc_metrics.calls) + at_workers
+        at_components = sum(len(each.calls) for each in self._of_components)
+        return sum(frontend.in_flight for frontend in self._frontends) + at_components + at_workers
 
     def close_after_responses(self) -> None:
         self._for_clients.close_after_responses()
@@ -166,7 +159,7 @@ class SocketListeners(Job):
             self._workers.close_after_responses()
 
     async def drain(self, drain_s: float, is_urgent: Callable[[], bool]) -> int:
-        others = asyncio.gather(*(drain(drain_s) for drain in self._draining))
+        others = asyncio.gather(*(each.drain(drain_s) for each in self._of_components))
         cuts = asyncio.gather(*(each.drain(drain_s, is_urgent) for each in (self._for_clients, self._workers) if each))
         return sum((await asyncio.gather(cuts, others))[0])
 
@@ -177,7 +170,6 @@ class SocketListeners(Job):
     def collect(self) -> Iterator[Metric]:
         yield from self._metrics.collect()
         yield from frontend_metrics(self._frontends[-1])  # that of the clients
-        yield from self._grpc_metrics.collect()
         yield from self._workers.collect() if self._workers else worker_metrics()
         yield CERTIFICATE_EXPIRY.by({(section,): at_s for section, at_s in self.expiries_s().items()})
 
@@ -186,7 +178,7 @@ class SocketListeners(Job):
         in_use = {
             "tls": self._certificate.current if self._certificate else None,
             "peer_tls": self._peer_tls.dialling if self._peer_tls else None,
-            "volumes.tls": self._volumes_tls,
+            **{key: context for each in self._of_components for key, context in each.certificates.items()},
         }
         return {section: each.expires_at_s for section, each in in_use.items() if each and each.expires_at_s}
 
@@ -194,7 +186,7 @@ class SocketListeners(Job):
         """See `Environment`."""
         return self._workers.totals(families) if self._workers else iter(families)
 
-    def _start_workers(self, server: Server, router: Router) -> None:
+    def _start_workers(self, server: Server, router: Router, *, has_http2: bool) -> None:
         ring, node = server.services.directory.ring, server.runtime.node
 
         def configuration(version: int) -> Configuration:
@@ -212,7 +204,9 @@ class SocketListeners(Job):
                 limited=frozenset(server.rate_limits.limiter.limits),
             )
 
-        self._workers = workers = HttpWorkers(self._worker_count, server, router, self._clock, configuration)
+        self._workers = workers = HttpWorkers(
+            self._worker_count, server, router, self._clock, configuration, has_http2=has_http2
+        )
         self._reloads.on_applied = workers.reconfigure
         self._closing.push_async_callback(workers.close)
         workers.start()
@@ -297,54 +291,6 @@ class SocketListeners(Job):
         self._closing.push_async_callback(asyncio.to_thread, spans.close)
         return spans.around(routes)
 
-    async def _start_grpc(self, server: Server, frontend: Frontend, routes: Sequence[Route]) -> Http2Server:
-        """Serve gRPC on the connections of `frontend`, through the route that serves S3 there."""
-        with importing("grpc"):
-            from impl.components.grpc.server import GrpcServer
-        (s3,) = (route for route in routes if route.pattern == PATTERN)
-        account_of = partial(_account_of, server.services.verifier, self._clock)
-        grpc = GrpcServer(self._settings.grpc, frontend, s3, server.health.is_ready, account_of)
-        self._grpc_metrics = grpc.metrics
-        self._draining.append(grpc.stop)
-        self._closing.push_async_callback(grpc.stop, 0)
-        return await grpc.start()
-
-    async def _open_block_ports(self, gateway: Gateway) -> None:
-        """Serve each block protocol that this node has an address for."""
-        budget = DocumentBudget(self._settings.limits.documents_bytes_max, MEMORY_WAIT_S, sys.maxsize)
-        ports = []
-        for protocol, address in self._config.me.block_bind_addrs:
-            ports.append(Port(self._block_handler(protocol, gateway), budget))
-            await ports[-1].listen(address)
-
-        async def drain(drain_s: float) -> None:
-            """Disconnect all clients; then flush and detach their volumes, as far as the time allows."""
-            for port in ports:
-                await port.close()
-            with suppress(TimeoutError):
-                await asyncio.wait_for(gateway.close(), drain_s)
-
-        self._draining.append(drain)
-
-    def _block_handler(self, protocol: str, gateway: Gateway) -> Callable[[Connection], Awaitable[None]]:
-        from impl.components.volumes.block.iscsi.target import IscsiServer  # lazy import: most nodes serve no volumes
-        from impl.components.volumes.block.nbd.handshake import NbdServer
-        from impl.components.volumes.block.nvme.target import NvmeServer
-
-        volumes = self._settings.volumes
-        if protocol == "nbd":
-            tls = None if volumes.tls is None else peer_context(volumes.tls, is_server=True, section="volumes.tls")
-            self._volumes_tls = tls
-            return NbdServer(gateway, tls, "nbd" in volumes.anonymous).serve
-        portals = {
-            node.node_id: Address(node.advertise_addr.host, address.port) if address.host in WILDCARDS else address
-            for node in self._settings.nodes
-            if (address := dict(node.block_bind_addrs).get(protocol))
-        }
-        return (
-            IscsiServer(gateway, volumes, portals).serve if protocol == "iscsi" else NvmeServer(gateway, portals).serve
-        )
-
 
 def split(routes: Sequence[Route]) -> tuple[tuple[Route, ...], tuple[Route, ...]]:
     """The routes for clients and those for nodes, if nodes have their own port. Both get health and metrics."""
@@ -363,12 +309,3 @@ def _load_certificate(settings: Settings) -> tuple[TlsContext, bytes]:
     context, files = tls_context(settings), settings.tls
     assert files is not None, "there is a context"
     return context, files.certificate_file.read_bytes() + b"\n" + files.key_file.read_bytes()
-
-
-async def _account_of(verifier: Verifier, clock: Clock, metadata: Mapping[str, str]) -> str:
-    """Wrong credentials count as none here. S3 refuses them, and records that."""
-    headers = {name.encode(): value.encode() for name, value in metadata.items()}
-    try:
-        return (await verifier.verify("GET", "/", "", headers, clock.now_ms() / 1000)).identity.owner
-    except S3Error:
-        return ""

@@ -12,9 +12,8 @@ import sys
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
 from functools import partial
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 import structlog
 
@@ -46,6 +45,7 @@ from impl.origin.client.transport import Transport
 from impl.origin.connections import Origins
 from impl.origin.environment import OriginEnvironment
 from impl.server import logging as logs
+from impl.server.components import COMPONENTS, MISSING
 from impl.server.configuration import ArchiveMarker, NodeConfig
 from impl.server.listeners import SocketListeners
 from impl.server.process import RESTART, Reloads, StopSignals, first_of
@@ -54,9 +54,6 @@ from impl.services.jobs.delivery_client import RealDeliveryClient
 from impl.services.recovery.takeover import Takeover
 from impl.storage.layout import AUDIT, DirectoryLock, replacement
 from impl.storage.reserve import RealSpace
-
-if TYPE_CHECKING:
-    from impl.components.logtier.tier import LogEnvironment
 
 RELAY_CONCURRENCY = 32
 
@@ -80,6 +77,8 @@ async def serve(
     log = logs.set_up(settings.logging, me.node_id)
     if config.agreed.notice:
         log.warning("registry", text=config.agreed.notice)
+    if MISSING:
+        log.warning("components are not installed", names=", ".join(MISSING))
     reloads, stop = Reloads(settings, config.reread, log), StopSignals()
     stop.listen(reloads.request)
     reloads.register("log level", lambda new: new.logging.level, logs.set_level, covers=("logging.level",))
@@ -157,12 +156,6 @@ def origin_environment() -> OriginEnvironment:
     )
 
 
-async def _open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogEnvironment":
-    from impl.components.logtier.opening import open_tier  # lazy import: most nodes have no log
-
-    return await open_tier(settings, node_id, locks, RealClock(), RealRandom())
-
-
 def _environment(
     config: NodeConfig, reloads: Reloads, stop: StopSignals, http_server: ServerName, http_workers: int
 ) -> Environment:
@@ -190,7 +183,7 @@ def _environment(
     return Environment(
         node=node,
         origins=origin_environment(),
-        open_log_tier=_open_log_tier,
+        components=COMPONENTS,
         listeners=listeners,
         access_keys=keys.ring,
         workers=workers,

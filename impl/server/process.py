@@ -14,7 +14,6 @@ need a restart.
 import asyncio
 import os
 import platform
-import re
 import signal
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
@@ -34,6 +33,7 @@ from impl.api.admin.reports import Figures
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job
 from impl.base.errors import AmberioError
+from impl.config.secret_values import only_hosts
 from impl.config.settings import Settings
 from impl.host.control_threads import in_control_thread
 from impl.host.release import release
@@ -44,7 +44,6 @@ RESTART: Final = -1
 """Instead of an exit code: the process is to run its program again."""
 CONFIGURATION: Final = "configuration"
 Loaded = TypeVar("Loaded")
-_URL: Final = re.compile(r"""\b([a-z]+://)(?:[^\s"/]*@)?([^\s"'/?\\]*)[^\s"\\]*""")
 
 
 class StopSignals:
@@ -279,8 +278,3 @@ class ServerProcess:
     def restart(self) -> None:
         """Stop as on SIGTERM, and start again."""
         self._stop.restart()
-
-
-def only_hosts(text: str) -> str:
-    """The text with each URL cut down to its host: the rest may be a password, or a webhook's token."""
-    return _URL.sub(r"\1\2", text)

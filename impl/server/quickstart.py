@@ -30,14 +30,14 @@ from impl.base.environment import RealClock
 from impl.base.errors import ConfigError
 from impl.cli.http import HttpClient, Unavailable
 from impl.cli.program import warn
-from impl.components.console.api import PREFIX as CONSOLE
 from impl.config.cluster import WILDCARDS, Replication
-from impl.config.file import load
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tiers import CacheSettings
 from impl.host.event_loop import run
 from impl.host.progress import progress
+from impl.server.components import COMPONENTS
+from impl.server.config_file import load
 from impl.server.configuration import from_file
 from impl.server.main import Greeting, greet, serve
 from impl.server.process import StopSignals
@@ -128,7 +128,7 @@ def whereabouts(trial: TrialDirectory) -> list[str]:
     others = f" (also {', '.join(urls[1:])})" if urls[1:] else ""
     return [
         f"Amberio serves S3 at {urls[0]}{others}",
-        *([f"Its console is at {urls[0]}{CONSOLE}"] if trial.settings.console.enabled else []),
+        *(line for component in COMPONENTS for line in component.greeting(trial.settings, urls[0])),
         f"Data, keys and configuration are in {trial.directory}. Ctrl-C ends it, the same command starts it again.",
     ]
 

@@ -24,7 +24,6 @@ from impl.base.errors import ArchiveError, CheckpointDamaged, ConfigError, Origi
 from impl.cli import origin_options as options
 from impl.cli.declarations import AsJson, group
 from impl.cli.program import Host, LocalNode, NodeCount, Port, epilog, unwrapped, warn
-from impl.config.file import load, settings_of
 from impl.config.settings import Settings
 from impl.config.storage import DEFAULT_KEY
 from impl.config.tiers import ArchiveSettings
@@ -41,6 +40,7 @@ from impl.origin.client.transport import Transport, TransportError
 from impl.origin.definition import SITE_START, AccessKey, Location, Origin
 from impl.server import quickstart, recover_config
 from impl.server.cache_command import Size, select_profile
+from impl.server.config_file import load, settings_of
 from impl.server.configuration import from_file
 from impl.server.main import node_environment, origin_environment, serve
 from impl.server.quickstart import QuickstartOptions

@@ -9,16 +9,24 @@ from pathlib import Path
 from typing import Any, Final
 
 from impl.base.errors import ConfigError
-from impl.config.file import examine, settings_of
 from impl.config.settings import Settings
+from impl.config.source import Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.origin.definition import Location
+from impl.server.components import SETTINGS_SECTIONS, refuse_missing_components
+from impl.server.config_file import examine, settings_of
 
 Sections = dict[str, Any]
 
-FOR_CLIENTS: Final = ("s3", "access", "native", "grpc", "catalog", "sharing", "console", "encryption", "recovery")
+FOR_CLIENTS: Final = (
+    "s3",
+    "access",
+    "native",
+    *(kind.KEY for kind in SETTINGS_SECTIONS if kind.IS_FOR_CLIENTS),
+    "encryption",
+    "recovery",
+)
 """The sections that say how a site behaves, and not on which machines."""
-_OF_THE_LOST_LOG: Final = ("followers", "trace_file", "directory")
 
 
 def data_sections(saved: Sections, own: Settings, archive: Location | Path | None) -> Sections:
@@ -26,6 +34,9 @@ def data_sections(saved: Sections, own: Settings, archive: Location | Path | Non
 
     Raises ConfigError if those of `own` would hide data.
     """
+    errors = Errors("the saved configuration")
+    refuse_missing_components(Source(saved, errors))
+    errors.raise_any()
     lost, added = examine(saved, os.environ, "the saved configuration")[0], Sections()
     if lost.archive.kind != "none" and own.archive.kind == "none":
         added["archive"] = _archive(saved["archive"], archive)
@@ -33,15 +44,9 @@ def data_sections(saved: Sections, own: Settings, archive: Location | Path | Non
         raise ConfigError("this origin was the lost site's `archive`, but that section names another; leave it out")
     if lost.init_scan.enabled and not own.init_scan.enabled:
         added["init_scan"] = {"enabled": True}
-    if lost.log.backend == "none":
-        return added
-    if own.log.backend == "none":
-        flat = {name.removeprefix("log_"): value for name, value in saved.items() if name.startswith("log_")}
-        log = {name: value for name, value in (flat | (saved.get("log") or {})).items() if name not in _OF_THE_LOST_LOG}
-        local = {"backend": "file", "url": "", "password": ""} if len(own.nodes) == 1 else {}
-        added["log"] = log | local | {"directory": "log"}
-    elif (own.log.name, set(own.log.buckets)) != (lost.log.name, set(lost.log.buckets)):
-        raise ConfigError(f"the lost site had log.name {lost.log.name}, log.buckets {[*lost.log.buckets]}; use these")
+    for section in lost.of_components():
+        if inherited := section.inherited(saved, own):
+            added[section.KEY] = inherited
     return added
 
 

@@ -6,9 +6,9 @@ depends on as constructor arguments, and nothing runs until all parts exist. The
 1. The plain registers (`RequestPath` in impl/node/runtime.py), the access to origins, and the log tier.
 2. The checkpoint, which saves the cluster's state at an origin. Its guards say when an action is safe.
 3. The stores that ship to origins, and the node on top of them (tiered_node.py).
-4. The services (services.py), the node's maintenance, the admin API and the routes.
+4. The services (services.py), the node's maintenance, the components (components.py), the admin API and the routes.
 
-To add a background job, add it to those of `Server.takeover`.
+To add a background job, add it to `Server._service_jobs`, or to the jobs of its component.
 """
 
 import asyncio
@@ -17,7 +17,7 @@ from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol, TypeVar
 
 import structlog
 from msgspec.structs import replace
@@ -55,13 +55,9 @@ from impl.api.native.archive import ArchiveApi
 from impl.api.s3.remote import S3Remote
 from impl.base import metrics
 from impl.base.background import Job, JobGroup, task_metrics
-from impl.base.errors import ConfigError, NotReady
+from impl.base.errors import NotReady
 from impl.cluster.secret import Secret
-from impl.components.console.api import ConsoleApi
-from impl.components.lakehouse.admin import SharingAdmin
-from impl.components.logtier.admin import LogAdmin
-from impl.components.volumes.admin import VolumesAdmin
-from impl.components.volumes.service import VolumeService
+from impl.components.interface import Component, Host, RunningComponent
 from impl.config.schema import Address
 from impl.job_processes.pool import Workers
 from impl.keys.cluster_keys import ClusterKeys
@@ -81,29 +77,31 @@ from impl.origin.exclusive.tiering import Tiering
 from impl.origin.exclusive.transfer.transferrer import Transferrer
 from impl.origin.service import CacheService
 from impl.protocol.operations import Delete, Mark, Write
+from impl.server.components import ADMIN_ENDPOINTS, ADMIN_SECTIONS, open_log, s3_operations, tables
 from impl.server.configuration import NodeConfig
 from impl.server.process import Reloads, ServerProcess, StopSignals, first_of
 from impl.server.services import Services, master_keys
-from impl.server.tiered_node import OpenLogTier, RoutedView, TieredView, log_with, open_log
+from impl.server.tiered_node import RoutedView, TieredView, log_with
 from impl.services.admin.audit_log import AuditLog
 from impl.services.buckets.origins import Attachments
 from impl.services.buckets.transfers import Transfers
+from impl.services.external_log import ExternalLog
 from impl.services.jobs.delivery import DeliveryClient
 from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.jobs.upload_metrics import UploadMetrics
 from impl.services.recovery.dry_runs import DryRuns
 from impl.services.recovery.exposure import Exposures
+from impl.services.recovery.extents import Extents
 from impl.services.recovery.guards import CheckpointGuards, NoCheckpoint
 from impl.services.recovery.layout import Configuration
+from impl.services.recovery.publisher import Publisher
+from impl.services.recovery.sections import SectionSources
 from impl.services.recovery.service import Checkpoints
 from impl.services.recovery.takeover import Takeover
 from impl.storage.layout import AUDIT
-from impl.tracing.tracer import SharedTrace
-
-if TYPE_CHECKING:
-    from impl.components.logtier.service import LogService
 
 log = structlog.get_logger("amberio")
+_Running = TypeVar("_Running", bound=RunningComponent)
 
 
 class Listeners(Protocol):
@@ -132,7 +130,7 @@ class Environment:
     node: NodeEnvironment
     """Clock, randomness, disks and network."""
     origins: OriginEnvironment
-    open_log_tier: OpenLogTier
+    components: Sequence[Component]
     listeners: Listeners
     access_keys: KeyRing
     workers: Workers
@@ -170,7 +168,7 @@ async def start_server(config: NodeConfig, environment: Environment, *, may_migr
         keys = ClusterKeys(Node(context, path.registers), master_keys(settings))
         origins: OriginAccess = await open_origins(context, environment.origins, path.registers, keys.open)
         unless_built.push_async_callback(origins.resolver.close)
-        log_tier = await open_log(origins, environment.open_log_tier)
+        log_tier = await open_log(environment.components, origins)
         unless_built.push_async_callback(JobGroup(origins.cache, log_tier).close)
         server = Server(config, environment, path, keys, origins, log_tier)
         unless_built.pop_all()
@@ -194,7 +192,7 @@ class Server(Collector):
         path: RequestPath,
         keys: ClusterKeys,
         origins: OriginAccess,
-        log_tier: "LogService | None",
+        log_tier: ExternalLog | None,
     ) -> None:
         settings, context, registers = config.settings, path.context, path.registers
         clock, random, requests = context.clock, context.random, registers.requests
@@ -203,8 +201,7 @@ class Server(Collector):
         self.origins = origins
         self.log_tier = log_tier
 
-        unguarded = RoutedView(context, registers, log_with(log_tier, origins.node, _only_reads))
-        self.checkpoints = checkpoints = Checkpoints(origins, unguarded, log_tier, keys, self._configuration)
+        self.checkpoints = checkpoints = self._build_checkpoints(keys)
         guards: CheckpointGuards = checkpoints if checkpoints.is_enabled else NoCheckpoint()
 
         self.tiering = tiering = _build_tiering(origins, guards)
@@ -225,7 +222,7 @@ class Server(Collector):
             clock=clock,
             random=random,
             access_keys=environment.access_keys,
-            workers=environment.workers,
+            s3_operations=s3_operations(environment.components, environment.workers),
             issuer_client=environment.issuer_client,
             spool_directory=environment.spool_directory,
         )
@@ -234,9 +231,6 @@ class Server(Collector):
         self.attachments = Attachments(services.buckets, self.caches, keys, transferrer)
         self.transfers = Transfers(
             node, self.attachments, transferrer, clock, settings.limits.request_s, guards.release_origin
-        )
-        self.volumes = VolumeService(
-            node, settings.volumes, clock, random, checkpoints.fetch_extent, self._volume_trace()
         )
         self.dry_runs = DryRuns(origins, checkpoints, keys)
         self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
@@ -250,33 +244,15 @@ class Server(Collector):
             jobs=JobGroup(origins.cache, tiering),
         )
         self.runtime = runtime = NodeRuntime(path, node, extensions)
-        log_checks: Checks = {"log": (self.log_tier.trouble, "degraded")} if self.log_tier else {}
-        recovery: Checks = {"recovery": (self._why_closed, "unhealthy")} if settings.site.epoch else {}
-        self.health = HealthApi({**checks_of(node), **log_checks, **recovery}, clock)
+        self.health = self._build_health()
 
         self._relay = Relay(node, self._post_to)
         self.rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
+        self.components = self._build_components()
         admin = self._admin_sections()
         self.routes = self._routes(admin)
 
-        upload_metrics = UploadMetrics(node, runtime.replica, services.s3.upload_meter, clock)
-        self.takeover: Takeover = Takeover(
-            origins,
-            node,
-            log_tier,
-            keys,
-            JobGroup(self.checkpoints, self.dry_runs, is_enabled=settings.is_recoverable),
-            self.transfers,
-            services.lifecycle,
-            services.access_logs,
-            Dispatcher(services.buckets, environment.delivery_client, partial(S3Remote, environment.delivery_client)),
-            JobGroup(upload_metrics, is_enabled=settings.jobs.upload_metrics),
-            JobGroup(services.table_maintenance, is_enabled=settings.catalog.enabled),
-            JobGroup(services.rotation, is_enabled=settings.jobs.key_rotation),
-            self.volumes,
-            self.audit_log,
-            *(section for section in admin if isinstance(section, Job)),
-        )
+        self.takeover: Takeover = Takeover(origins, node, log_tier, keys, *self._service_jobs(admin))
         imports = (
             tiering.discovery.job(services.buckets.adopt),
             self.import_pass,
@@ -284,10 +260,13 @@ class Server(Collector):
         )
         self.jobs = JobGroup(runtime, log_tier, *imports, self.takeover, environment.host)
 
+    def component(self, kind: type[_Running]) -> _Running:
+        """Return the running component of this class, which must be installed. This is for the simulator."""
+        return next(each for each in self.components if isinstance(each, kind))
+
     def collect(self) -> Iterator[Metric]:
         """All metrics of the server."""
-        services = self.services
-        collectors = self.jobs, self.health, services.verifier.stages, services.catalog.metrics
+        collectors = self.jobs, self.health, self.services.verifier.stages
         families = [family for each in collectors for family in each.collect()]
         in_use = metrics.IN_USE.by({(name,): used for name, used in self.in_use().items()})
         yield from self._environment.totals([*families, in_use])
@@ -325,6 +304,56 @@ class Server(Collector):
         if self._environment.audit_directory is not None and self._config.settings.audit.directory is None:
             await self.audit_log.move_to(first / AUDIT, [other / AUDIT for other in others])
 
+    def _build_checkpoints(self, keys: ClusterKeys) -> Checkpoints:
+        origins, context = self.origins, self.origins.context
+        unguarded = RoutedView(context, origins.registers, log_with(self.log_tier, origins.node, _only_reads))
+        publisher = Publisher(unguarded, origins.resolver, keys, context.clock, context.random)
+        sources = SectionSources(origins, unguarded, Extents(unguarded, publisher, context.settings.site.epoch))
+        sections = [section for each in self._environment.components for section in each.checkpoint_sections(sources)]
+        return Checkpoints(sources, sections, publisher, self.log_tier, keys, self._configuration)
+
+    def _build_health(self) -> HealthApi:
+        log_checks: Checks = {"log": (self.log_tier.trouble, "degraded")} if self.log_tier else {}
+        recovery: Checks = {"recovery": (self._why_closed, "unhealthy")} if self._config.settings.site.epoch else {}
+        return HealthApi({**checks_of(self.node), **log_checks, **recovery}, self.runtime.context.clock)
+
+    def _build_components(self) -> list[RunningComponent]:
+        environment, services = self._environment, self.services
+        host = Host(
+            settings=self._config.settings,
+            clock=self.runtime.context.clock,
+            random=self.runtime.context.random,
+            disk=environment.node.disk,
+            node=self.node,
+            buckets=services.buckets,
+            verifier=services.verifier,
+            rotation=services.rotation,
+            documents=services.documents,
+            workers=environment.workers,
+            relay=self._relay,
+            extents=self.checkpoints.extents,
+            log=self.log_tier,
+            tables_in=tables(environment.components, services.buckets),
+        )
+        return [component.build(host) for component in environment.components]
+
+    def _service_jobs(self, admin: Sequence[object]) -> Sequence[Job]:
+        """Return the jobs that must not run while the site is being recovered."""
+        settings, environment, services, runtime = self._config.settings, self._environment, self.services, self.runtime
+        upload_metrics = UploadMetrics(self.node, runtime.replica, services.s3.upload_meter, runtime.context.clock)
+        return (
+            JobGroup(self.checkpoints, self.dry_runs, is_enabled=settings.is_recoverable),
+            self.transfers,
+            services.lifecycle,
+            services.access_logs,
+            Dispatcher(services.buckets, environment.delivery_client, partial(S3Remote, environment.delivery_client)),
+            JobGroup(upload_metrics, is_enabled=settings.jobs.upload_metrics),
+            JobGroup(services.rotation, is_enabled=settings.jobs.key_rotation),
+            *self.components,
+            self.audit_log,
+            *(section for section in admin if isinstance(section, Job)),
+        )
+
     def _configuration(self) -> Configuration:
         """Return what the checkpoint saves of the configuration file and of the file of access keys."""
         archive, ring = self._config.settings.archive, self._environment.access_keys
@@ -332,7 +361,7 @@ class Server(Collector):
         return Configuration(self._config.shared.configuration, ring.keys.entries() if ring.is_set else None, modes)
 
     def _admin_sections(self) -> Sequence[object]:
-        """One object for each class in `impl.api.admin.api.SECTIONS`."""
+        """Return one object for each class in ADMIN_SECTIONS."""
         settings, environment, services = self._config.settings, self._environment, self.services
         clock, random = environment.node.clock, environment.node.random
         runtime, node, relay = self.runtime, self.node, self._relay
@@ -356,7 +385,7 @@ class Server(Collector):
         )
         nodes = NodesAdmin(node, runtime.healer, runtime.liveness, runtime.rebalancer, process, settings, clock)
         return (
-            DescriptionAdmin(),
+            DescriptionAdmin(ADMIN_ENDPOINTS),
             IdentityAdmin(node.node_id, settings.s3.region, clock),
             ClusterAdmin(node, nodes, relay, clock, runtime.moves.changes.progress, runtime.upgrades),
             DisksAdmin(runtime.disk_operations, lambda: environment.reloads.settings.node(node.node_id)),
@@ -366,7 +395,6 @@ class Server(Collector):
             self.rate_limits,
             AuditAdmin(self.audit_log, relay),
             traces,
-            VolumesAdmin(self.volumes, relay),
             BucketsAdmin(services.buckets),
             OriginsAdmin(services.buckets, self.attachments, self.caches, self.transfers),
             ConfigurationAdmin(node, services.keys, self.attachments, random),
@@ -376,14 +404,16 @@ class Server(Collector):
                 self.dry_runs,
                 Exposures(self.origins, node, self.log_tier, self.checkpoints, self.transfers),
             ),
-            EncryptionAdmin(node, services.rotation, relay, clock, settings.log.retention_s if self.log_tier else 0),
+            EncryptionAdmin(
+                node, services.rotation, relay, clock, self.log_tier.settings.retention_s if self.log_tier else 0
+            ),
             LifecycleAdmin(services.buckets, services.lifecycle),
-            LogAdmin(node, self.log_tier, services.catalog, services.rotation, node.flusher),
-            SharingAdmin(services.shares),
+            *(section for component in self.components for section in component.admin),
         )
 
     def _routes(self, admin: Sequence[object]) -> tuple[Route, ...]:
-        """All routes, audited and rate-limited; and the pages of the console, which are public."""
+        """Return all routes. They are audited and rate-limited, except for the public routes of components."""
+        assert all(type(each) in ADMIN_SECTIONS for each in admin), "a section would be neither documented nor tested"
         config, settings, runtime, node = self._config, self._config.settings, self.runtime, self.node
         clock, random = self._environment.node.clock, self._environment.node.random
         for_clients = (
@@ -401,15 +431,16 @@ class Server(Collector):
             *MembershipApi(node.node_id, node.membership, shared, runtime.liveness, in_flight, nodes_only).routes(),
             *self._relay.routes(nodes_only),
         )
-        has_console = settings.console.enabled
+        filters = [each for component in self._environment.components for each in component.response_filters(settings)]
         auditor, audits_objects = Auditor(self.audit_log, node.node_id, clock), settings.audit.objects
-        middleware = Middleware(auditor, self.rate_limits, audits_objects=audits_objects, has_console=has_console)
-        console = ConsoleApi(settings.s3.region, clock, random).routes() if has_console else ()
-        routes = self.services.routes(for_clients, for_nodes)
+        middleware = Middleware(auditor, self.rate_limits, audits_objects=audits_objects, filters=filters)
+        public = [route for component in self.components for route in component.public_routes]
+        of_components = [route for component in self.components for route in component.routes]
+        routes = self.services.routes(for_clients, (*of_components, *for_nodes))
         if settings.site.epoch:
             always = {route.pattern for route in (*self.health.routes(), *for_nodes)}
             routes = tuple(route if route.pattern in always else route.wrapped(self._once_open) for route in routes)
-        return (*console, *middleware.around(routes))
+        return (*public, *middleware.around(routes))
 
     def _once_open(self, operation: Operation) -> Operation:
         async def handle(request: Request) -> Response:
@@ -425,14 +456,6 @@ class Server(Collector):
     async def _post_to(self, node_id: str, body: bytes) -> bytes:
         address = addresses(self._config.settings, self.node.membership(), [node_id])[node_id]
         return await self._environment.relay(Address(*address), body)
-
-    def _volume_trace(self) -> SharedTrace | None:
-        if (file := self._config.settings.volumes.trace_file) is None:
-            return None
-        try:
-            return SharedTrace(self._environment.node.disk.open_to_append(file).write, self._config.me.node_id)
-        except OSError as error:
-            raise ConfigError(f"volumes.trace_file is {file}: {error.strerror}; name a writable file") from None
 
 
 def _build_tiering(origins: OriginAccess, guards: CheckpointGuards) -> Tiering:

@@ -1,30 +1,17 @@
 """Combines the stores of a server into the node that its services use. impl/origin/interface.py has its methods."""
 
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import ExitStack
-from dataclasses import replace
-from typing import TYPE_CHECKING, Literal, NamedTuple, Self
-
-import msgspec
+from collections.abc import Sequence
+from typing import Literal, NamedTuple, Self
 
 from impl.base.model import Applied, Head, Stored
-from impl.config.cluster import DiskSettings
-from impl.config.settings import Settings
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
 from impl.node.node import Node
 from impl.node.store import ObjectStore
-from impl.origin.access import OriginAccess
 from impl.origin.exclusive.store import OriginStore
 from impl.origin.interface import Lag
+from impl.services.external_log import BeforeWrite, ExternalLog, LoggedStore
 
-if TYPE_CHECKING:
-    from impl.components.logtier.service import LogService
-    from impl.components.logtier.store import BeforeWrite, LogStore
-    from impl.components.logtier.tier import LogEnvironment
-
-OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogEnvironment"]]
-"""Opens the log, the origin and the files of a node's log tier, and adds their locks to the stack."""
 View = Literal["routed", "registers", "log"]
 """With `routed`, the setting `log.buckets` selects the store of each path. Otherwise one store has all paths."""
 
@@ -32,8 +19,8 @@ View = Literal["routed", "registers", "log"]
 class Log(NamedTuple):
     """A node's log tier, and a store on it."""
 
-    service: "LogService"
-    store: "LogStore"
+    service: ExternalLog
+    store: LoggedStore
 
 
 class RoutedView(Node):
@@ -41,7 +28,7 @@ class RoutedView(Node):
 
     def __init__(self, context: NodeContext, registers: ObjectStore, log: Log | None, view: View = "routed") -> None:
         self._registers, self._log, self._view = registers, log, view
-        self.log_name = log.service.tier.settings.name if log else None
+        self.log_name = log.service.settings.name if log else None
         if log is None or view == "registers":
             super().__init__(context, registers)
         else:
@@ -50,7 +37,7 @@ class RoutedView(Node):
     def is_logged(self, path: str) -> bool:
         if self._log is None or self._view != "routed":
             return self._view == "log"
-        return self._log.service.tier.settings.decides(path)
+        return self._log.service.settings.decides(path)
 
     def stores(self) -> Sequence[Self]:
         views: tuple[View, ...] = ("registers", "log")
@@ -103,34 +90,6 @@ class TieredView(RoutedView):
             await self._origins.await_origin(path, head, applied)
 
 
-async def open_log(origins: OriginAccess, open_tier: OpenLogTier) -> "LogService | None":
-    """Open the log tier if one is configured. Raises ConfigError."""
-    context, default = origins.context, origins.resolver.default
-    settings, node_id = context.settings, context.topology.node_id
-    if settings.log.backend == "none":
-        return None
-    from impl.components.logtier.service import LogService  # lazy import: most nodes have no log
-
-    around = await open_tier(_on_first_disk(context), node_id, context.locks)
-    assert default is not None and default.fence is not None, "a log needs a default origin"
-    around = replace(around, archive=around.archive.guarded(default.fence.guard))
-    return LogService(
-        node_id, settings.log, around, settings.limits.object_bytes_max, context.liveness.clocks.quorum_time
-    )
-
-
-def log_with(service: "LogService | None", registers: ObjectWriter, before_write: "BeforeWrite") -> Log | None:
-    """Return a log tier with a `LogStore` that has these arguments, or None if there is no `service`."""
-    if service is None:
-        return None
-    from impl.components.logtier.store import LogStore  # lazy import, as above
-
-    return Log(service, LogStore(service, registers, before_write))
-
-
-def _on_first_disk(context: NodeContext) -> Settings:
-    """The settings, in which this node has only the disk for what it has once."""
-    own = context.settings.node(context.topology.node_id)
-    first = msgspec.structs.replace(own, disks=(DiskSettings(context.first_directory.path),))
-    nodes = tuple(first if node is own else node for node in context.settings.nodes)
-    return msgspec.structs.replace(context.settings, nodes=nodes)
+def log_with(service: ExternalLog | None, registers: ObjectWriter, before_write: BeforeWrite) -> Log | None:
+    """Return a log tier with a store that has these arguments, or None if there is no `service`."""
+    return None if service is None else Log(service, service.store(registers, before_write))

@@ -1,1 +1,1 @@
-"""The protocol-independent logic of the APIs: catalog, encryption, bucket rules and their jobs, SQL, volumes."""
+"""The protocol-independent logic of the APIs: buckets, objects, encryption, bucket rules and their jobs, recovery."""

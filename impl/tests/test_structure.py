@@ -12,6 +12,7 @@ import pytest
 
 IMPL: Final = Path(__file__).parents[1]
 BUILDERS: Final = (
+    *map(str, IMPL.glob("components/*/component.py")),
     "node/runtime.py",
     "origin/access.py",
     "origin/cache.py",

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from impl.components.volumes.block.iscsi.target import PREFIX
-from impl.config.apis import PROTOCOLS
+from impl.components.volumes.settings import PROTOCOLS
 from integration.support import presets
 from integration.support.cluster import Nodes
 from integration.support.presets import Preset

@@ -13,7 +13,7 @@ from impl.cluster.peers import Peers
 from impl.cluster.secret import Secret
 from impl.cluster.tests.rig import KnownDouble, endpoint_of
 from impl.config.agreed import agreed_values
-from impl.config.file import load
+from impl.server.config_file import load
 from integration.support.cluster import SECRET, Nodes, running
 from integration.support.disks import wait_until_caught_up
 

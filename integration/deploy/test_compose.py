@@ -18,8 +18,8 @@ import pytest
 import urllib3
 import yaml
 
-from impl.config.file import read_tree, settings_of
 from impl.config.settings import Settings
+from impl.server.config_file import read_tree, settings_of
 from integration.deploy.containers import need_image
 from integration.support.cluster import BLOBS, wait_until
 from integration.support.packages import ROOT, from_conda_forge, need

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from redis import Redis
 
+from impl.api.admin import findings
 from impl.base import metrics
-from impl.server.doctor import findings
 from impl.server.doctor.machine import check_latency, check_mount, mount_of
 from impl.tests.moved import assert_moved
 from integration.support import moto_server, presets

@@ -9,8 +9,10 @@ from impl.access.credentials import Identity
 from impl.api.http.exchange import Request
 from impl.api.iam.tests.rig import OWNER, Iam
 from impl.base.request_scope import DocumentBudget
+from impl.components.lakehouse.catalog.warehouse import Catalog
 from impl.components.lakehouse.iceberg.api import IcebergApi
 from impl.protocol.operations import NO_CONDITION
+from impl.server.tests.rig import WORKERS
 from impl.services.buckets.service import write_bucket
 from impl.services.rules.bucket import Bucket
 from integration.lakehouse import appends
@@ -34,7 +36,7 @@ class Lake(Iam):
     def __init__(self, peer: "Lake | None" = None) -> None:
         super().__init__(BOB, node=peer.node if peer else None)
         vars(self.node)["_pass"] = self._round_trip
-        self.catalog = self.services.catalog
+        self.catalog = Catalog(self.services.buckets, WORKERS, is_open=False)
         self.iceberg = IcebergApi(self.catalog, self.services.verifier)
 
     async def _round_trip(self) -> None:

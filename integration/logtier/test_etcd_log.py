@@ -15,14 +15,15 @@ from aiohttp import web
 from msgspec.structs import asdict, replace
 
 from impl.base.environment import RealClock
-from impl.base.errors import ConfigError, LogGap, LogUnavailable, OutcomeUnknown
+from impl.base.errors import ConfigError, OutcomeUnknown
+from impl.components.logtier.errors import LogGap, LogUnavailable
 from impl.components.logtier.hot.files import RealFiles
 from impl.components.logtier.log.etcd import EtcdLog
 from impl.components.logtier.log.file import FileLog
 from impl.components.logtier.log.interface import BLIND, CONFLICT, AppendRequest, OrderedLog
+from impl.components.logtier.settings import LogEtcdSettings
 from impl.config.cluster import EtcdSettings
 from impl.config.schema import KIB, MIB
-from impl.config.tiers import LogEtcdSettings
 from integration.support.registries import PASSWORD, USER, ask_etcd, etcd_server, lock_etcd
 from integration.support.tls import certificate
 from tracegen.backends.spawning import free_ports

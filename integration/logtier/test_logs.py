@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from impl.base.environment import RealClock
-from impl.base.errors import LogUnavailable
+from impl.components.logtier.errors import LogUnavailable
 from impl.components.logtier.hot.files import RealFiles
 from impl.components.logtier.log.etcd import EtcdLog
 from impl.components.logtier.log.file import FileLog
@@ -22,7 +22,7 @@ from impl.components.logtier.log.interface import (
     OrderedLog,
 )
 from impl.components.logtier.log.redis import RedisLog
-from impl.config.tiers import LogEtcdSettings
+from impl.components.logtier.settings import LogEtcdSettings
 from integration.support.registries import etcd_server, redis_server
 
 BYTES_MAX = 10**6

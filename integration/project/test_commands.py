@@ -18,9 +18,9 @@ import typer
 import checker.cli.main
 import tracegen.cli.main
 from impl.cli.program import PROGRAM
-from impl.config.file import settings_of
 from impl.config.yaml_reader import read_yaml
 from impl.server import command_line
+from impl.server.config_file import settings_of
 from integration.project.clone import DOCUMENTS, Clone
 from integration.support.packages import ROOT
 

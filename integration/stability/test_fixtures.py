@@ -12,8 +12,8 @@ from typing import Final
 import pytest
 
 from impl.cluster import wire
-from impl.config.file import read_tree, settings_of
 from impl.protocol.upgrade import NEWEST, VERSIONS
+from impl.server.config_file import read_tree, settings_of
 from integration.stability import links, names, sites
 from integration.stability.record import FIXTURES
 from integration.support.cluster import Nodes, running

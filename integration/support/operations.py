@@ -8,8 +8,9 @@ import msgspec
 
 from impl.api.s3.api import PATTERN
 from impl.api.s3.operations import OPERATIONS
-from impl.config.apis import ConsoleSettings
+from impl.components.console.settings import ConsoleSettings
 from impl.node.tests.rig import SETTINGS
+from impl.server.components import COMPONENTS
 from impl.server.main import node_environment
 from impl.server.server import Server
 
@@ -23,7 +24,7 @@ def served() -> Iterator[tuple[str, str]]:
     settings = msgspec.structs.replace(SETTINGS, console=ConsoleSettings(enabled=False))  # its pages are public
     context = MagicMock(settings=settings, **{"store.registers.backlog.registers": 0})
     path, origins = MagicMock(context=context), MagicMock(context=context)
-    environment = MagicMock(node=node_environment())
+    environment = MagicMock(node=node_environment(), components=COMPONENTS)
     with patch("impl.server.server.NodeRuntime", return_value=MagicMock(context=context)):
         server = Server(MagicMock(settings=settings), environment, path, MagicMock(), origins, None)
     for route in server.routes:

@@ -21,7 +21,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.mutants.catalogue import SOURCES, SourceChange
 from tracegen.mutants.probes import ORDERINGS, MutationProbe, When, span_of
 
-PACKAGES: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/origin")
+PACKAGES: Final = ("impl/protocol", "impl/node", "impl/storage", "impl/origin", "impl/components/logtier/hot")
 WAIVED: Final = package_directory("tracegen.mutants") / "waived"
 NEIGHBOURS: Final[dict[type[ast.cmpop], str]] = {
     ast.Lt: "<=",

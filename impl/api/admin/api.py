@@ -30,9 +30,6 @@ from impl.api.http.exchange import Operation, Request
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
 from impl.base.environment import Clock
-from impl.components.lakehouse.admin import SharingAdmin
-from impl.components.logtier.admin import LogAdmin
-from impl.components.volumes.admin import VolumesAdmin
 
 
 class IdentityQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -71,10 +68,13 @@ class IdentityAdmin:
 class DescriptionAdmin:
     """The API's description of itself."""
 
+    def __init__(self, endpoints: Sequence[Endpoint]) -> None:
+        self._endpoints = endpoints
+
     @endpoint("GET", "/openapi.json", "GetOpenApi")
     async def openapi(self) -> dict[str, Any]:
         """The OpenAPI document of this API."""
-        return document(ENDPOINTS)
+        return document(self._endpoints)
 
 
 SECTIONS: Final[tuple[type, ...]] = (
@@ -88,7 +88,6 @@ SECTIONS: Final[tuple[type, ...]] = (
     RecoveryAdmin,
     BucketsAdmin,
     OriginsAdmin,
-    VolumesAdmin,
     LimitsAdmin,
     AuditAdmin,
     TracesAdmin,
@@ -96,19 +95,14 @@ SECTIONS: Final[tuple[type, ...]] = (
     DescriptionAdmin,
     EncryptionAdmin,
     LifecycleAdmin,
-    LogAdmin,
-    SharingAdmin,
 )
-"""The classes that declare operations. `impl/server/server.py` makes one object of each."""
-
-ENDPOINTS: Final = tuple(each for section in SECTIONS for each in endpoints_of(section))
+"""The classes that declare operations, except in components. `impl/server/server.py` makes one object of each."""
 
 
 def admin_routes(sections: Sequence[object], relay: Relay) -> tuple[Route, ...]:
-    """The routes of these objects, whose classes are among SECTIONS."""
+    """Return the routes of these objects. One whose class sets HAS_UNVERSIONED_URLS is also served without `/v1`."""
     operations: dict[str, dict[str, Operation]] = {}
     for section in sections:
-        assert type(section) in SECTIONS, f"{type(section).__name__} would be neither documented nor tested"
         for each in endpoints_of(type(section)):
             run = getattr(section, each.function.__name__)
             if "node" in each.parameters:
@@ -116,7 +110,7 @@ def admin_routes(sections: Sequence[object], relay: Relay) -> tuple[Route, ...]:
                 run = partial(relay.call, run)
             operation = Operation(_metric(each), partial(each.handle, run), each.right)
             operations.setdefault(each.pattern, {})[each.method] = operation
-            if isinstance(section, SharingAdmin):  # ObjectIO's URLs have no version
+            if getattr(section, "HAS_UNVERSIONED_URLS", False):
                 operations.setdefault(each.pattern.replace("/v1", "", 1), {})[each.method] = operation
     return tuple(Route(pattern, by_method) for pattern, by_method in operations.items())
 

@@ -4,7 +4,6 @@ See docs/operate/membership.md.
 """
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -22,10 +21,8 @@ from impl.origin.interface import TieredNode
 from impl.services.encryption.envelope import envelope_of
 from impl.services.encryption.rotation import sealed_in, walk_sealed
 from impl.services.encryption.service import Encryption
+from impl.services.external_log import ExternalLog
 from impl.services.stores import require_all_logs
-
-if TYPE_CHECKING:
-    from impl.components.logtier.service import LogService
 
 
 class Count(OfNode, frozen=True):
@@ -55,7 +52,7 @@ class DurabilityAdmin:
     """These operations at one node; `log` is None if it has no log tier."""
 
     def __init__(
-        self, node: TieredNode, moves: Moves, log: "LogService | None", keys: ClusterKeys, encryption: Encryption
+        self, node: TieredNode, moves: Moves, log: ExternalLog | None, keys: ClusterKeys, encryption: Encryption
     ) -> None:
         self._node = node
         self._moves = moves
@@ -113,7 +110,7 @@ class DurabilityAdmin:
         logs = kinds["log"] = KindTotals()
         try:
             if self._log is not None:
-                problems = (await self._log.drill.run(is_full=True)).problems
+                problems = await self._log.verify()
                 logs.add(is_damaged=bool(problems), note=next(iter(problems), ""))
             await require_all_logs(self._node)
         except AmberioError as error:

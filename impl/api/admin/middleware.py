@@ -1,6 +1,6 @@
-"""What applies to the requests of all APIs alike: rate limits, the audit log, and the sandbox of stored pages."""
+"""What applies to the requests of all APIs alike: rate limits, the audit log, and components' filters of responses."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 import msgspec
@@ -11,13 +11,14 @@ from impl.api.admin.limits import subjects_of
 from impl.api.http.exchange import Operation, Request, Response, respond_to
 from impl.api.http.routes import Route
 from impl.api.native.guard import ADMIN
-from impl.components.console.sandbox import sandboxed
 from impl.services.admin.rate_limits import RateLimiter
 
 _READS: Final = ("GET", "HEAD", "OPTIONS")
 _REFUSED: Final = (401, 403)
 _WRITE_BY_GET: Final = ("iam_", "sts_", "sharing_")
 """AWS's query protocol takes any action by any method; and a query of a shared table hands out access."""
+
+ResponseFilter = Callable[[Response], Response]
 
 
 class RateLimits(Protocol):
@@ -29,13 +30,15 @@ class RateLimits(Protocol):
 
 
 class Middleware:
-    """Wraps operations. Without a console, there are no credentials that a sandbox would have to protect."""
+    """Wraps operations. The `filters` apply to responses to GET, except on host names that belong to a bucket."""
 
-    def __init__(self, audit: Auditor, limits: RateLimits, *, audits_objects: bool, has_console: bool) -> None:
+    def __init__(
+        self, audit: Auditor, limits: RateLimits, *, audits_objects: bool, filters: Sequence[ResponseFilter]
+    ) -> None:
         self._audit = audit
         self._limits = limits
         self._audited = ("change", "denial", "object") if audits_objects else ("change", "denial")
-        self._has_console = has_console
+        self._filters = filters
 
     def around(self, routes: Sequence[Route]) -> tuple[Route, ...]:
         """The same routes, with each operation wrapped."""
@@ -51,7 +54,7 @@ class Middleware:
         is_admin = inner.name.startswith(ADMIN)
         admit = self._admit_to_admin if is_admin else self._limits.admit
         writes = method not in _READS
-        needs_sandbox = self._has_console and method == "GET"
+        filters = self._filters if method == "GET" else ()
 
         async def handle(request: Request) -> Response:
             request.admit = admit
@@ -65,8 +68,9 @@ class Middleware:
                 )
                 if kind is not None and kind in self._audited:
                     await self._audit.record(kind, name, request, response)
-            if needs_sandbox and not (route.owns_host and route.owns(request.headers.get(b"host"))):
-                return sandboxed(response)
+            if filters and not (route.owns_host and route.owns(request.headers.get(b"host"))):
+                for apply in filters:
+                    response = apply(response)
             return response
 
         return msgspec.structs.replace(inner, handle=handle)

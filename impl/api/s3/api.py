@@ -3,7 +3,7 @@
 S3 serves every URL that does not start with the prefix of another API. `operations.py` finds the operation.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -19,7 +19,7 @@ from impl.api.http.routes import Route
 from impl.api.s3 import policy_parameters, sequences
 from impl.api.s3.access import Selector, admit, charged, masked, stamped
 from impl.api.s3.access_log import ServedRequest, record
-from impl.api.s3.call import S3Backend, S3Call, query_arguments, xml_response
+from impl.api.s3.call import Handle, S3Backend, S3Call, query_arguments, xml_response
 from impl.api.s3.cors import CrossOrigin
 from impl.api.s3.input_policy import moved_to_query
 from impl.api.s3.object import locks
@@ -34,7 +34,6 @@ from impl.base.errors import AmberioError, DiskFailed
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.base.s3_errors import AccessDenied, S3Error
 from impl.config.apis import S3Settings
-from impl.job_processes.pool import Workers
 from impl.origin.cache import Cache
 from impl.services.buckets.service import Buckets
 from impl.services.jobs.access_logs import AccessLogs
@@ -68,7 +67,7 @@ class S3Api:
         *,
         iam: Handler,
         logs: AccessLogs,
-        workers: Workers,
+        of_components: Mapping[str, Handle],
         require_servable: Callable[[str, S3Call | None], None] = lambda operation, call: None,
     ) -> None:
         self._require_servable = require_servable
@@ -82,7 +81,7 @@ class S3Api:
         self._websites = Websites(self._buckets, settings.website_domains, self._respond)
         self._cross_origin = CrossOrigin(self._buckets, lambda request: self._target_of(request).bucket)
         self.upload_meter = UploadMeter()
-        self._backend = S3Backend(buckets, cache, workers, settings, self.upload_meter)
+        self._backend = S3Backend(buckets, cache, of_components, settings, self.upload_meter)
 
     def routes(self) -> tuple[Route, ...]:
         """The S3 route: all paths that no other API serves, and every path on a host that names a bucket.

@@ -1,7 +1,7 @@
 """A parsed S3 request, as the handlers of all operations get it, and what their responses share."""
 
 import hashlib
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache
 from typing import Final, Protocol, TypeVar
@@ -29,9 +29,8 @@ from impl.api.s3.wire.requests import Owner
 from impl.base.errors import AmberioError, OutcomeUnknown
 from impl.base.model import Applied, Head
 from impl.base.request_scope import parsed
-from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody
+from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidURI, MissingRequestBody, NotImplementedByS3
 from impl.config.apis import S3Settings
-from impl.job_processes.pool import Workers
 from impl.node.interface import ObjectWriter
 from impl.origin.cache import Cache
 from impl.origin.interface import TieredNode
@@ -70,7 +69,8 @@ class S3Backend(msgspec.Struct, frozen=True):
 
     buckets: Buckets
     cache: Cache
-    workers: Workers
+    of_components: Mapping[str, "Handle"]
+    """The handlers that components supply, by the name of their operation."""
     settings: S3Settings
     upload_meter: UploadMeter
 
@@ -310,3 +310,14 @@ _http_date = lru_cache(maxsize=4096)(format_date_time)
 def refusal_of_condition(condition: Condition) -> str:
     """The name of the header that the refused condition came from."""
     return "If-None-Match" if condition.kind in ("absent", "etag_is_not") else "If-Match"
+
+
+def by_component(operation: str) -> Handle:
+    """Return a handler that passes each call to the component that serves an operation."""
+
+    async def serve(call: S3Call) -> Response:
+        if (handle := call.backend.of_components.get(operation)) is None:
+            raise NotImplementedByS3(f"This server lacks the component that serves {operation}.")
+        return await handle(call)
+
+    return serve

@@ -15,7 +15,7 @@ from impl.api.s3 import input_policy
 from impl.api.s3.access import OF_ANY_KEY, OF_EACH, Selector
 from impl.api.s3.bucket import buckets, configuration, permissions, rules
 from impl.api.s3.bucket.configuration import cleared, shown
-from impl.api.s3.call import Handle, S3Call, bare_names, xml_response
+from impl.api.s3.call import Handle, S3Call, bare_names, by_component, xml_response
 from impl.api.s3.input_policy import InputPolicy, Inputs
 from impl.api.s3.object import amendments, deletes, lists, locks, multipart, object_attributes, objects, posts
 from impl.api.s3.wire import control, requests, sse, xml
@@ -24,7 +24,6 @@ from impl.api.s3.wire.lock_headers import BYPASS
 from impl.api.s3.wire.names import S3Resource
 from impl.base import s3_errors
 from impl.base.s3_errors import MethodNotAllowed, NotImplementedByS3
-from impl.components.select import operation as select
 from impl.services.rules.access_logs import BucketLoggingStatus
 from impl.services.rules.lifecycle import LifecycleConfiguration
 from impl.services.rules.object_lock import LegalHold, ObjectLockConfiguration, Retention
@@ -359,7 +358,7 @@ OPERATIONS: Final = (
     row(
         "SelectObjectContent",
         "POST object select",
-        select.select,
+        by_component("SelectObjectContent"),
         f"body ?versionId {_KEY} Enabled Start End CompressionType JSON/Type JSON/RecordDelimiter "
         "CSV/RecordDelimiter CSV/FieldDelimiter CSV/QuoteCharacter CSV/QuoteEscapeCharacter CSV/QuoteFields "
         "CSV/FileHeaderInfo CSV/Comments CSV/AllowQuotedRecordDelimiter",

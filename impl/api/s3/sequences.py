@@ -6,8 +6,8 @@ from impl.api.http.arguments import is_number
 from impl.api.http.exchange import HeaderPairs, Request
 from impl.api.s3.call import S3Call
 from impl.base.s3_errors import AccessDenied, InvalidArgument, InvalidRequest, NoSuchBucket
-from impl.components.logtier.interface import VIEWPOINT, Viewpoint
 from impl.origin.interface import TieredNode
+from impl.services.external_log import VIEWPOINT, Viewpoint
 from impl.services.rules.bucket import creation_id_of, path_of
 
 SEQ: Final = "x-amberio-seq"

@@ -23,8 +23,8 @@ from impl.components.grpc.gateway import Gateway
 from impl.components.grpc.metrics import GrpcMetrics
 from impl.components.grpc.object_store import Method, ObjectStore
 from impl.components.grpc.relay import LOOPBACK, Relays
+from impl.components.grpc.settings import GrpcSettings
 from impl.components.grpc.statuses import Refused
-from impl.config.apis import GrpcSettings
 
 STANDARD_CALLS_MAX: Final = 32
 """Health checks and reflection have their own request slots and memory, so that a busy node still answers them."""

@@ -104,6 +104,8 @@ class Profile(msgspec.Struct, frozen=True, rename="camel"):
 class SharingAdmin:
     """The operations on shares and recipients."""
 
+    HAS_UNVERSIONED_URLS: Final = True  # as in ObjectIO
+
     def __init__(self, registry: Registry) -> None:
         self._registry = registry
         self._catalog = registry.catalog

@@ -8,13 +8,11 @@ import msgspec
 from impl.api.admin.endpoints import endpoint
 from impl.base.errors import InvalidArgument, NeverWritten
 from impl.base.model import LOGS_START
-from impl.components.lakehouse.catalog.entries import dotted
-from impl.components.lakehouse.catalog.files import SCHEME
-from impl.components.lakehouse.catalog.warehouse import Catalog
+from impl.components.interface import TablesIn
 from impl.components.logtier.interface import DrillReport, LogStatus, Rehydrated, Restored
 from impl.node.versions.flusher import Flusher
-from impl.origin.interface import TieredNode
 from impl.protocol.operations import NO_CONDITION
+from impl.services.buckets.service import Buckets
 from impl.services.encryption.rotation import Rotation
 from impl.services.rules.bucket import of_head, path_of
 
@@ -59,12 +57,12 @@ class LogAdmin:
     """The operations on the tier; `service` is None on a node without one."""
 
     def __init__(
-        self, node: TieredNode, service: "LogService | None", catalog: Catalog, rotation: Rotation, flusher: Flusher
+        self, buckets: Buckets, service: "LogService | None", tables_in: TablesIn, rotation: Rotation, flusher: Flusher
     ) -> None:
-        self._node = node
+        self._node = buckets.node
         self._service = service
-        self._buckets = catalog.buckets
-        self._catalog = catalog
+        self._buckets = buckets
+        self._tables_in = tables_in
         self._flusher = flusher
         self._rotation = rotation
 
@@ -148,17 +146,15 @@ class LogAdmin:
 
         Any other may name files anywhere in the bucket, as with `write.data.path`, or after a change of its location.
         """
-        async for table, summary in self._catalog.members_of(await self._buckets.require(name)):
-            directory, metadata = (
-                each.removeprefix(SCHEME) for each in (summary["location"] + "/", summary["metadata"])
-            )
+        for table in await self._tables_in(await self._buckets.require(name)):
+            directory, metadata = (each.removeprefix("s3://") for each in (table.location + "/", table.metadata))
             overlaps = prefix.startswith(directory) or directory.startswith(prefix) or metadata.startswith(prefix)
             if is_outside_tables and not overlaps:
                 continue
             if (head := await self._log().objects.head(metadata, at)) is None or head.deleted:
                 raise InvalidArgument(
-                    f"the {summary['kind']} {dotted(table)} has changed since {at}, and could lose its files; choose a "
-                    f"prefix that has none of them, outside {summary['location']}, and give --outside-tables; or drop "
+                    f"the {table.description} has changed since {at}, and could lose its files; choose a "
+                    f"prefix that has none of them, outside {table.location}, and give --outside-tables; or drop "
                     "it first and then register an earlier metadata file"
                 )
 

@@ -4,7 +4,8 @@ import asyncio
 from collections import deque
 from typing import Final
 
-from impl.base.errors import AmberioError, LogUnavailable, OutcomeUnknown, Overloaded
+from impl.base.errors import AmberioError, OutcomeUnknown, Overloaded
+from impl.components.logtier.errors import LogUnavailable
 from impl.components.logtier.log.interface import AppendRequest, OrderedLog
 
 BATCH_BYTES: Final = 4 * 1024 * 1024

@@ -17,10 +17,11 @@ import structlog
 
 from impl.base import metrics
 from impl.base.environment import Clock
-from impl.base.errors import LogGap, LogUnavailable, NotReady, OutcomeUnknown
+from impl.base.errors import NotReady, OutcomeUnknown
 from impl.base.metrics import Distribution
 from impl.components.logtier.claim import Claim
 from impl.components.logtier.cold.reader import ColdTier
+from impl.components.logtier.errors import LogGap, LogUnavailable
 from impl.components.logtier.hot.engine import HotEngine, HotState, LogRow, erase
 from impl.components.logtier.hot.files import Corrupt, LogFiles
 from impl.components.logtier.hot.pager import PageLayout

@@ -9,7 +9,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final
 
-from impl.base.errors import ArchiveChanged, LogGap, NotInArchive
+from impl.base.errors import ArchiveChanged, NotInArchive
+from impl.components.logtier.errors import LogGap
 from impl.origin.bucket.interface import Archive
 
 KEY: Final = "first-log"

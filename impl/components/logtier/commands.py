@@ -1,7 +1,6 @@
 """`amberio log`: the log-authoritative tier."""
 
 import asyncio
-import os
 from contextlib import AsyncExitStack, ExitStack
 from typing import Annotated
 
@@ -11,17 +10,18 @@ from impl.base.environment import RealClock, RealDisk, RealRandom
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, size, table
-from impl.cli.program import Config
+from impl.cli.program import Config, load_settings, warn
 from impl.cli.session import Session
 from impl.components.logtier import opening, recovery
 from impl.components.logtier.cold.reader import ColdTier
-from impl.config.file import load
+from impl.components.logtier.settings import LogSettings
 from impl.config.settings import Settings
 from impl.host.progress import progress
 from impl.origin.bucket.opening import open_archive
 from impl.tracing.tracer import SharedTrace
 
 app = group("The log-authoritative tier.")
+restore_bucket_app = group()
 
 
 @command(app, "log status")
@@ -79,10 +79,10 @@ def forget(session: Session, name: Annotated[str, typer.Argument(help="Its log.n
 
 
 @command(app, "log reseed --conf config.yaml")
-def reseed(config: Config, as_json: AsJson = False) -> None:
+def reseed(context: typer.Context, config: Config, as_json: AsJson = False) -> None:
     """Let an empty log continue from the archive, after a loss or a move. WHAT WAS NOT SHIPPED IS GIVEN UP."""
-    settings = load(config, os.environ)
-    if settings.log.backend == "none":
+    settings = load_settings(context, config)
+    if settings.of(LogSettings).backend == "none":
         raise CommandError(f"{config}: log.backend is none; give the configuration of the nodes that had a log")
     with progress("reading the archive"):
         hwm, seq = asyncio.run(_reseed(settings))
@@ -92,6 +92,45 @@ def reseed(config: Config, as_json: AsJson = False) -> None:
         print_for_people(f"the archive had the entries up to {hwm}; the log continues after {seq}")
 
 
+@command(
+    restore_bucket_app, "restore bucket photos --at 1200 --dry-run", "restore bucket photos --at 1200", name="bucket"
+)
+def restore_bucket(
+    session: Session,
+    bucket: Annotated[str, typer.Argument(help="A logged bucket.")],
+    at: Annotated[int, typer.Option(min=0, metavar="SEQ", help="A sequence number, as in the header x-amberio-seq.")],
+    prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
+    dry_run: Annotated[bool, typer.Option("--dry-run", help="Only show what would be done.")] = False,
+    outside_tables: Annotated[
+        bool, typer.Option("--outside-tables", help="State that no Iceberg table has files below --prefix.")
+    ] = False,
+) -> None:
+    """Put the objects of a logged bucket back as they were at a sequence number, by new writes.
+
+    It can be repeated, and undone by another restore. Exits with 1 if an object lock is in the way, or no key has the
+    prefix. It is refused if an Iceberg table of the bucket has changed since, which could lose its files.
+    """
+    before = session.admin("GET", "/log")["last"]
+    wanted = {"at": at, "prefix": prefix, "dry_run": dry_run, "is_outside_tables": outside_tables}
+    counts, locked, after = {"restored": 0, "deleted": 0, "unchanged": 0}, [], None
+    with progress(f"restoring {bucket}") as shown:
+        while True:
+            page = session.admin("POST", f"/buckets/{bucket}/restore", after=after, **wanted)
+            counts = {name: count + page[name] for name, count in counts.items()}
+            locked += page["locked"]
+            summary = ", ".join(f"{count:,} {name}" for name, count in counts.items())
+            shown.update(summary)
+            if (after := page["next_after"]) is None:
+                break
+    end = "this was a dry run" if dry_run else f"to undo this, restore it --at {before}"
+    lines = (*(f"left as it is, since it is locked: {path!r}" for path in locked), f"{bucket}: {summary}; {end}")
+    session.show({**counts, "locked": locked, "before": before}, *lines)
+    is_unmatched = bool(prefix) and not locked and not any(counts.values())
+    if is_unmatched:
+        warn(f"no key begins with {prefix!r}, nor did any at {at}")
+    raise typer.Exit(1 if locked or is_unmatched else 0)
+
+
 async def _reseed(settings: Settings) -> tuple[int, int]:
     clock, random = RealClock(), RealRandom()
     async with AsyncExitStack() as closing:
@@ -99,5 +138,5 @@ async def _reseed(settings: Settings) -> tuple[int, int]:
         closing.push_async_callback(ordered.close)
         archive = await open_archive(settings.archive, True, clock, random, RealDisk())
         closing.push_async_callback(archive.close)
-        cold = ColdTier(archive, settings.archive.key_prefix + settings.log.prefix, SharedTrace())
+        cold = ColdTier(archive, settings.archive.key_prefix + settings.of(LogSettings).prefix, SharedTrace())
         return await recovery.reseed(ordered, cold, f"reseed.{random.token()[:8]}", clock.now_ms())

@@ -14,7 +14,6 @@ from msgspec.structs import replace
 from impl.base.errors import (
     BodyCutShort,
     ChecksumMismatch,
-    LogUnavailable,
     OutcomeUnknown,
     Overloaded,
     RequestTimeout,
@@ -37,6 +36,7 @@ from impl.base.model import (
     versions_prefix,
 )
 from impl.components.logtier import heads
+from impl.components.logtier.errors import LogUnavailable
 from impl.components.logtier.heads import ERA
 from impl.components.logtier.hot.engine import LogRow
 from impl.components.logtier.interface import Rehydrated, Restored

@@ -10,6 +10,7 @@ from impl.components.logtier.claim import Claim
 from impl.components.logtier.hot.files import RealFiles
 from impl.components.logtier.log.file import FileLog
 from impl.components.logtier.log.interface import OrderedLog
+from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment
 from impl.config.settings import Settings
 from impl.origin.bucket.opening import open_archive
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
 
 def open_log(settings: Settings, locks: ExitStack, clock: Clock) -> OrderedLog:
     """The log, which need not be reachable yet. Raises ConfigError."""
-    own = settings.log
+    own = settings.of(LogSettings)
     if own.backend == "redis":
         from impl.components.logtier.log.redis import RedisLog  # lazy import: its client takes a while to import
 
@@ -48,7 +49,8 @@ def _open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
 
 async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> LogEnvironment:
     """What the tier of a node runs on. Raises ConfigError."""
-    own, trace = settings.log, open_shared_trace("log", settings.log.trace_file, node_id, locks)
+    own = settings.of(LogSettings)
+    trace = open_shared_trace("log", own.trace_file, node_id, locks)
     files = RealFiles(settings.node(node_id).disks[0].path / HOT, is_data_only=own.wal.sync != "fsync")
     ordered = open_log(settings, locks, clock)
     # the node's write-back scheduler begins a new archive; to us, an empty directory is one that is not mounted

@@ -9,11 +9,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import ArchiveCorrupted, LogGap, NotInArchive, NotReady
+from impl.base.errors import ArchiveCorrupted, NotInArchive, NotReady
 from impl.components.logtier import heads
 from impl.components.logtier.cold.manifest import LogManifest, SortedRun, breaks
 from impl.components.logtier.cold.reader import ATTEMPTS_MAX, ColdTier
 from impl.components.logtier.cold.writer import ColdWriter
+from impl.components.logtier.errors import LogGap
 from impl.components.logtier.heads import ERA
 from impl.components.logtier.hot.engine import LogRow
 from impl.components.logtier.interface import DrillReport

@@ -8,15 +8,18 @@ import structlog
 from prometheus_client import Metric
 
 from impl.base import metrics
-from impl.base.background import BackgroundTask, Job
+from impl.base.background import BackgroundTask
 from impl.base.errors import NotReady
 from impl.components.logtier.interface import LogStatus
 from impl.components.logtier.objects import LogObjects
-from impl.components.logtier.recovery import RestoreDrill
+from impl.components.logtier.recovery import RestoreDrill, reseed
+from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.shipper import LogShipper
+from impl.components.logtier.store import LogStore
 from impl.components.logtier.tier import WAIT_S, LogEnvironment, LogTier
-from impl.config.tiers import LogSettings
+from impl.node.interface import ObjectWriter
 from impl.protocol.retention import QuorumTime
+from impl.services.external_log import BeforeWrite, ExternalLog
 
 POLL_S: Final = 0.25
 FOLLOW_INTERVAL_S: Final = 0.005
@@ -28,7 +31,7 @@ SAMPLES_MAX: Final = 4096
 log = structlog.get_logger(__name__)
 
 
-class LogService(Job):
+class LogService(ExternalLog):
     """The log tier of one node. Closing it closes the log and the archive, too."""
 
     def __init__(
@@ -39,6 +42,7 @@ class LogService(Job):
         object_bytes_max: int,
         time: Callable[[], QuorumTime],
     ) -> None:
+        self.settings = settings
         self.tier = tier = LogTier(settings, around)
         self.objects = LogObjects(tier, object_bytes_max)
         self.drill = RestoreDrill(tier)
@@ -60,6 +64,27 @@ class LogService(Job):
                 self._task("compaction", shipper.compact, 4 * often_s),
                 self._task("drill", self._drill, settings.drill_every_s),
             )
+
+    def store(self, registers: ObjectWriter, before_write: BeforeWrite) -> LogStore:
+        return LogStore(self, registers, before_write)
+
+    @property
+    def shipped_seq(self) -> int:
+        return self.tier.cold.manifest.hwm
+
+    async def last_seq(self) -> int:
+        return await self.tier.now()
+
+    async def verify(self) -> list[str]:
+        return (await self.drill.run(is_full=True)).problems
+
+    async def resume(self, seeder: str) -> None:
+        tier = self.tier
+        if (await tier.cold.refresh())[0].term and not (await tier.around.log.fetch(0, 0)).marks.last:
+            if seeder != self._node_id:
+                raise NotReady(f"the log is empty, and {seeder} has yet to reseed it")
+            await reseed(tier.around.log, tier.cold, seeder, tier.around.clock.now_ms())
+        await tier.now()
 
     def trouble(self) -> str:
         """What an operator should know, for a health check; "" if all is well."""

@@ -8,12 +8,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, LogGap, NotInArchive
+from impl.base.errors import AmberioError, NotInArchive
 from impl.components.logtier import heads
 from impl.components.logtier.cold import compaction
 from impl.components.logtier.cold.manifest import LogManifest, SortedRun
 from impl.components.logtier.cold.runs import size_of
 from impl.components.logtier.cold.writer import ColdWriter
+from impl.components.logtier.errors import LogGap
 from impl.components.logtier.hot.engine import HotEngine, LogRow
 from impl.components.logtier.tier import LogTier
 from impl.protocol.retention import QuorumTime

@@ -1,30 +1,38 @@
 """The stores of a node on which an ordered log decides some paths. All other paths are registers, as on any node."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import aclosing
+from typing import Protocol
 
 from msgspec.structs import replace
 
-from impl.base.errors import HistoryExpired, NeverWritten
+from impl.base.errors import NeverWritten
 from impl.base.model import BUCKETS_START, LOGS_START, Head, Stored
-from impl.components.logtier.interface import VIEWPOINT, Viewpoint
-from impl.components.logtier.service import LogService
-from impl.config.tiers import names_a_bucket
+from impl.components.logtier.errors import HistoryExpired
+from impl.components.logtier.objects import LogObjects
+from impl.components.logtier.settings import names_a_bucket
+from impl.components.logtier.tier import LogTier
 from impl.node.coordinator import locks
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, listed_bytes, summarised
 from impl.node.interface import BodySource, Listing, ObjectListing, ObjectWriter
 from impl.node.store import Committed, Confirm, ListQuery, ObjectStore
 from impl.protocol.change import Result, resolved
 from impl.protocol.operations import Change, Condition, Write
+from impl.services.external_log import VIEWPOINT, BeforeWrite, Viewpoint
 
-BeforeWrite = Callable[[str, Write], Awaitable[None]]
-"""Returns once a write may go into the log, which ships it without further checks. Raises AmberioError."""
+
+class _Log(Protocol):
+    """The parts of `LogService` that a store uses."""
+
+    tier: LogTier
+    objects: LogObjects
+    is_follower: bool
 
 
 class LogStore:
     """An `ObjectStore` that keeps every path in the log. `registers` writes the paths outside the log."""
 
-    def __init__(self, log: LogService, registers: ObjectWriter, before_write: BeforeWrite) -> None:
+    def __init__(self, log: _Log, registers: ObjectWriter, before_write: BeforeWrite) -> None:
         self._log = log
         self._registers = registers
         self._before_write = before_write

@@ -12,7 +12,7 @@ from weakref import WeakValueDictionary
 import msgspec
 
 from impl.base.environment import Clock, Random
-from impl.base.errors import HistoryExpired, InvalidArgument, NotReady, Overloaded
+from impl.base.errors import InvalidArgument, NotReady, Overloaded
 from impl.components.logtier import heads
 from impl.components.logtier.appender import Appender
 from impl.components.logtier.applier import Applier, HotTier, LogEntry, LogMeter
@@ -20,11 +20,12 @@ from impl.components.logtier.claim import Claim
 from impl.components.logtier.cold.compaction import newest
 from impl.components.logtier.cold.reader import CACHE_BYTES, ColdTier
 from impl.components.logtier.cold.runs import size_of
+from impl.components.logtier.errors import HistoryExpired
 from impl.components.logtier.hot.engine import HotEngine, LogRow
 from impl.components.logtier.hot.files import LogFiles
 from impl.components.logtier.hot.pager import PageLayout
 from impl.components.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, AppendRequest, OrderedLog
-from impl.config.tiers import LogSettings
+from impl.components.logtier.settings import LogSettings
 from impl.origin.bucket.interface import Archive
 from impl.tracing.tracer import SharedTrace
 

@@ -12,12 +12,14 @@ from typing import Final
 from zlib import crc32
 
 from impl.api.http.exchange import Response
+from impl.api.s3 import cached
 from impl.api.s3.call import S3Call
 from impl.api.s3.object import object_keys, objects
 from impl.base.errors import JobLimitExceeded
 from impl.base.s3_errors import InvalidQuery, NotImplementedByS3
 from impl.components.select.job import run_in_worker
 from impl.components.select.query import Ending, SelectJob, SelectObjectContentRequest
+from impl.job_processes.pool import Workers
 from impl.services.encryption.streams import Content
 
 EVENT_BYTES: Final = 256 * 1024
@@ -25,14 +27,17 @@ _STRING: Final = 7
 """The type of a header's value in an event."""
 
 
-async def select(call: S3Call) -> Response:
-    """SelectObjectContent."""
+async def select(workers: Workers, call: S3Call) -> Response:
+    """Serve SelectObjectContent. The object of a shared bucket is read through the cache."""
+    if call.request.bucket is not None and call.request.bucket.is_shared:
+        content = await cached.content_of(call, call.found, call.key, call.arguments.get("versionId"))
+        return await _query(workers, await _read_request(call), content)
     head = await objects.requested_version(call)  # first: its ACL may deny the request
-    request = await read_request(call)
-    return await query(call, request, Content(call.node, call.path, head, await object_keys.of(call, head)))
+    request = await _read_request(call)
+    return await _query(workers, request, Content(call.node, call.path, head, await object_keys.of(call, head)))
 
 
-async def read_request(call: S3Call) -> SelectObjectContentRequest:
+async def _read_request(call: S3Call) -> SelectObjectContentRequest:
     """The request's body. Raises MalformedXML, NotImplementedByS3."""
     request = await call.read(SelectObjectContentRequest)
     for module in ("sqlglot",) if request.input_serialization.parquet is None else ("sqlglot", "pyarrow"):
@@ -41,10 +46,10 @@ async def read_request(call: S3Call) -> SelectObjectContentRequest:
     return request
 
 
-async def query(call: S3Call, request: SelectObjectContentRequest, content: Content) -> Response:
+async def _query(workers: Workers, request: SelectObjectContentRequest, content: Content) -> Response:
     """The response begins when the query has ended, so every error has its own status."""
     try:
-        ending, records = await call.backend.workers.run(
+        ending, records = await workers.run(
             partial(run_in_worker, SelectJob(request, content.head.size_bytes)), content
         )
     except JobLimitExceeded as error:

@@ -1,4 +1,4 @@
-"""Block volumes and their snapshots (impl/components/volumes)."""
+"""The operations of the admin API on block volumes and their snapshots."""
 
 from typing import Annotated, Final
 
@@ -6,11 +6,12 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import Relay
+from impl.base.concurrency import each
 from impl.components.volumes.catalog import Qos, Snapshot, Volume
 from impl.components.volumes.collector import Collected
 from impl.components.volumes.log import cleaning
 from impl.components.volumes.log.journal import Journal
-from impl.components.volumes.log.objects import EMPTY, VolumeObjects, each
+from impl.components.volumes.log.objects import EMPTY, VolumeObjects
 from impl.components.volumes.log.tree import ExtentMap
 from impl.components.volumes.operations import Delta, DeltaPiece, apply_delta, check_delta, delta_of
 from impl.components.volumes.service import VolumeService

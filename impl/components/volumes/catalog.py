@@ -12,10 +12,9 @@ import msgspec
 
 from impl.base.environment import Clock
 from impl.base.errors import ChecksumMismatch, NeverWritten, Overloaded
-from impl.base.model import CONTROL_START
+from impl.base.model import VOLUME_CATALOG
 from impl.components.volumes.log.objects import Backing, Home, Ref, TaggedValue, VolumeObjects
 
-CATALOG: Final = CONTROL_START + "volumes"
 TRIES_MAX: Final = 20
 BACKOFF_S: Final = 0.02
 
@@ -132,7 +131,7 @@ class VolumeCatalog:
                         raise
                     continue
                 value = TaggedValue(revision + 1, msgspec.json.encode(list(edited.values())))
-                if await self.backing.store.put(CATALOG, value, expected=revision):
+                if await self.backing.store.put(VOLUME_CATALOG, value, expected=revision):
                     return result
                 await self.clock.sleep(BACKOFF_S * attempt * self.backing.random.uniform())
         raise Overloaded("the catalog of volumes keeps changing; try again")
@@ -160,7 +159,7 @@ class VolumeCatalog:
 
     async def _read(self) -> tuple[int, Volumes]:
         known, volumes = self._known
-        found = await self.backing.store.get(CATALOG, known)
+        found = await self.backing.store.get(VOLUME_CATALOG, known)
         if found is None:
             return 0, Volumes()
         if found is not known:

@@ -13,10 +13,11 @@ from typing import Final
 
 import msgspec
 
-from impl.base.model import JOURNALS_START
+from impl.base.concurrency import each
+from impl.base.model import JOURNALS_START, VOLUME_OBJECTS_START
 from impl.components.volumes.catalog import Volume, VolumeCatalog, Volumes
 from impl.components.volumes.log.journal import Journal
-from impl.components.volumes.log.objects import OBJECTS_START, each, origin_of
+from impl.components.volumes.log.objects import origin_of
 
 CANDIDATES_MAX: Final = 200_000
 """Paths that are checked at a time; the maps of a family that has more are read several times."""
@@ -46,14 +47,14 @@ class VolumeCollector:
             garbage = await self._garbage(paths)
             await each(self._store.delete, garbage)
             collected.registers += len(garbage)
-            objects = (path.rpartition("/")[2] for path in garbage if path.startswith(OBJECTS_START))
+            objects = (path.rpartition("/")[2] for path in garbage if path.startswith(VOLUME_OBJECTS_START))
             collected.size_bytes += sum(origin_of(name).size_bytes for name in objects)
         self.collected_bytes += collected.size_bytes
         return collected
 
     async def _candidates(self) -> AsyncIterator[list[str]]:
         paths: list[str] = []
-        for prefix in (JOURNALS_START, OBJECTS_START):
+        for prefix in (JOURNALS_START, VOLUME_OBJECTS_START):
             async for path, _ in self._store.tags(prefix):
                 paths.append(path)
                 if len(paths) == CANDIDATES_MAX:
@@ -73,7 +74,7 @@ class VolumeCollector:
             visited = set(seen)  # a walk that fails has seen pages, but not all below them
             for volume in volumes.values():
                 unmarked.pop(JOURNALS_START + volume.home.journal, None)
-                if names := unmarked.get(OBJECTS_START + volume.home.family):
+                if names := unmarked.get(VOLUME_OBJECTS_START + volume.home.family):
                     await self._mark(volume, names, visited)
             seen = visited
 

@@ -13,18 +13,13 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 
 from impl.base import metrics
+from impl.base.concurrency import CONCURRENCY, each
 from impl.base.environment import Clock
-from impl.base.errors import (
-    AmberioError,
-    ChecksumMismatch,
-    InvalidArgument,
-    RangeNotSatisfiable,
-    VolumeDenied,
-    VolumeLost,
-)
+from impl.base.errors import AmberioError, ChecksumMismatch, InvalidArgument, RangeNotSatisfiable
 from impl.components.volumes.catalog import Qos, Snapshot, Volume, VolumeCatalog
+from impl.components.volumes.errors import VolumeDenied, VolumeLost
 from impl.components.volumes.log.journal import SECTOR_BYTES, Journal, sampled
-from impl.components.volumes.log.objects import CONCURRENCY, MIB, Ref, each
+from impl.components.volumes.log.objects import MIB, Ref
 from impl.components.volumes.log.runs import BlockRun, Range, joined
 from impl.components.volumes.log.writer import VolumeWriter
 

@@ -12,9 +12,10 @@ from typing import Final
 
 import structlog
 
-from impl.base.errors import AmberioError, VolumeConflict, VolumeDenied
+from impl.base.errors import AmberioError
 from impl.components.volumes.catalog import Volume, VolumeCatalog, VolumeHolder, Volumes
 from impl.components.volumes.disk import Export, VolumeDevice, VolumeMeter, admits
+from impl.components.volumes.errors import VolumeConflict, VolumeDenied
 from impl.components.volumes.log import cleaning
 from impl.components.volumes.log.journal import Journal
 from impl.components.volumes.log.objects import MIB

@@ -10,9 +10,10 @@ from typing import Final
 
 import msgspec
 
-from impl.base.errors import InvalidArgument, VolumeConflict
+from impl.base.errors import InvalidArgument
 from impl.components.volumes.catalog import Snapshot, Volume, Volumes
 from impl.components.volumes.disk import VolumeDevice, check_range
+from impl.components.volumes.errors import VolumeConflict
 from impl.components.volumes.gateway import LIVE, Gateway
 from impl.components.volumes.log.journal import SAMPLED_BYTES, SECTOR_BYTES, Journal, JournalRecord, sampled
 from impl.components.volumes.log.objects import EMPTY, Home, Ref, VolumeLayout

@@ -11,13 +11,13 @@ from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.environment import Clock, Random
 from impl.base.errors import AmberioError, DiskFull
-from impl.base.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody, inline_limit_bytes
+from impl.base.model import INLINE_BODY_BYTES_MAX, VOLUME_OBJECTS_START, Stored, WholeBody, inline_limit_bytes
 from impl.components.volumes.catalog import VolumeCatalog, VolumeHolder
 from impl.components.volumes.collector import VolumeCollector
 from impl.components.volumes.gateway import MAINTAIN_EVERY_S, Gateway
-from impl.components.volumes.log.objects import OBJECTS_START, Backing, TaggedValue
+from impl.components.volumes.log.objects import Backing, TaggedValue
 from impl.components.volumes.operations import Operations
-from impl.config.apis import VolumeSettings
+from impl.components.volumes.settings import VolumeSettings
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import NO_CONDITION, Condition
 from impl.tracing.tracer import SharedTrace
@@ -131,7 +131,7 @@ class NodeStore:
 
     async def _get(self, path: str, known: TaggedValue | None) -> TaggedValue | None:
         head = await self._node.head(path)
-        if head is None and path.startswith(OBJECTS_START):
+        if head is None and path.startswith(VOLUME_OBJECTS_START):
             await self._fetch_missing(path)
             head = await self._node.head(path)
         if head is None or head.etag is None:

@@ -1,4 +1,4 @@
-"""Moves the content of volumes to and from image files and buckets, as deltas (impl/components/volumes/operations.py)."""
+"""Moves the content of volumes to and from image files and buckets, as deltas (operations.py)."""
 
 import hashlib
 import shutil

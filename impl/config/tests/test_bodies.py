@@ -7,8 +7,8 @@ import pytest
 from impl.base.errors import ConfigError
 from impl.base.model import Code
 from impl.bodies.codec import check_codes
-from impl.config.file import settings_of
 from impl.config.settings import Settings
+from impl.server.config_file import settings_of
 
 
 def settings(bodies: object, nodes: int = 6, **more: object) -> Settings:

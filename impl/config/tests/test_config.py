@@ -19,10 +19,10 @@ from impl.cluster.registry.file import DirectoryFile
 from impl.config import storage
 from impl.config.apis import S3Settings
 from impl.config.cluster import RegistrySettings
-from impl.config.file import load
 from impl.config.limits import Limits
 from impl.config.settings import Settings
 from impl.protocol.placement import Site
+from impl.server.config_file import load
 from impl.storage import engines
 
 SECRET = "0123456789abcdef"

@@ -7,7 +7,7 @@ import pytest
 
 from impl.access import credentials
 from impl.base.errors import ConfigError
-from impl.config import file as config
+from impl.server import config_file as config
 
 LAUGHS = "\n".join(["a0: &a0 [x, x]", *(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 10))])
 

@@ -161,7 +161,8 @@ class DiskOperations(Job):
             if _overlap(path, other.path):
                 raise DiskConflict(f"{path} and disk {other.number}, {other.path}, are nested; give a separate one")
         settings = self._context.settings
-        reserved = {"archive.directory.path": settings.archive.directory, "log.directory": settings.log.directory}
+        reserved = {"archive.directory.path": settings.archive.directory}
+        reserved |= settings.external_log.directories if settings.external_log else {}
         for setting, directory in reserved.items():
             if directory is not None and _overlap(path, directory):
                 raise DiskConflict(f"{path} overlaps with {setting}, which is {directory}; give a separate directory")

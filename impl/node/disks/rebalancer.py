@@ -68,7 +68,7 @@ class Rebalancer(Job):
         self._relocations = relocations
         """For what a node keeps on its first disk only. Each is called when the disks in service have changed."""
         self._relocated: list[DataDirectory] = []
-        self._log_disk = context.first_directory if context.settings.log.backend != "none" else None
+        self._log_disk = context.first_directory if context.settings.external_log else None
         self._due = asyncio.Event()
         self._step = "starting"
         self._is_detaching = False

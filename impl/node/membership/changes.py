@@ -125,7 +125,7 @@ def _changed(now: Membership, asked: MembershipChange, settings: Settings) -> Me
     wanted = wanting(now, [_member(now, change) for change in asked.nodes], factor, write_quorum)
     if len(wanted.nodes("active")) > NODES_MAX:
         raise MembershipConflict(f"a cluster has at most {NODES_MAX} nodes; replace one instead")
-    if reason := settings.log.why_not_shared(len(wanted.present)):
+    if settings.external_log and (reason := settings.external_log.why_not_shared(len(wanted.present))):
         raise MembershipConflict(reason)
     for change in asked.nodes:
         if change.address:

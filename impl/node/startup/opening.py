@@ -117,7 +117,9 @@ async def open_node(
             directory.reserve.use()
             undo.callback(directory.reserve.keep)
         store = await _open_current_disks(start, undo)
-        if reason := settings.log.why_not_shared(len(start.record.epochs.current.present)):
+        if settings.external_log and (
+            reason := settings.external_log.why_not_shared(len(start.record.epochs.current.present))
+        ):
             raise ConfigError(reason)
         start.agreed.confirm()
         tracer = _open_trace(start, store)

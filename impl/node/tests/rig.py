@@ -8,11 +8,11 @@ import msgspec
 from impl.base.environment import RealClock, RealRandom
 from impl.base.model import ReplicaSet
 from impl.cluster.handshake import NodeIdentity
-from impl.config.file import settings_of
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.node.context import Fence, LoadMeter, NodeContext
 from impl.node.limits import Timing
 from impl.node.topology import Topology
+from impl.server.config_file import settings_of
 from impl.tracing.tracer import NoTrace
 
 _NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "/unused"}]}

@@ -78,9 +78,9 @@ class Discovery:
             latest_ms = max([latest_ms, *(each.modified_at_ms for each in page.objects)])
             paths = [each.key.removeprefix(start) for each in page.objects]
             for name in dict.fromkeys(path.partition("/")[0] for path in paths if "/" in path):
-                if settings.log.backend != "none" and f"{name}/" == settings.log.prefix:
+                if settings.external_log and f"{name}/" == settings.external_log.prefix:
                     # the cluster must miss this log if it is ever taken out (impl/services/stores.py)
-                    await self._record(LOGS_START + settings.log.name)
+                    await self._record(LOGS_START + settings.external_log.name)
                 elif settings.s3.enabled:
                     await on_bucket(name)
             if page.next_token is None:

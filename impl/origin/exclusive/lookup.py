@@ -84,8 +84,8 @@ class Lookup:
         self._site = context.site_name
         self._random = context.random
         self._missing_max = context.settings.advanced.grace_timers_max
-        log_tier = context.settings.log
-        self._reserved = () if log_tier.backend == "none" else (log_tier.prefix,)  # its files are not objects
+        log_tier = context.settings.external_log
+        self._reserved = () if log_tier is None else (log_tier.prefix,)  # its files are not objects
         self.valid_s = context.settings.archive.lookup_lifetime_s / 2
         """For how long a response counts, from before its request. The other half allows for the rates of clocks."""
         self._missing_since_s: OrderedDict[tuple[str, str], float] = OrderedDict()

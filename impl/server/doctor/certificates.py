@@ -8,11 +8,19 @@ from datetime import UTC, datetime
 from typing import Final
 
 from impl.api.admin.examination import Finding
+from impl.api.admin.findings import Check
 from impl.base.errors import ConfigError
 from impl.config.cluster import NodeSettings
 from impl.config.settings import Settings
-from impl.config.tls import TlsContext, TlsSettings, peer_context, server_context, shake_hands, tested_peer_contexts
-from impl.server.doctor.findings import Check
+from impl.config.tls import (
+    PeerTlsSettings,
+    TlsContext,
+    TlsSettings,
+    peer_context,
+    server_context,
+    shake_hands,
+    tested_peer_contexts,
+)
 
 CERTIFICATES: Final = Check("certificates")
 EXPIRING_S: Final = 14 * 86_400
@@ -23,7 +31,7 @@ _RELOAD: Final = "amberio cluster reload"
 def check_certificates(settings: Settings, me: NodeSettings, in_use: Mapping[str, float]) -> Iterator[Finding]:
     """Check each section that names a certificate. `in_use` has the expiry of those that a running node has loaded."""
     sections = {"tls": me.tls_bind_addr and settings.tls, "peer_tls": settings.peer_tls}
-    sections["volumes.tls"] = me.nbd_bind_addr and settings.volumes.tls
+    sections |= _of_components(settings, me)
     if not any(sections.values()):
         yield CERTIFICATES("skipped", "this node does not use TLS")
     for section in filter(sections.get, sections):
@@ -33,15 +41,19 @@ def check_certificates(settings: Settings, me: NodeSettings, in_use: Mapping[str
             yield from CERTIFICATES.of_error(error, "give valid PEM files")
 
 
+def _of_components(settings: Settings, me: NodeSettings) -> dict[str, PeerTlsSettings]:
+    return {key: files for section in settings.of_components() for key, files in section.certificates(me).items()}
+
+
 def _check_section(section: str, settings: Settings, me: NodeSettings, in_use_s: float | None) -> Iterator[Finding]:
-    files = settings.peer_tls if section == "peer_tls" else settings.volumes.tls
+    files = settings.peer_tls if section == "peer_tls" else _of_components(settings, me).get(section)
     if section == "tls":
         assert settings.tls is not None
         context = server_context(settings.tls)
     else:
         assert files is not None
         context = peer_context(files, is_server=True, section=section)
-    load = "restart the node" if section == "volumes.tls" else f"run {_RELOAD}"
+    load = f"run {_RELOAD}" if section in ("tls", "peer_tls") else "restart the node"
     yield (expiry := _check_expiry(section, context.expires_at_s, f"renew it, and {load}"))
     if in_use_s not in (None, context.expires_at_s):
         text = f"{section}: the node still uses other files, which are valid until {_moment(in_use_s or 0)}"

@@ -16,6 +16,7 @@ from botocore.exceptions import BotoCoreError
 from rich.text import Text
 
 from impl.api.admin.examination import Examination, Finding
+from impl.api.admin.findings import Check
 from impl.cli.declarations import AsJson, Endpoint, Profile, group
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, table
@@ -23,7 +24,6 @@ from impl.cli.program import epilog, unwrapped
 from impl.cli.session import Session
 from impl.host.progress import progress
 from impl.server.doctor.examination import before_start
-from impl.server.doctor.findings import Check
 from impl.server.doctor.machine import DISKS
 
 NODE: Final = Check("node")

@@ -13,14 +13,15 @@ from msgspec.structs import replace
 
 from impl.access.keys_file import read as read_keys
 from impl.api.admin.examination import Finding
+from impl.api.admin.findings import CLOCKS, Check
 from impl.base.environment import RealDisk
 from impl.base.errors import AmberioError, ConfigError
 from impl.bodies.codec import check_codes
 from impl.cluster.registry.agreement import registry_of
 from impl.cluster.registry.embedded import record_of, understood
 from impl.cluster.registry.file import DirectoryFile
-from impl.config.file import load
 from impl.config.schema import Address
+from impl.config.secret_values import only_hosts
 from impl.config.settings import Settings
 from impl.config.tls import peer_context
 from impl.node.runtime import NodeRuntime
@@ -28,14 +29,14 @@ from impl.node.topology import addresses
 from impl.origin.client.transport import Transport, TransportError
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin, origin_of
+from impl.server.components import COMPONENTS
+from impl.server.config_file import load
 from impl.server.configuration import wanted_cluster
 from impl.server.doctor import machine, origins
 from impl.server.doctor.certificates import CERTIFICATES, check_certificates
-from impl.server.doctor.findings import CLOCKS, Check
 from impl.server.doctor.machine import DISKS, FSYNC
-from impl.server.doctor.origins import LOG, ORIGINS, REGISTRY
+from impl.server.doctor.origins import ORIGINS, REGISTRY
 from impl.server.doctor.peers import PEERS, Dialler
-from impl.server.process import only_hosts
 from impl.services.registers import walk
 from impl.services.rules.bucket import START
 from impl.storage.multidisk.discovery import FoundDisks, find_disks, with_disks_in_use
@@ -99,9 +100,9 @@ def _of_any_node(
     settings: Settings, node_id: str, disks: Sequence[Path], expiries_s: Mapping[str, float]
 ) -> Iterator[Checking]:
     me = settings.node(node_id)
-    log_directory = settings.log.directory if settings.log.backend == "file" else None
+    log_directories = settings.external_log.directories.values() if settings.external_log else ()
     trace_directory = settings.trace.directory if settings.trace.enabled else None
-    for directory in filter(None, (*disks, log_directory, trace_directory)):
+    for directory in filter(None, (*disks, *log_directories, trace_directory)):
         yield DISKS.in_thread(str(directory), partial(machine.check_directory, directory))
     yield DISKS.in_thread("devices", partial(machine.check_devices, disks))
     yield machine.FILES.in_thread("limit", lambda: [machine.check_file_limit(settings.limits.connections_max)])
@@ -109,12 +110,12 @@ def _of_any_node(
     if (archive := settings.archive.directory) is not None:
         yield ORIGINS.in_thread("the archive", partial(origins.check_directory_archive, archive))
     if settings.archive.s3 is not None:
-        check = partial(origins.check_s3_archive, settings.archive, is_read_only=node_id in settings.log.followers)
+        check = partial(origins.check_s3_archive, settings.archive, is_read_only=settings.is_follower(node_id))
         yield ORIGINS.bounded("the archive", _with_transport(check))
     if (registry := registry_of(settings.registry)) is not None:
         yield REGISTRY.in_thread(registry.name, partial(origins.check_registry, registry, wanted_cluster(settings)))
-    if settings.log.backend not in ("none", "file"):
-        yield LOG.bounded(settings.log.backend, origins.check_log(settings))
+    for component in COMPONENTS:
+        yield from component.doctor_checks(settings)
 
 
 def _check_absent(found: FoundDisks) -> Iterator[Finding]:

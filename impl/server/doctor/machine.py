@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from impl.api.admin.examination import Finding
+from impl.api.admin.findings import Check
 from impl.api.http.listener import FILES_BESIDE
-from impl.server.doctor.findings import Check
 from impl.storage.reserve import PLENTY_BYTES
 
 DISKS: Final = Check("disks")

@@ -1,38 +1,30 @@
-"""The checks of what is behind the cluster: the origins of buckets, the archive, the registry and the log."""
+"""The checks of what is behind the cluster: the origins of buckets, the archive and the registry."""
 
-import asyncio
 import secrets
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
 from impl.api.admin.examination import Finding
-from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.api.admin.findings import Check, compare_clock
+from impl.base.environment import RealClock
 from impl.base.errors import AmberioError, OriginUnavailable, OutcomeUnknown
 from impl.base.s3_errors import OriginRefusal
 from impl.cluster.registry.embedded import ExternalRegistry, Wanted, understood
-from impl.components.logtier.cold.reader import ColdTier
-from impl.components.logtier.opening import open_log
-from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
-from impl.origin.bucket.opening import open_archive
 from impl.origin.bucket.tree import check_root
 from impl.origin.client.client import OriginClient, OriginLink
 from impl.origin.client.probe import probe
 from impl.origin.client.requests import OriginRequest, signed
 from impl.origin.client.transport import Transport, TransportError
 from impl.origin.definition import AccessKey, Location, Origin
-from impl.server.doctor.findings import Check, compare_clock
 from impl.server.doctor.machine import check_directory
-from impl.tracing.tracer import SharedTrace
 
 ORIGINS: Final = Check("origins")
 REGISTRY: Final = Check("registry")
-LOG: Final = Check("log")
 _PERMISSIONS: Final = "s3:ListBucket, GetObject, PutObject, DeleteObject and AbortMultipartUpload"
 
 
@@ -100,40 +92,6 @@ def check_registry(registry: ExternalRegistry, wanted: Wanted) -> Iterator[Findi
         yield from REGISTRY.of_error(error, "check the section registry")
     else:
         yield REGISTRY("ok", f"{registry.name} has {'this cluster' if record else 'no cluster yet'}")
-
-
-async def check_log(settings: Settings) -> list[Finding]:
-    """Read from a log that is a server."""
-    hwm = await _last_shipped(settings)  # before the log, which must not end below it
-    try:
-        log = open_log(settings, ExitStack(), RealClock())
-        try:
-            marks = (await log.fetch(0, 1)).marks
-        finally:
-            await log.close()
-    except AmberioError as error:
-        return list(LOG.of_error(error, "start it, or check the section log"))
-    if marks.last < hwm:
-        text = f"the log in {settings.log.backend} ends at {marks.last}, but the archive at {hwm}"
-        return [LOG("error", text, "check that all nodes have the same log; if it is lost, see amberio log reseed")]
-    text = f"{settings.log.backend} answers, and holds {marks.size_bytes} of {settings.log.bytes_max} bytes"
-    if marks.size_bytes >= settings.log.bytes_max:
-        return [LOG("error", text, "find out why the archive lags (amberio log status), or raise log.bytes_max")]
-    return [LOG("ok", text)]
-
-
-async def _last_shipped(settings: Settings) -> int:
-    """The last entry of the log in the archive; 0 if that cannot be read, which has a finding of its own."""
-    try:
-        archive = await open_archive(settings.archive, True, RealClock(), RealRandom(), RealDisk())
-        try:
-            cold = ColdTier(archive, settings.archive.key_prefix + settings.log.prefix, SharedTrace())
-            async with asyncio.timeout(settings.log.timeout_s):
-                return (await cold.refresh())[0].hwm
-        finally:
-            await archive.close()
-    except (AmberioError, TimeoutError):
-        return 0
 
 
 def _remedy(refusal: OriginRefusal, origin: Origin, region: str) -> str:

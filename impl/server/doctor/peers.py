@@ -9,6 +9,7 @@ import time
 from typing import Final
 
 from impl.api.admin.examination import Finding
+from impl.api.admin.findings import CLOCKS, Check, compare_clock
 from impl.base.environment import RealNetwork
 from impl.base.errors import PeerError
 from impl.cluster.channel import Dialled
@@ -17,7 +18,6 @@ from impl.cluster.secret import Secret
 from impl.config.agreed import agreed_values
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.server.doctor.findings import CLOCKS, Check, compare_clock
 
 PEERS: Final = Check("peers")
 ANSWER_S: Final = 10.0

@@ -107,12 +107,19 @@ class HttpWorkers(Job):
     """
 
     def __init__(
-        self, count: int, server: Server, router: Router, clock: Clock, configuration: Callable[[int], Configuration]
+        self,
+        count: int,
+        server: Server,
+        router: Router,
+        clock: Clock,
+        configuration: Callable[[int], Configuration],
+        *,
+        has_http2: bool,
     ) -> None:
         self._count = count
         self._server = server
         self._clock = clock
-        self._has_grpc = configuration(0).settings.grpc.enabled
+        self._has_http2 = has_http2
         self._counters_file = messages.new_counters()
         self._counters = counters = messages.counters_in(self._counters_file.fileno())
         self._calls = WorkerCalls(server, router, counters, lambda: configuration(counters[RELOADS]))
@@ -137,7 +144,7 @@ class HttpWorkers(Job):
         """Give a new connection to a worker; False if the node is to serve it (`accepting.Take`)."""
         if self._is_leaving or self._server.takeover.step:
             return False
-        if (self._has_grpc or not has_tls) and not is_for_workers(await _first_bytes(accepted), has_tls):
+        if (self._has_http2 or not has_tls) and not is_for_workers(await _first_bytes(accepted), has_tls):
             return False
         if self._starting and (wait_s := self._started_by_s - self._clock.monotonic_s()) > 0:
             with suppress(TimeoutError):

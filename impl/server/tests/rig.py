@@ -12,6 +12,7 @@ from impl.job_processes.pool import WorkerPool
 from impl.keys.cluster_keys import ClusterKeys
 from impl.node.tests.rig import SETTINGS
 from impl.origin.interface import TieredNode
+from impl.server.components import COMPONENTS, s3_operations
 from impl.server.services import Services, master_keys
 from impl.services.recovery.guards import NoCheckpoint
 
@@ -34,7 +35,7 @@ def services_over(
         clock=clock or RealClock(),
         random=RealRandom(),
         access_keys=KeyRing(keys),
-        workers=WORKERS,
+        s3_operations=s3_operations(COMPONENTS, WORKERS),
         issuer_client=fetch_from_issuer,
         spool_directory=None,
     )

@@ -13,8 +13,8 @@ from structlog.testing import LogCapture
 
 from impl.access.keys_file import KeysFile
 from impl.base.errors import ConfigError
-from impl.config.file import load
 from impl.config.settings import Settings
+from impl.server.config_file import load
 from impl.server.process import Reloads
 from impl.tests.waiting import WAIT_S
 

@@ -7,8 +7,8 @@ import pytest
 
 from impl.base.errors import ConfigError
 from impl.cluster.registry.embedded import Wanted, record_of, understood
-from impl.config.file import settings_of
 from impl.protocol.placement import Site
+from impl.server.config_file import settings_of
 from impl.server.configuration import SECRET_VARIABLE, share, with_data
 
 WANTED = Wanted("frontend", (Site("n1", "n1"), Site("n2", "n2")), 2, 2, 64)

@@ -5,9 +5,9 @@ from typing import Final
 
 import msgspec
 
+from impl.base.concurrency import each
 from impl.base.errors import BadSeal, CheckpointDamaged, KeyUnavailable, Unrecoverable
-from impl.base.model import BUCKETS_START, attribute
-from impl.components.volumes.log.objects import OBJECTS_START, each
+from impl.base.model import BUCKETS_START, VOLUME_OBJECTS_START, attribute
 from impl.keys.cluster_keys import CANARY, Canary
 from impl.keys.master import MasterKeys
 from impl.origin.bucket.interface import Archive
@@ -106,7 +106,7 @@ async def _read(store: SiteStore, stored: bytes, keys: MasterKeys) -> Checkpoint
     registers: dict[str, SavedRegister] = {}
     bodies: dict[str, bytes] = {}
     for reader in sections.values():
-        wanted = {path: one for path, one in reader.registers.items() if not path.startswith(OBJECTS_START)}
+        wanted = {path: one for path, one in reader.registers.items() if not path.startswith(VOLUME_OBJECTS_START)}
         registers |= wanted
         bodies.update(zip(wanted, await each(reader.content, [one.body for one in wanted.values()]), strict=True))
     if VOLUMES in sections:

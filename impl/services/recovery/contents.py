@@ -4,28 +4,30 @@ from typing import Final
 
 from impl.base.model import (
     BUCKETS_START,
+    CATALOGS_START,
     CONTROL_START,
+    JOURNALS_START,
     LOGS_START,
+    SHARES_START,
     STAGED_START,
     SYSTEM_START,
+    TRANSACTIONS_START,
     UPLOAD_PARTS_START,
     UPLOADS_START,
+    VOLUME_CATALOG,
     VOLUMES_START,
 )
-from impl.components.lakehouse.catalog import store as catalog
-from impl.components.lakehouse.sharing import registry
-from impl.components.volumes.catalog import CATALOG
 from impl.origin.exclusive.site import SITE_PATH
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES
 from impl.services.recovery.record import RECORD, WAREHOUSES_START
 
 SAVED: Final = {
     BUCKETS_START: SETTINGS,
-    registry.START: SETTINGS,
+    SHARES_START: SETTINGS,
     LOGS_START: SETTINGS,
     CONTROL_START: SETTINGS,
-    catalog.START: TABLES_START,
-    CATALOG: VOLUMES,
+    CATALOGS_START: TABLES_START,
+    VOLUME_CATALOG: VOLUMES,
     VOLUMES_START: VOLUMES,
 }
 """The section of each prefix; the longest match in both tables wins. Registers come before those that they name."""
@@ -33,7 +35,7 @@ NOT_SAVED: Final = {
     UPLOADS_START: "clients begin unfinished uploads again",
     UPLOAD_PARTS_START: "the same",
     STAGED_START: "the same",
-    catalog.RECORDS: "a catalog is saved between transactions",
+    TRANSACTIONS_START: "a catalog is saved between transactions",
     RECORD: "it describes the checkpoint",
     WAREHOUSES_START: "the same",
     SITE_PATH: "a recovered site has another identity",
@@ -55,6 +57,17 @@ NOT_SAVED: Final = {
 def section_of(path: str) -> str | None:
     """The section that has a register; None if it is not saved."""
     prefix = max((prefix for prefix in (*SAVED, *NOT_SAVED) if path.startswith(prefix)), key=len, default="")
-    if prefix == catalog.START:
+    if prefix == CATALOGS_START:
         return TABLES_START + path.removeprefix(prefix).partition("/")[0]
     return SAVED.get(prefix)
+
+
+def prefixes_of(section: str) -> list[str]:
+    """Return the prefixes of the registers whose changes make a section out of date."""
+    if section == SETTINGS:
+        return [prefix for prefix, name in SAVED.items() if name == SETTINGS]
+    return (
+        [VOLUME_CATALOG, JOURNALS_START]
+        if section == VOLUMES
+        else [f"{CATALOGS_START}{section.removeprefix(TABLES_START)}/"]
+    )

@@ -3,27 +3,26 @@
 import asyncio
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from impl.base.concurrency import each
 from impl.base.errors import AmberioError
-from impl.base.model import JOURNALS_START, RECENT_WRITES_MAX, object_of
-from impl.components.lakehouse.catalog import store as catalog
-from impl.components.volumes.catalog import CATALOG
-from impl.components.volumes.log.objects import each
+from impl.base.model import (
+    RECENT_WRITES_MAX,
+    object_of,
+)
 from impl.origin.access import OriginAccess
 from impl.origin.interface import RoutedNode
 from impl.services.buckets.transfers import Transfers
-from impl.services.recovery.contents import SAVED, section_of
+from impl.services.external_log import ExternalLog
+from impl.services.recovery.contents import prefixes_of, section_of
 from impl.services.recovery.cuts import listed, modes_in
-from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES
+from impl.services.recovery.layout import VOLUMES
 from impl.services.recovery.losses import Exposure, Loss, LossKind, counted, exposure_of
 from impl.services.recovery.publisher import url_of
 from impl.services.recovery.record import CheckpointRecord, read_record
 from impl.services.recovery.service import Checkpoints
 from impl.services.stores import require_all_logs
-
-if TYPE_CHECKING:
-    from impl.components.logtier.service import LogService
 
 TIMEOUT_S: Final = 5.0
 NAMED_MAX: Final = 20
@@ -38,7 +37,7 @@ class Exposures:
         self,
         access: OriginAccess,
         node: RoutedNode,
-        log_tier: "LogService | None",
+        log_tier: ExternalLog | None,
         checkpoints: Checkpoints,
         transfers: Transfers,
     ) -> None:
@@ -120,7 +119,7 @@ class Exposures:
             yield Loss("no_origin", f"{counted(outside, is_exact)} outside buckets", outside, is_exact=is_exact)
 
     async def _of_log(self) -> AsyncIterator[Loss]:
-        if (log := self._log_tier) and (entries := await log.tier.now() - log.tier.cold.manifest.hwm) > 0:
+        if (log := self._log_tier) and (entries := await log.last_seq() - log.shipped_seq) > 0:
             yield Loss("log", f"{entries} entries of the log not shipped yet", entries, log.lag_s)
         await require_all_logs(self._node)
 
@@ -139,13 +138,13 @@ class Exposures:
             if saved.split()[:1] != now.split()[:1]:  # the rest is this node's configuration
                 since_ms = await self._first_change_ms(name, record)
                 yield Loss("state", f"changes of the {name} not saved yet", seconds=self._age_s(since_ms))
-            elif not now and name != VOLUMES and (await self._node.list(_prefixes(name)[0], 1, None, False)).items:
+            elif not now and name != VOLUMES and (await self._node.list(prefixes_of(name)[0], 1, None, False)).items:
                 yield Loss("state", f"the {name}, whose files have no origin")
 
     async def _first_change_ms(self, section: str, record: CheckpointRecord) -> int:
         """The time of the first change that is not saved; if that is not known, of the last save."""
         node, taken_ms = self._node.stores()[0], record.published.taken_ms.get(section, 0)
-        heads = {path: head for prefix in _prefixes(section) for path, head in (await listed(node, prefix)).items()}
+        heads = {path: head for prefix in prefixes_of(section) for path, head in (await listed(node, prefix)).items()}
         changed = [
             path for path, head in heads.items() if head.updated_at_ms >= taken_ms and section_of(path) == section
         ]
@@ -157,14 +156,6 @@ class Exposures:
 
     def _age_s(self, since_ms: int) -> float | None:
         return max(0, self._access.context.clock.now_ms() - since_ms) / 1000 if since_ms else None
-
-
-def _prefixes(section: str) -> list[str]:
-    if section == SETTINGS:
-        return [prefix for prefix, name in SAVED.items() if name == SETTINGS]
-    return (
-        [CATALOG, JOURNALS_START] if section == VOLUMES else [f"{catalog.START}{section.removeprefix(TABLES_START)}/"]
-    )
 
 
 async def _collected(what: str, losses: AsyncIterator[Loss]) -> list[Loss]:

@@ -5,8 +5,8 @@ from functools import partial
 import msgspec
 from msgspec.structs import replace
 
+from impl.base.concurrency import each
 from impl.base.model import BUCKETS_START, CONTROL_START, WholeBody, attribute, with_attribute
-from impl.components.volumes.log.objects import each
 from impl.origin import definition
 from impl.origin.interface import RoutedNode
 from impl.protocol.operations import Condition

@@ -10,11 +10,11 @@ One node also saves periodically: volumes, what the others have failed to save, 
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 from msgspec.structs import replace
@@ -22,9 +22,9 @@ from prometheus_client import Metric
 
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
+from impl.base.concurrency import each
 from impl.base.errors import (
     AmberioError,
-    CheckpointDamaged,
     Fenced,
     ForeignCheckpoint,
     NotReady,
@@ -32,30 +32,29 @@ from impl.base.errors import (
     OutcomeUnknown,
     Overloaded,
 )
-from impl.base.model import BUCKETS_START, ENVELOPE, SYSTEM_START, VERSIONS_START, Head, attribute, object_of
-from impl.components.lakehouse.catalog import store as catalog
-from impl.components.lakehouse.catalog.entries import CatalogEntry
-from impl.components.lakehouse.catalog.store import TransactionalStore
-from impl.components.volumes.catalog import VolumeCatalog
-from impl.components.volumes.log.objects import OBJECTS_START, Backing, each
-from impl.components.volumes.service import NodeStore
+from impl.base.model import (
+    BUCKETS_START,
+    CATALOGS_START,
+    ENVELOPE,
+    SYSTEM_START,
+    VERSIONS_START,
+    Head,
+    attribute,
+    object_of,
+)
 from impl.keys.cluster_keys import CANARY, ClusterKeys
-from impl.origin.access import OriginAccess
 from impl.origin.definition import KEYS_START
-from impl.origin.interface import RoutedNode
 from impl.services.buckets.guard import is_marked
 from impl.services.buckets.transfers import TransferStatus
+from impl.services.external_log import ExternalLog
 from impl.services.recovery.contents import section_of
 from impl.services.recovery.cutoffs import Cutoffs
-from impl.services.recovery.cuts import SettingsCut, TablesCut, VolumesCut
+from impl.services.recovery.cuts import SettingsCut, catalog_modes
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES, Configuration
 from impl.services.recovery.publisher import Cut, Publisher, modes_of, url_of
 from impl.services.recovery.record import RECORD, CheckpointRecord, change_record, is_warehouse, read_record
-from impl.services.recovery.restore import restore_register
+from impl.services.recovery.sections import CheckpointSection, MissingCut, SectionSources
 from impl.services.registers import is_ours, live_head
-
-if TYPE_CHECKING:
-    from impl.components.logtier.service import LogService
 
 THROUGH_S: Final = 10.0
 """How long a request waits for the checkpoint with write-through."""
@@ -100,17 +99,19 @@ class _Saver:
 class Checkpoints(Job):
     """The checkpoint, as one node keeps it up to date. Nothing waits for it before `start`.
 
-    Writes through `node` must not wait for the checkpoint, since saving makes writes of its own.
+    Writes through `sources.node` must not wait for the checkpoint, since saving makes writes of its own.
     """
 
     def __init__(
         self,
-        access: OriginAccess,
-        node: RoutedNode,
-        log_tier: "LogService | None",
+        sources: SectionSources,
+        sections: Sequence[CheckpointSection],
+        publisher: Publisher,
+        log_tier: ExternalLog | None,
         keys: ClusterKeys,
         configuration: Callable[[], Configuration],
     ) -> None:
+        access, node = sources.origins, sources.node
         settings = access.context.settings.recovery
         self.is_enabled = access.context.settings.is_recoverable
         self._access = access
@@ -118,18 +119,13 @@ class Checkpoints(Job):
         self._node = node
         self._clock = clock = access.context.clock
         self._resolver = resolver = access.resolver
-        self._transfers = transfers = TransferStatus(node, resolver)
-        random, of_volumes = access.context.random, access.context.settings.volumes
-        tables = TransactionalStore(CatalogEntry, node, clock, random)
-        extents = NodeStore(access.node, clock, random, of_volumes.timeout_s, self.fetch_extent)
-        volumes = VolumeCatalog(Backing(extents, random, of_volumes.cache_bytes), clock)
+        self._transfers = TransferStatus(node, resolver)
         self._cutoffs = Cutoffs(access, self._after_change)
-        self.publisher = Publisher(node, resolver, keys, clock, random)
-        self._cuts: dict[str, Cut] = {
-            SETTINGS: SettingsCut(node.stores()[0], keys, clock, configuration),
-            VOLUMES: VolumesCut(volumes),
-        }
-        self._tables_cut = partial(TablesCut, node, resolver, access.backlogs, transfers, tables.resolve, clock)
+        self.publisher = publisher
+        self.extents = sources.extents
+        self._sources = sources
+        self._sections = sections
+        self._settings_cut = SettingsCut(node.stores()[0], keys, clock, configuration)
         self._context = copy_context()  # that of no request
         self._is_running = False
         self._savers: dict[str, _Saver] = {}
@@ -145,7 +141,7 @@ class Checkpoints(Job):
             self._task("checkpoint of volumes", partial(self.save, VOLUMES), settings.volumes_every_s),
             self._task("checkpoint pointers", self._point, often_s),
             self._task("checkpoint garbage", self._collect_garbage, COLLECT_EVERY_PASSES * often_s),
-            self._task("restoring volumes", self._restore_extents, often_s),
+            self._task("restoring volumes", self.extents.restore_all, often_s),
         )
 
     def start(self) -> None:
@@ -176,12 +172,15 @@ class Checkpoints(Job):
 
     def cut(self, section: str) -> Cut:
         """The registers of a section."""
-        return self._cuts.get(section) or self._tables_cut(section.removeprefix(TABLES_START))
+        for kind in self._sections:
+            if section.startswith(kind.start):
+                return kind.cut(section.removeprefix(kind.start))
+        return self._settings_cut if section == SETTINGS else MissingCut(self._sources, section)
 
     async def sections(self, record: CheckpointRecord) -> list[str]:
         """The names of all sections but that of volumes. Raises NoQuorum."""
         names, after = [SETTINGS, *record.published.digests, *self._savers], None
-        while items := (await self._node.list(catalog.START, 1, after, False)).items:
+        while items := (await self._node.list(CATALOGS_START, 1, after, False)).items:
             names += filter(None, (section_of(items[0][0]),))
             after = "/".join(items[0][0].split("/")[:3]) + "/\U0010ffff"
         return [name for name in dict.fromkeys(names) if name != VOLUMES]
@@ -205,7 +204,7 @@ class Checkpoints(Job):
         if not path.startswith(SYSTEM_START):
             if head.origin and self._is_through(path):
                 await self._require_settings(path, head)
-        elif not _is_preparatory(path, head):
+        elif not _is_preparatory(path, head) and not any(kind.is_preparatory(head) for kind in self._sections):
             await self._after_change(path)
 
     async def before_removal(self, path: str, head: Head) -> None:
@@ -274,14 +273,6 @@ class Checkpoints(Job):
                 await self.save(VOLUMES)
         await self.publisher.vacate(route.former, url_of(home) if home and route.transfer == "move" else "")
 
-    async def fetch_extent(self, path: str) -> None:
-        """Restore an object of a volume if only the checkpoint has it. Raises AmberioError."""
-        if self._access.context.settings.site.epoch and (await read_record(self._node)).lacks_extents:
-            try:
-                await self._restore_extent(path, may_be_cached=True)
-            except CheckpointDamaged:
-                await self._restore_extent(path, may_be_cached=False)
-
     def _begin(self, section: str) -> Outcome:
         saver, loop = self._savers.setdefault(section, _Saver(partial(self._save, section))), asyncio.get_running_loop()
         saver.next = saver.next or loop.create_future()
@@ -308,9 +299,10 @@ class Checkpoints(Job):
     async def _await_change(self, path: str, section: str) -> None:
         if path.startswith(BUCKETS_START):
             await self._resolver.route(f"{path.removeprefix(BUCKETS_START)}/")  # it may have the first origin
-        outcome, cut = self._begin(section), self.cut(section)
-        if isinstance(cut, TablesCut):
-            if not (is_through := await cut.modes() <= {"write_through", "shared"}):
+        outcome = self._begin(section)
+        if section.startswith(TABLES_START):
+            modes = await catalog_modes(self._node, self._resolver, section.removeprefix(TABLES_START))
+            if not (is_through := modes <= {"write_through", "shared"}):
                 return
         else:
             tiers = self._resolver.tiers()  # none, if this node has only just started
@@ -372,10 +364,10 @@ class Checkpoints(Job):
         for name in await self.sections(record):
             await self.save(name)
         states = await self._access.backlogs.drain("", ("",))
-        if log_tier is not None and await log_tier.tier.now() > log_tier.tier.cold.manifest.hwm:
+        if log_tier is not None and await log_tier.last_seq() > log_tier.shipped_seq:
             await log_tier.await_shipped()
         counts = {node: state.shipped for node, state in states.items()}
-        shipped = counts, log_tier and log_tier.tier.cold.manifest.hwm, record.published.digests
+        shipped = counts, log_tier and log_tier.shipped_seq, record.published.digests
         if shipped != self._shipped or self._was_active:
             await self.publisher.complete_until(began_ms)
         self._was_active = shipped != self._shipped  # what was shipped may be from after `began_ms`
@@ -390,26 +382,7 @@ class Checkpoints(Job):
             await self.publisher.collect_garbage()
             self._collected_sequence = sequence
 
-    async def _restore_extents(self) -> None:
-        if not (await read_record(self._node)).lacks_extents:
-            return
-        if (reader := await self.publisher.reader(VOLUMES, may_be_cached=False)) is None:
-            return
-
-        async def restore(path: str) -> None:
-            if await self._node.head(path) is None:
-                await self._restore_extent(path, may_be_cached=True)
-
-        await each(restore, [path for path in reader.registers if path.startswith(OBJECTS_START)])
-        await change_record(self._node, partial(replace, lacks_extents=False))
-        log.info("volumes restored")
-
-    async def _restore_extent(self, path: str, *, may_be_cached: bool) -> None:
-        reader = await self.publisher.reader(VOLUMES, may_be_cached=may_be_cached)
-        if reader is not None and (saved := reader.registers.get(path)) is not None:
-            await restore_register(self._node, saved, await reader.content(saved.body))
-
 
 def _is_preparatory(path: str, head: Head) -> bool:
     """Does this write have no effect on clients until another one follows?"""
-    return path.startswith((CANARY, KEYS_START)) or head.marker or is_marked(head) or catalog.has_intent(head)
+    return path.startswith((CANARY, KEYS_START)) or head.marker or is_marked(head)

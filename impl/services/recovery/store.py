@@ -7,8 +7,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from impl.base.concurrency import each
 from impl.base.errors import ArchiveCorrupted, ArchiveRefused, BadSeal, CheckpointDamaged, NotInArchive
-from impl.components.volumes.log.objects import each
 from impl.origin.bucket.interface import Archive
 from impl.services.recovery import layout
 from impl.services.recovery.layout import MANIFEST, Chunk, Manifest, SavedRegister, Section

@@ -7,12 +7,12 @@ finished, none serves clients, or runs a job that would act on partial state.
 import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 
 from impl.base.background import BackgroundTask, Job, JobGroup, every
-from impl.base.errors import AmberioError, ArchiveError, Fenced, NoQuorum, NotReady, Unrecoverable
+from impl.base.errors import AmberioError, ArchiveError, Fenced, NoQuorum, Unrecoverable
 from impl.base.model import WholeBody
 from impl.keys.cluster_keys import ClusterKeys
 from impl.origin.access import OriginAccess
@@ -23,13 +23,11 @@ from impl.origin.exclusive.site import SITE_PATH
 from impl.origin.exclusive.tier import DISCOVERED_START
 from impl.origin.interface import RoutedNode
 from impl.protocol.operations import Condition
+from impl.services.external_log import ExternalLog
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
 from impl.services.recovery.restore import restore
 from impl.services.recovery.store import SiteStore
 from impl.services.registers import whole_body
-
-if TYPE_CHECKING:
-    from impl.components.logtier.service import LogService
 
 PINNED: Final = SITE_PATH + "-manifest"
 """The register with the manifest that all nodes restore: a late request of the lost site may replace the origin's."""
@@ -49,7 +47,7 @@ class Takeover(JobGroup):
     """
 
     def __init__(
-        self, access: OriginAccess, node: RoutedNode, log_tier: "LogService | None", keys: ClusterKeys, *jobs: Job
+        self, access: OriginAccess, node: RoutedNode, log_tier: ExternalLog | None, keys: ClusterKeys, *jobs: Job
     ) -> None:
         self._access = access
         self._log_tier = log_tier
@@ -201,13 +199,5 @@ class Takeover(JobGroup):
 
     async def _continue_log(self) -> None:
         """Reseed a log that was lost with the site. Always the same node does, as two would undo each other."""
-        if (service := self._log_tier) is None:
-            return
-        from impl.components.logtier.recovery import reseed  # lazy import: most nodes have no log
-
-        tier, seeder = service.tier, self._node.locate(SITE_PATH)[1].nodes[0]
-        if (await tier.cold.refresh())[0].term and not (await tier.around.log.fetch(0, 0)).marks.last:
-            if seeder != self._node.node_id:
-                raise NotReady(f"the log is empty, and {seeder} has yet to reseed it")
-            await reseed(tier.around.log, tier.cold, seeder, self._context.clock.now_ms())
-        await tier.now()
+        if self._log_tier is not None:
+            await self._log_tier.resume(seeder=self._node.locate(SITE_PATH)[1].nodes[0])

@@ -9,12 +9,10 @@ from typing import Final
 import msgspec
 
 from impl.access.iam.store import START as ACCOUNTS_START
+from impl.base.concurrency import each
 from impl.base.environment import Random
 from impl.base.errors import AmberioError, CheckpointDamaged, Unrecoverable
-from impl.base.model import BUCKETS_START, attribute
-from impl.components.lakehouse.catalog.files import SCHEME
-from impl.components.volumes.catalog import CATALOG
-from impl.components.volumes.log.objects import each
+from impl.base.model import BUCKETS_START, VOLUME_CATALOG, attribute
 from impl.keys.master import MasterKeys
 from impl.origin.bucket import records
 from impl.origin.bucket.fence import read_fence
@@ -109,7 +107,7 @@ async def verify(
 def _check_registers(found: RecoveryCheck, checkpoint: Checkpoint, keys: MasterKeys) -> None:
     found.written_ms, found.complete_until_ms = checkpoint.manifest.written_ms, checkpoint.manifest.complete_until_ms
     found.incomplete_buckets = checkpoint.incomplete_buckets()
-    found.volumes = len(msgspec.json.decode(checkpoint.bodies.get(CATALOG, b"[]")))
+    found.volumes = len(msgspec.json.decode(checkpoint.bodies.get(VOLUME_CATALOG, b"[]")))
     found.volumes_ms = checkpoint.volumes_ms if found.volumes else 0
     for path, register in checkpoint.registers.items():
         found.buckets += path.startswith(BUCKETS_START)
@@ -167,7 +165,7 @@ def _key_of(origin: Origin, checkpoint: Checkpoint, keys: MasterKeys) -> AccessK
 async def _check_tables(found: RecoveryCheck, checkpoint: Checkpoint, bucket: str, store: SiteStore) -> None:
     async def check(location: str) -> None:
         with found.checking(f"the table with the metadata {location}"):
-            await store.archive.head(store.prefix + location.removeprefix(f"{SCHEME}{bucket}/"))
+            await store.archive.head(store.prefix + location.removeprefix(f"s3://{bucket}/"))
 
     if reader := checkpoint.sections.get(TABLES_START + bucket):
         await each(

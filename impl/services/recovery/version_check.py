@@ -4,10 +4,10 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractContextManager, suppress
 from typing import Final
 
+from impl.base.concurrency import each
 from impl.base.environment import Random
 from impl.base.errors import ArchiveChanged, ArchiveCorrupted, NotInArchive
 from impl.base.model import STORED_BYTES, attribute
-from impl.components.volumes.log.objects import each
 from impl.origin.bucket import records
 from impl.origin.bucket.interface import PAGE_MAX
 from impl.services.recovery.store import SiteStore

@@ -12,14 +12,13 @@ from impl.access.acl import PRIVATE
 from impl.api.http.exchange import Response
 from impl.api.s3 import cached
 from impl.api.s3.cached import shared_bucket
-from impl.api.s3.call import Handle, S3Call, owner_of, xml_response
+from impl.api.s3.call import Handle, S3Call, by_component, owner_of, xml_response
 from impl.api.s3.object import object_keys, objects
 from impl.api.s3.shared import deletes, lists, reads, writes
 from impl.api.s3.shared.forwarding import headers_of, passed_on, query_of, require_checked
 from impl.api.s3.wire import acls, sse
 from impl.api.s3.wire.requests import RestoreRequest
 from impl.base.s3_errors import AccessControlListNotSupported, AccessDenied, NotImplementedByS3
-from impl.components.select import operation as select
 from impl.origin.client.requests import OriginRequest, content_md5
 
 _NO_ACLS: Final = "Objects in a shared bucket have no ACLs; use a bucket policy."
@@ -79,11 +78,6 @@ async def _restore(call: S3Call) -> Response:
     return await _amend("restore", call)
 
 
-async def _select(call: S3Call) -> Response:
-    content = await cached.content_of(call, call.found, call.key, call.arguments.get("versionId"))
-    return await select.query(call, await select.read_request(call), content)
-
-
 async def _get_acl(call: S3Call) -> Response:
     (await shared_bucket(call).bypass(OriginRequest("HEAD", call.key, query_of(call)))).close()
     return xml_response(acls.policy_of(owner_of(call.found.owner), PRIVATE))
@@ -96,7 +90,7 @@ async def _put_acl(call: S3Call) -> Response:
 HANDLERS: Final[dict[str, Handle]] = {
     "GetObject": reads.get,
     "HeadObject": reads.get,
-    "SelectObjectContent": _select,
+    "SelectObjectContent": by_component("SelectObjectContent"),
     "PutObject": writes.put,
     "PostObject": writes.post,
     "CopyObject": writes.copy,

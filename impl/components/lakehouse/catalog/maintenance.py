@@ -10,13 +10,13 @@ from msgspec.structs import replace
 from impl.access.credentials import ANONYMOUS
 from impl.access.policy_conditions import BACKGROUND, RequestProperties
 from impl.base.errors import AmberioError
-from impl.base.model import Head, attribute
+from impl.base.model import CATALOGS_START, TRANSACTIONS_START, Head, attribute
 from impl.base.request_scope import DocumentBudget, request_scope
 from impl.base.requester import is_account
 from impl.components.lakehouse.catalog.entries import CatalogEntry, MaintenanceSchedule
 from impl.components.lakehouse.catalog.errors import NoSuchWarehouse
 from impl.components.lakehouse.catalog.resources import Resource
-from impl.components.lakehouse.catalog.store import RECORDS, START, Transaction
+from impl.components.lakehouse.catalog.store import Transaction
 from impl.components.lakehouse.catalog.warehouse import Catalog, Warehouse
 from impl.protocol.operations import Condition
 from impl.services.registers import is_ours, walk
@@ -30,12 +30,16 @@ log = structlog.get_logger(__name__)
 
 async def run_pass(catalog: Catalog, documents: DocumentBudget) -> None:
     """One pass over the registers that are assigned to this node. A table that fails does not hold up the others."""
-    async for path, head in walk(catalog.node, START):
+    async for path, head in walk(catalog.node, CATALOGS_START):
         if is_ours(catalog.node, path):
             is_account("")
             try:
                 with request_scope(documents):
-                    await (catalog.store.tidy(path, head) if path.startswith(RECORDS) else _visit(catalog, path, head))
+                    await (
+                        catalog.store.tidy(path, head)
+                        if path.startswith(TRANSACTIONS_START)
+                        else _visit(catalog, path, head)
+                    )
             except Exception as error:
                 catalog.metrics.maintenance["failures"] += 1
                 log.warning(
@@ -58,7 +62,7 @@ async def _visit(catalog: Catalog, path: str, head: Head) -> None:
 async def _warehouse_of(catalog: Catalog, path: str) -> Warehouse | None:
     """None if its bucket was deleted. Raises Conflict if it may only be hidden."""
     properties = RequestProperties(catalog.clock.now_ms(), catalog.region, BACKGROUND)
-    bucket = path.removeprefix(START).partition("/")[0]
+    bucket = path.removeprefix(CATALOGS_START).partition("/")[0]
     with suppress(NoSuchWarehouse):
         warehouse = await catalog.open(bucket, ANONYMOUS, properties)
         if path.startswith(warehouse.start):

@@ -15,15 +15,13 @@ import msgspec
 
 from impl.base.environment import Clock, Random
 from impl.base.errors import AmberioError, InvalidArgument, OutcomeUnknown, Overloaded, QuotaExceeded, TooLarge
-from impl.base.model import SYSTEM_START, Attributes, Head, WholeBody, attribute
+from impl.base.model import TRANSACTIONS_START, Attributes, Head, WholeBody, attribute
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.components.lakehouse.catalog.errors import CatalogError, CommitFailed
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import Condition
 from impl.services.registers import PathQueues, live_head, walk, whole_body
 
-START: Final = SYSTEM_START + "i/"
-RECORDS: Final = START + "_transactions/"
 ATTEMPTS_MAX: Final = 100
 KEYS_MAX: Final = 512
 KEY_LIFETIME_MS: Final = 30 * 60_000
@@ -185,7 +183,7 @@ class TransactionalStore(Generic[V]):
         """Remove what a crash or a drop has left in a listed register, once no retry can need it."""
         if self._clock.now_ms() - head.updated_at_ms < 2 * KEY_LIFETIME_MS:
             return
-        if path.startswith(RECORDS):
+        if path.startswith(TRANSACTIONS_START):
             await self._delete(path, _PENDING)
             if (record := await live_head(self._node, path)) is not None:
                 await self._complete(path, await self._paths_of(path, record))
@@ -200,7 +198,7 @@ class TransactionalStore(Generic[V]):
         wanted = {path: seen[path][1].after(transaction.values[path], transaction.key) for path in paths}
         if len(paths) == 1:
             return await self._swap(paths[0], seen[paths[0]][0], _Cell(wanted[paths[0]]))
-        record = RECORDS + self._random.token()
+        record = TRANSACTIONS_START + self._random.token()
         await self._write(record, paths, "", _PENDING)
         for path in paths:
             etag, state = seen[path]

@@ -20,11 +20,12 @@ from impl.access.iam.sessions import IamSession
 from impl.access.policy_conditions import RequestProperties
 from impl.base import metrics
 from impl.base.errors import AmberioError
+from impl.base.model import CATALOGS_START
 from impl.base.s3_errors import InvalidAccessKeyId
 from impl.components.lakehouse.catalog.entries import CatalogEntry, Name, decoded, encoded
 from impl.components.lakehouse.catalog.errors import Forbidden, NoSuchWarehouse
 from impl.components.lakehouse.catalog.files import SCHEME, Files, JobFiles
-from impl.components.lakehouse.catalog.store import START, TransactionalStore
+from impl.components.lakehouse.catalog.store import TransactionalStore
 from impl.job_processes.pool import Workers
 from impl.services.buckets.service import Buckets
 from impl.services.registers import PathQueues
@@ -90,11 +91,6 @@ class Catalog:
         if (bucket := await self.buckets.find(name)) is None:
             raise NoSuchWarehouse(f"Warehouse does not exist: {name[:100]}; create a bucket of that name")
         return Warehouse(self, bucket, identity, properties)
-
-    async def members_of(self, bucket: Bucket) -> AsyncIterator[tuple[Name, dict[str, str]]]:
-        """The tables and views in a bucket, each with `CatalogEntry.summary`; this checks no right."""
-        async for path, summary in self.store.summaries(f"{start_of(bucket)}t/"):
-            yield _member_at(bucket, path), summary
 
     async def reference_to(self, identity: Identity) -> IamSession:
         """A reference to the caller's key, for work that is done later. It holds no secret. Raises Forbidden."""
@@ -176,7 +172,15 @@ class Warehouse:
 
 def start_of(bucket: Bucket) -> str:
     """The prefix of the registers of the warehouse in a bucket."""
-    return f"{START}{bucket.name}/{encoded((bucket.creation_id,))}/"
+    return f"{CATALOGS_START}{bucket.name}/{encoded((bucket.creation_id,))}/"
+
+
+async def members_of(
+    store: TransactionalStore[CatalogEntry], bucket: Bucket
+) -> AsyncIterator[tuple[Name, dict[str, str]]]:
+    """Yield the tables and views in a bucket, each with its `CatalogEntry.summary`. No permission is checked."""
+    async for path, summary in store.summaries(f"{start_of(bucket)}t/"):
+        yield _member_at(bucket, path), summary
 
 
 def _member_at(bucket: Bucket, path: str) -> Name:

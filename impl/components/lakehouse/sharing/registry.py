@@ -12,7 +12,7 @@ import msgspec
 from impl.access.iam.sessions import IamSession
 from impl.access.policy_conditions import RequestProperties
 from impl.base.errors import NeverWritten
-from impl.base.model import SYSTEM_START, Attributes
+from impl.base.model import SHARES_START, Attributes
 from impl.components.lakehouse.catalog.entries import Name, encoded
 from impl.components.lakehouse.catalog.errors import AlreadyExists, Forbidden, NotAuthorized
 from impl.components.lakehouse.catalog.files import Files
@@ -20,7 +20,6 @@ from impl.components.lakehouse.catalog.resources import Resource
 from impl.components.lakehouse.catalog.store import Transaction, TransactionalStore
 from impl.components.lakehouse.catalog.warehouse import Catalog, Warehouse
 
-START: Final = SYSTEM_START + "sharing/"
 NAME_CHARS_MAX: Final = 255
 
 
@@ -119,7 +118,7 @@ class Records(Generic[R]):
         return self._there(name, await self._store.change(self._path(name), decide))
 
     def _path(self, name: str) -> str:
-        return f"{START}{self._what}s/{encoded((name.lower(),))[: NAME_CHARS_MAX + 1]}"
+        return f"{SHARES_START}{self._what}s/{encoded((name.lower(),))[: NAME_CHARS_MAX + 1]}"
 
     def _there(self, name: str, found: R | None) -> R:
         if found is None:

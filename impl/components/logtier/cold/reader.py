@@ -7,10 +7,11 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
-from impl.base.errors import ArchiveCorrupted, HistoryExpired, LogGap, NotInArchive, NotReady
+from impl.base.errors import ArchiveCorrupted, NotInArchive, NotReady
 from impl.components.logtier.cold import manifest as manifests
 from impl.components.logtier.cold.manifest import LogManifest, SortedRun
 from impl.components.logtier.cold.runs import Block, RunIndex, index_of, rows_of, size_of
+from impl.components.logtier.errors import HistoryExpired, LogGap
 from impl.components.logtier.hot.engine import LogRow
 from impl.origin.bucket.interface import Archive
 from impl.tracing.tracer import SharedTrace

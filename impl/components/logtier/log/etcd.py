@@ -22,10 +22,11 @@ from awscrt.checksums import crc32c
 from msgspec.structs import replace
 
 from impl.base.environment import Clock
-from impl.base.errors import AmberioError, LogGap, LogUnavailable, OutcomeUnknown
+from impl.base.errors import AmberioError, OutcomeUnknown
+from impl.components.logtier.errors import LogGap, LogUnavailable
 from impl.components.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks
+from impl.components.logtier.settings import LogEtcdSettings
 from impl.config.schema import KIB
-from impl.config.tiers import LogEtcdSettings
 from impl.etcd.client import EtcdClient, EtcdError, EtcdFull, KeyValue, Message, delete, get, has_value, put
 
 FORMAT: Final = 1

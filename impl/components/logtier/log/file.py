@@ -11,7 +11,8 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.environment import Clock
-from impl.base.errors import LogUnavailable, OutcomeUnknown
+from impl.base.errors import OutcomeUnknown
+from impl.components.logtier.errors import LogUnavailable
 from impl.components.logtier.hot.files import Corrupt, LogFiles
 from impl.components.logtier.hot.wal import Wal
 from impl.components.logtier.log.interface import BLIND, CONFLICT, FULL, AppendRequest, FetchedEntries, LogWatermarks

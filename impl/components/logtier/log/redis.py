@@ -10,7 +10,8 @@ from typing import Any, Final
 import redis
 import redis.asyncio
 
-from impl.base.errors import LogUnavailable, OutcomeUnknown
+from impl.base.errors import OutcomeUnknown
+from impl.components.logtier.errors import LogUnavailable
 from impl.components.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
 
 _PRELUDE: Final = """

@@ -12,8 +12,8 @@ from impl.components.logtier import heads
 from impl.components.logtier.hot.engine import LogRow
 from impl.components.logtier.objects import LogObjects
 from impl.components.logtier.restoring import in_head, outcome_of
+from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogTier, Scanned
-from impl.config.tiers import LogSettings
 from impl.protocol.retention import ObjectLock, with_lock
 
 

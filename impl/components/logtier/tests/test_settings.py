@@ -3,8 +3,8 @@
 import pytest
 
 from impl.base.errors import ConfigError
-from impl.config.file import settings_of
-from impl.config.tiers import LogSettings
+from impl.components.logtier.settings import LogSettings
+from impl.server.config_file import settings_of
 
 NODES = [{"node_id": name, "bind_addr": f"{name}:1", "disks": [{"path": "/d"}]} for name in ("n1", "n2")]
 BASE = {
@@ -16,7 +16,7 @@ LOG = {"backend": "redis", "buckets": ["photos"], "directory": "/l", "url": "red
 
 
 def read(**more: object) -> LogSettings:
-    return settings_of(BASE | more, {}, "config.yaml").log
+    return settings_of(BASE | more, {}, "config.yaml").of(LogSettings)
 
 
 def test_the_flat_keys_mean_what_the_section_does() -> None:

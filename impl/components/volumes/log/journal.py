@@ -10,9 +10,10 @@ from typing import Final
 
 import msgspec
 
+from impl.base.concurrency import each
 from impl.base.errors import ChecksumMismatch, Overloaded
 from impl.base.model import JOURNALS_START
-from impl.components.volumes.log.objects import EMPTY, Backing, Home, Ref, TaggedValue, VolumeObjects, each
+from impl.components.volumes.log.objects import EMPTY, Backing, Home, Ref, TaggedValue, VolumeObjects
 from impl.components.volumes.log.runs import BlockRun, BlockRuns
 from impl.components.volumes.log.tree import ExtentMap
 from impl.tracing.tracer import SharedTrace

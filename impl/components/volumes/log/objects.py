@@ -7,22 +7,18 @@ never change, their cache needs no invalidation.
 import asyncio
 import zlib
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final, Generic, NamedTuple, Protocol, TypeVar
 
 import msgspec
 
+from impl.base.concurrency import each
 from impl.base.environment import Random
 from impl.base.errors import ChecksumMismatch
-from impl.base.model import VOLUMES_START
+from impl.base.model import VOLUME_OBJECTS_START
 from impl.components.volumes.log.runs import BlockRun
 from impl.tracing.tracer import SharedTrace
-
-CONCURRENCY: Final = 8
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 
 class TaggedValue(NamedTuple):
@@ -49,19 +45,6 @@ class VolumeStore(Protocol):
 
     def tags(self, prefix: str) -> AsyncIterator[tuple[str, int]]:
         """The paths with this prefix and their tags, in order; at least as of every write that has taken effect."""
-
-
-async def each(function: Callable[[Item], Awaitable[Result]], items: Sequence[Item]) -> list[Result]:
-    """Call a function with all items, a few at a time. If a call fails, none is left running."""
-    if len(items) == 1:
-        return [await function(items[0])]
-    results = []
-    for first in range(0, len(items), CONCURRENCY):
-        for result in await asyncio.gather(*map(function, items[first : first + CONCURRENCY]), return_exceptions=True):
-            if isinstance(result, BaseException):
-                raise result
-            results.append(result)
-    return results
 
 
 Value = TypeVar("Value")
@@ -102,7 +85,6 @@ class ReadCache(Generic[Value]):
             self.add(name, task.result())
 
 
-OBJECTS_START: Final = VOLUMES_START + "o/"
 MIB: Final = 1024 * 1024
 ENTRY_BYTES: Final = 320
 """The memory that one run or child of a decoded page takes."""
@@ -192,7 +174,7 @@ class VolumeObjects:
     def __init__(self, backing: Backing, home: Home) -> None:
         self.backing = backing
         self.home = home
-        self._prefix = f"{OBJECTS_START}{home.family}/"
+        self._prefix = f"{VOLUME_OBJECTS_START}{home.family}/"
 
     async def get(self, name: str) -> bytes:
         """An object's body, from the cluster."""

@@ -7,7 +7,8 @@ them.
 
 from collections.abc import AsyncIterator, Iterable, Sequence
 
-from impl.components.volumes.log.objects import EMPTY, MapPage, Ref, VolumeObjects, each
+from impl.base.concurrency import each
+from impl.components.volumes.log.objects import EMPTY, MapPage, Ref, VolumeObjects
 from impl.components.volumes.log.runs import BlockRun, BlockRuns, Range, differing
 
 

@@ -15,7 +15,8 @@ from typing import Final
 
 import structlog
 
-from impl.base.errors import AmberioError, VolumeLost
+from impl.base.errors import AmberioError
+from impl.components.volumes.errors import VolumeLost
 from impl.components.volumes.log.journal import BLOCK_BYTES, LOADS_MAX, Journal, JournalRecord, sampled
 from impl.components.volumes.log.objects import MIB
 from impl.components.volumes.log.runs import BlockRun, BlockRuns

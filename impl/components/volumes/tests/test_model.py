@@ -6,7 +6,7 @@ from itertools import combinations, product
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.components.volumes.catalog import CATALOG
+from impl.base.model import VOLUME_CATALOG
 from impl.components.volumes.log import cleaning
 from impl.components.volumes.log.objects import VolumeObjects
 from impl.components.volumes.log.tree import ExtentMap
@@ -109,7 +109,7 @@ def test_every_export_has_its_bytes_and_nothing_is_left_after_all_are_deleted(
         for name in reversed(model.images):
             await (operations.delete_snapshot(*name.split("@")) if "@" in name else operations.delete(name))
         await model.rig.collector.collect()
-        assert list(model.rig.registers) == [CATALOG]
+        assert list(model.rig.registers) == [VOLUME_CATALOG]
 
     asyncio.run(check())
 

@@ -5,19 +5,13 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from impl.base.errors import (
-    AmberioError,
-    ChecksumMismatch,
-    InvalidArgument,
-    NoQuorum,
-    VolumeConflict,
-    VolumeDenied,
-    VolumeLost,
-)
-from impl.components.volumes.catalog import CATALOG, Qos
+from impl.base.errors import AmberioError, ChecksumMismatch, InvalidArgument, NoQuorum
+from impl.base.model import VOLUME_CATALOG, VOLUME_OBJECTS_START
+from impl.components.volumes.catalog import Qos
 from impl.components.volumes.disk import VolumeDevice
+from impl.components.volumes.errors import VolumeConflict, VolumeDenied, VolumeLost
 from impl.components.volumes.gateway import LINGER_S
-from impl.components.volumes.log.objects import MIB, OBJECTS_START
+from impl.components.volumes.log.objects import MIB
 from impl.components.volumes.tests.rig import SECTOR, SIZE, TINY, Rig, filled
 
 
@@ -52,7 +46,7 @@ async def no_quorum() -> None:
 
 
 def stored_bytes(rig: Rig) -> int:
-    return sum(len(value.body) for path, value in rig.registers.items() if path.startswith(OBJECTS_START))
+    return sum(len(value.body) for path, value in rig.registers.items() if path.startswith(VOLUME_OBJECTS_START))
 
 
 @scenario
@@ -66,16 +60,16 @@ async def test_flush_is_not_a_no_op_and_the_journal_is_recovered(rig: Rig, disk:
 @scenario
 async def test_a_read_error_is_not_answered_as_zeros(rig: Rig, disk: VolumeDevice) -> None:
     await rig.collector.collect()
-    for path in [path for path in rig.registers if path.startswith(OBJECTS_START)]:
+    for path in [path for path in rig.registers if path.startswith(VOLUME_OBJECTS_START)]:
         damaged = rig.after_crash()
         del damaged.registers[path]
         with pytest.raises(ChecksumMismatch):
             await damaged.read()
-    before_first(rig, ("get", OBJECTS_START), no_quorum)
+    before_first(rig, ("get", VOLUME_OBJECTS_START), no_quorum)
     with pytest.raises(NoQuorum):
         await disk.read(0, SIZE)
     with pytest.raises(ChecksumMismatch, match="journal"):
-        await Rig({CATALOG: rig.registers[CATALOG]}).read()
+        await Rig({VOLUME_CATALOG: rig.registers[VOLUME_CATALOG]}).read()
 
 
 @scenario
@@ -174,9 +168,9 @@ async def test_reads_and_snapshots_survive_the_collection_of_what_they_have_foun
         await disk.writer.checkpoint()
         await rig.collector.collect()
 
-    before_first(rig, ("get", OBJECTS_START), replace_all)
+    before_first(rig, ("get", VOLUME_OBJECTS_START), replace_all)
     assert await disk.read(0, SIZE) == filled(2)
-    before_first(rig, ("put", CATALOG), replace_all)
+    before_first(rig, ("put", VOLUME_CATALOG), replace_all)
     await rig.operations.snapshot("v", "s")
     assert await rig.read("v@s") == filled(2)
 

@@ -12,10 +12,10 @@ from typing import Final
 from impl.access.credentials import Credential, Credentials, Identity
 from impl.api.admin.relay import RELAY
 from impl.base.errors import AmberioError, ConfigError, PeerError
-from impl.config.file import settings_of
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.node.startup.opening import accept_copies
+from impl.server.config_file import settings_of
 from impl.server.server import Server
 from tracegen.core.cluster import ArchiveEntry, Response
 from tracegen.core.errors import Lost, NotSent

@@ -8,6 +8,7 @@ from typing import Final
 
 from impl.components.logtier.cold.reader import ColdTier
 from impl.components.logtier.recovery import reseed
+from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment, LogSizes
 from impl.config.settings import Settings
 from impl.origin.bucket.remote import RemoteArchive
@@ -70,9 +71,9 @@ class SimTiers:
         access = self._directory.access(f"log of {node}", True) if self._directory else bucket.access(node)
         archive, prefix = (
             RemoteArchive(access, ArchiveLimits(), clock, rng),
-            settings.archive.key_prefix + settings.log.prefix,
+            settings.archive.key_prefix + settings.of(LogSettings).prefix,
         )
-        client = _LaggingClient if node in settings.log.followers else SimLogClient
+        client = _LaggingClient if node in settings.of(LogSettings).followers else SimLogClient
         return LogEnvironment(client(self.log, node), archive, prefix, files, clock, rng, sizes=SIZES)
 
 

@@ -17,6 +17,7 @@ import msgspec
 
 from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.cluster.secret import Secret
+from impl.components.logtier.settings import LogSettings
 from impl.config.cluster import NodeSettings
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.config.settings import Settings
@@ -602,7 +603,7 @@ class SimConnection:
             is_encrypted = any(field.startswith(b"x-amz-server-side-encryption") for field in response.headers)
             if target.startswith(BLOBS):  # the native API shows encryption only by an MD5 as ETag
                 is_encrypted = hashlib.md5(body).hexdigest().encode() in response.headers.get(b"etag", b"")
-            is_logged = b"x-amberio-seq" in response.headers or node.settings.log.decides(_path_in(target))
+            is_logged = b"x-amberio-seq" in response.headers or node.settings.of(LogSettings).decides(_path_in(target))
             if not is_logged and body not in cluster.passed_on:
                 cluster.acknowledged(target, body, is_encrypted=is_encrypted)
         latency_s = cluster.client_latency_s()

@@ -10,7 +10,7 @@ from impl.api.http.router import Router
 from impl.api.s3.api import PATTERN
 from impl.components.grpc import schema
 from impl.components.grpc.server import GrpcServer
-from impl.config.apis import GrpcSettings
+from impl.components.grpc.settings import GrpcSettings
 from impl.server.server import Server
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.sim.http import SimRequest, Transfer

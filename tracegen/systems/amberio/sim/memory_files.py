@@ -1,4 +1,4 @@
-"""Files in memory for `impl/components/logtier/hot`, which record every change as `recorder.py` does below a real file system."""
+"""Files in memory for the hot tier, which record every change as `recorder.py` does below a real file system."""
 
 import errno
 import itertools

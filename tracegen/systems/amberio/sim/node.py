@@ -20,6 +20,7 @@ from impl.base.background import BackgroundTask, Job
 from impl.base.errors import AmberioError, PeerError
 from impl.cluster.registry.agreement import AgreedCluster
 from impl.cluster.registry.embedded import Cluster as ClusterTable
+from impl.components.logtier.component import LogTierComponent, OpenLogTier
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tiers import ArchiveSettings
@@ -30,10 +31,10 @@ from impl.origin.bucket.remote import RemoteArchive
 from impl.origin.bucket.retries import ArchiveLimits
 from impl.origin.client.transport import Transport, TransportError
 from impl.origin.environment import OriginEnvironment
+from impl.server.components import COMPONENTS
 from impl.server.configuration import NodeConfig, SharedConfig
 from impl.server.process import Reloads, StopSignals
 from impl.server.server import Environment, Server, start_server
-from impl.server.tiered_node import OpenLogTier
 from impl.services.jobs.delivery import DeliveryClient
 from impl.storage.uses import Part
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop
@@ -305,7 +306,9 @@ class SimNode:
                 open_transport=lambda: self.open_transport(),
                 limits=self._archive_limits,
             ),
-            open_log_tier=self.log_tier,
+            components=[
+                LogTierComponent(self.log_tier) if isinstance(each, LogTierComponent) else each for each in COMPONENTS
+            ],
             listeners=now,
             access_keys=KeyRing(self.access_keys),
             workers=SimWorkers(),

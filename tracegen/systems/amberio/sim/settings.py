@@ -28,6 +28,7 @@ from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
 from impl.origin.bucket.retries import ArchiveLimits
 from impl.protocol.placement import Site, place
 from impl.protocol.upgrade import NEWEST
+from impl.server.components import ServerSettings
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
 from tracegen.systems.amberio.node_config import GUEST_KEY, KEY, OPERATOR_TOKEN
@@ -71,7 +72,7 @@ def settings_of(
         )
         for name in shape.node_ids
     )
-    return Settings(
+    return ServerSettings(
         nodes=nodes,
         replication=Replication(shape.factor, shape.min_write_replicas, shape.slots or SLOTS),
         auth=AuthSettings(SECRET),

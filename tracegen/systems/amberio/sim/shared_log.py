@@ -6,7 +6,8 @@ import random
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from typing import Any, Final, TypeVar
 
-from impl.base.errors import LogUnavailable, OutcomeUnknown
+from impl.base.errors import OutcomeUnknown
+from impl.components.logtier.errors import LogUnavailable
 from impl.components.logtier.log.file import FileLog, LogContents
 from impl.components.logtier.log.interface import AppendRequest, FetchedEntries, LogWatermarks
 from tracegen.backends.sim.loop import OWNER, Owner, SimLoop

@@ -23,7 +23,7 @@ from impl.base.errors import AmberioError, ChecksumMismatch
 from impl.components.volumes.disk import VolumeDevice
 from impl.components.volumes.log.objects import VolumeLayout
 from impl.components.volumes.service import VolumeService
-from impl.config.apis import VolumeSettings
+from impl.components.volumes.settings import VolumeSettings
 from impl.tracing.tracer import SharedTrace
 from tracegen.backends.sim.loop import Owner
 from tracegen.core.errors import HarnessError
@@ -194,7 +194,7 @@ class _Run:
                 self._settings,
                 node.clock,
                 SimRandom(self._rng),
-                inside.server.checkpoints.fetch_extent,
+                inside.server.checkpoints.extents.fetch,
                 trace,
             )
             self._services[node.owner] = service

@@ -20,7 +20,7 @@ from impl.components.volumes.block.iscsi.wire import (
     render_keys,
 )
 from impl.components.volumes.block.serving import ANONYMOUS, ProtocolViolation
-from impl.config.apis import VolumeSettings
+from impl.components.volumes.settings import VolumeSettings
 
 SECURITY, FULL_FEATURE = 0, 3
 PORTAL_GROUP: Final = 1

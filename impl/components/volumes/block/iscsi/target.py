@@ -5,15 +5,16 @@ from collections.abc import Iterator, Mapping
 from contextlib import AsyncExitStack, contextmanager
 from typing import Final
 
-from impl.base.errors import AmberioError, NeverWritten, VolumeDenied
+from impl.base.errors import AmberioError, NeverWritten
 from impl.components.volumes.block.iscsi.login import PORTAL_GROUP, Login, LoginRefused, Status
 from impl.components.volumes.block.iscsi.session import IscsiSession
 from impl.components.volumes.block.iscsi.wire import Link, render_keys
 from impl.components.volumes.block.scsi.task import Nexus, Unit
 from impl.components.volumes.block.serving import HANDSHAKE_S, Connection
 from impl.components.volumes.disk import VolumeDevice
+from impl.components.volumes.errors import VolumeDenied
 from impl.components.volumes.gateway import Gateway
-from impl.config.apis import VolumeSettings
+from impl.components.volumes.settings import VolumeSettings
 from impl.config.schema import Address
 
 PREFIX: Final = "iqn.2026-12.io.amberio:"

@@ -8,11 +8,12 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
 
-from impl.base.errors import AmberioError, NeverWritten, VolumeConflict, VolumeDenied
+from impl.base.errors import AmberioError, NeverWritten
 from impl.components.volumes.block.nbd.transmission import PAYLOAD_BYTES_MAX, Replies, Transmission, flags_of
 from impl.components.volumes.block.serving import ANONYMOUS, HANDSHAKE_S, Connection, ProtocolViolation
 from impl.components.volumes.catalog import Snapshot
 from impl.components.volumes.disk import Export, VolumeDevice
+from impl.components.volumes.errors import VolumeConflict, VolumeDenied
 from impl.components.volumes.gateway import Gateway
 from impl.components.volumes.log.journal import BLOCK_BYTES, SECTOR_BYTES
 

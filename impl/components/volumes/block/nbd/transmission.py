@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple
 
-from impl.base.errors import AmberioError, InvalidArgument, RangeNotSatisfiable, VolumeDenied
+from impl.base.errors import AmberioError, InvalidArgument, RangeNotSatisfiable
 from impl.components.volumes.block.serving import SMALL_BYTES, Connection, ProtocolViolation
 from impl.components.volumes.catalog import Snapshot
 from impl.components.volumes.disk import STATUS_BYTES_MAX, Export, VolumeDevice
+from impl.components.volumes.errors import VolumeDenied
 from impl.components.volumes.gateway import Gateway
 from impl.components.volumes.log.runs import alternating
 from impl.components.volumes.operations import Operations

@@ -5,10 +5,11 @@ import struct
 from contextlib import AsyncExitStack
 from typing import Final
 
-from impl.base.errors import AmberioError, ChecksumMismatch, RangeNotSatisfiable, VolumeDenied, VolumeLost
+from impl.base.errors import AmberioError, ChecksumMismatch, RangeNotSatisfiable
 from impl.components.volumes.block.nvme.pages import INACCESSIBLE, NAMESPACE, OPTIMIZED
 from impl.components.volumes.block.nvme.wire import Command, NvmeError, Status
 from impl.components.volumes.disk import Export, VolumeDevice
+from impl.components.volumes.errors import VolumeDenied, VolumeLost
 from impl.components.volumes.gateway import Gateway
 from impl.components.volumes.log.journal import SECTOR_BYTES
 

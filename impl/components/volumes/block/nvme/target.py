@@ -7,12 +7,13 @@ from functools import partial
 from itertools import cycle
 from typing import Final
 
-from impl.base.errors import AmberioError, NeverWritten, VolumeDenied
+from impl.base.errors import AmberioError, NeverWritten
 from impl.components.volumes.block.nvme import pages
 from impl.components.volumes.block.nvme.controller import CONNECT, IO_QUEUES_MAX, KEEP_ALIVE_MS, Admin, Controller
 from impl.components.volumes.block.nvme.namespace import Namespace
 from impl.components.volumes.block.nvme.wire import QUEUE_ENTRIES, TRANSFER_BYTES_MAX, Command, NvmeError, Queue, Status
 from impl.components.volumes.block.serving import HANDSHAKE_S, Connection, ProtocolViolation
+from impl.components.volumes.errors import VolumeDenied
 from impl.components.volumes.gateway import Gateway
 from impl.config.schema import Address
 

@@ -20,8 +20,8 @@ from impl.components.volumes.block.scsi.commands import COMMANDS, execute
 from impl.components.volumes.block.scsi.task import Nexus, ScsiError, Task, Unit
 from impl.components.volumes.block.serving import LOGINS_MAX, LOGINS_PER_ADDRESS_MAX, Connection, Port, digest
 from impl.components.volumes.disk import VolumeDevice
+from impl.components.volumes.settings import ChapAccount, VolumeSettings
 from impl.components.volumes.tests.rig import Rig, filled
-from impl.config.apis import ChapAccount, VolumeSettings
 from impl.config.schema import Address
 from impl.tests.waiting import until
 

@@ -5,13 +5,13 @@ from urllib.parse import quote, urlencode
 
 import msgspec
 
-from impl.api.admin.api import SECTIONS
-from impl.api.admin.endpoints import PREFIX, endpoints_of
+from impl.api.admin.endpoints import PREFIX
+from impl.server.components import ADMIN_ENDPOINTS
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.steps import Reply
 from tracegen.systems.amberio.sequences.clients.sender import PAGES_MAX, Sender
 
-ENDPOINTS: Final = {each.name: each for section in SECTIONS for each in endpoints_of(section)}
+ENDPOINTS: Final = {each.name: each for each in ADMIN_ENDPOINTS}
 _JOBS: Final = ("WarmCache", "FlushOrigin")
 
 

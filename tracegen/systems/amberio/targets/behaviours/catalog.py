@@ -6,7 +6,7 @@ from unittest.mock import patch
 
 import msgspec
 
-from impl.base.model import Attributes
+from impl.base.model import TRANSACTIONS_START, Attributes
 from impl.components.lakehouse.catalog import store
 from impl.components.lakehouse.catalog.store import KEY_LIFETIME_MS, IdempotencyKey, Transaction, TransactionalStore
 from tracegen.systems.amberio.sim.simulation import Simulation
@@ -78,7 +78,7 @@ class CatalogAdapter(Adapter):
                 attempt.step(f"read {table}")
             case ("Begin",):
                 attempt.step("files")
-                if (path := attempt.status.removeprefix("put ")).startswith(store.RECORDS):
+                if (path := attempt.status.removeprefix("put ")).startswith(TRANSACTIONS_START):
                     self._records[number] = path
                     attempt.step("put")
             case "Swap" | "Prepare", table:

@@ -19,6 +19,8 @@ from impl.base.errors import AmberioError
 from impl.base.model import BUCKETS_START, attribute
 from impl.components.lakehouse.catalog.entries import CatalogEntry
 from impl.components.lakehouse.catalog.store import Transaction
+from impl.components.lakehouse.component import RunningLakehouse
+from impl.components.volumes.component import RunningVolumes
 from impl.components.volumes.log.objects import VolumeLayout
 from impl.config.recovery import RecoverySettings, SiteSettings
 from impl.config.settings import JobSettings
@@ -261,7 +263,7 @@ async def volumes_come_back(site: IncidentSite) -> None:
     images = await _use_volume(site)
 
     async def read(name: str) -> bytes:
-        gateway = _server(site, "n2").volumes.gateway
+        gateway = _server(site, "n2").component(RunningVolumes).service.gateway
         async with gateway.open(await gateway.find(name, None)) as disk:
             return await disk.read(0, VOLUME_BYTES)
 
@@ -305,7 +307,7 @@ async def _commit(site: IncidentSite, metadata: str, at: str = "") -> None:
             transaction.put(path, CatalogEntry("table", f"s3://{metadata}", f"s3://{BUCKET}/t"))
 
     node = site.cluster.sim_node(at or site.rng.choice(site.cluster.nodes))
-    await node.run(node.server.services.catalog.store.change("", decide))
+    await node.run(node.server.component(RunningLakehouse).catalog.store.change("", decide))
 
 
 async def _interrupt_commit(site: IncidentSite) -> None:
@@ -320,7 +322,7 @@ async def _interrupt_commit(site: IncidentSite) -> None:
 
 async def _use_volume(site: IncidentSite) -> dict[str, bytes]:
     """Create a volume, and write to it between collections. Returns its image and that of a clone, by name."""
-    volumes = _server(site, "n2").volumes
+    volumes = _server(site, "n2").component(RunningVolumes).service
     await site.at("n2", volumes.operations.create("disk", VOLUME_BYTES, LAYOUT))
     cloned = await _write_blocks(site, bytes(VOLUME_BYTES))
     await site.at("n2", volumes.operations.snapshot("disk", "then"))
@@ -329,7 +331,7 @@ async def _use_volume(site: IncidentSite) -> dict[str, bytes]:
 
 
 async def _write_blocks(site: IncidentSite, before: bytes) -> bytes:
-    volumes, image = _server(site, "n2").volumes, bytearray(before)
+    volumes, image = _server(site, "n2").component(RunningVolumes).service, bytearray(before)
 
     async def write() -> None:
         async with volumes.gateway.open(await volumes.gateway.find("disk", None)) as disk:

@@ -13,8 +13,9 @@ from typing import Final
 
 import msgspec
 
-from impl.base.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, HistoryExpired, LogGap, OutcomeUnknown
+from impl.base.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, OutcomeUnknown
 from impl.base.model import Head, WholeBody
+from impl.components.logtier.errors import HistoryExpired, LogGap
 from impl.components.logtier.service import LogService
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Condition, Delete, Put, Write

@@ -15,8 +15,8 @@ from impl.components.logtier.cold import manifest as manifests
 from impl.components.logtier.cold.manifest import LogManifest
 from impl.components.logtier.log.interface import BLIND, LogWatermarks
 from impl.components.logtier.service import LogService
+from impl.components.logtier.settings import LogSettings, WalSettings
 from impl.components.logtier.tier import LogEnvironment, LogSizes
-from impl.config.tiers import LogSettings, WalSettings
 from impl.origin.bucket.remote import RemoteArchive
 from impl.origin.bucket.retries import ArchiveLimits
 from impl.tracing.tracer import SharedTrace

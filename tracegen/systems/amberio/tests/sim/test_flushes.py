@@ -14,7 +14,7 @@ from prometheus_client.samples import Sample
 from impl.components.volumes.disk import VolumeDevice
 from impl.components.volumes.log.objects import VolumeLayout
 from impl.components.volumes.service import VolumeService
-from impl.config.apis import VolumeSettings
+from impl.components.volumes.settings import VolumeSettings
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.sim.environment import SimRandom
 from tracegen.systems.amberio.tests.sim.test_moves import Operated, run

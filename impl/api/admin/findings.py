@@ -1,4 +1,4 @@
-"""What all checks share: how they make findings, and their time limit."""
+"""How the checks of `amberio doctor`, including those of components, make findings within a time limit."""
 
 import asyncio
 import traceback
@@ -13,7 +13,7 @@ import structlog
 
 from impl.api.admin.examination import Finding, Severity
 from impl.cluster.clocks import ERROR_ABOVE_S
-from impl.server.process import only_hosts
+from impl.config.secret_values import only_hosts
 
 CHECK_S: Final = 60.0
 SKEW_S_MAX: Final = 5.0

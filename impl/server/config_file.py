@@ -5,8 +5,7 @@ environment.
 """
 
 import re
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 
 from impl.base.errors import ConfigError
@@ -16,6 +15,7 @@ from impl.config.settings import Settings
 from impl.config.source import HIDDEN, Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
 from impl.host.private_files import exposed_mode
+from impl.server.components import ServerSettings, refuse_missing_components
 
 Tree = Mapping[str, object]
 """A configuration as it is written: nothing checked, no variable filled in."""
@@ -60,16 +60,9 @@ def examine(tree: Tree, environment: Mapping[str, str], name: str, file: Path | 
     if file is not None:
         _refuse_open_secrets(file, tree, errors)
     directory = Path() if file is None else file.absolute().parent
-    return read(Settings, Source(_with_environment(tree, environment, "", errors), errors, directory)), errors
-
-
-@contextmanager
-def importing(extra: str) -> Iterator[None]:
-    """Turns the failed import of a configured, optional feature into a ConfigError that says what to install."""
-    try:
-        yield
-    except ModuleNotFoundError as error:
-        raise ConfigError(f"{extra} needs {error.name}, which is missing; pip install 'amberio[{extra}]'") from None
+    source = Source(_with_environment(tree, environment, "", errors), errors, directory)
+    refuse_missing_components(source)
+    return read(ServerSettings, source), errors
 
 
 def _with_environment(value: object, environment: Mapping[str, str], key: str, errors: Errors) -> object:

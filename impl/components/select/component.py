@@ -1,0 +1,20 @@
+"""Plugs S3 Select into a server."""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from impl.api.s3.call import Handle
+from impl.components.interface import Component
+from impl.components.select.operation import select
+from impl.job_processes.pool import Workers
+
+
+class SelectComponent(Component):
+    """S3 Select, which is one operation of the S3 API."""
+
+    def s3_operations(self, workers: Workers) -> Mapping[str, Handle]:
+        return {"SelectObjectContent": partial(select, workers)}
+
+
+COMPONENT: Final = SelectComponent()

@@ -1,0 +1,83 @@
+"""Reads the volumes for the checkpoint, in a consistent state. Spec: Checkpoint.tla."""
+
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from impl.base.concurrency import each
+from impl.base.errors import ChecksumMismatch, Overloaded, ReplacedMeanwhile
+from impl.base.model import (
+    VOLUME_CATALOG,
+    VOLUME_OBJECTS_START,
+)
+from impl.components.volumes.catalog import Volume, VolumeCatalog
+from impl.components.volumes.log.journal import Journal
+from impl.components.volumes.log.objects import VolumeObjects
+from impl.services.recovery.cuts import (
+    ATTEMPTS_MAX,
+    digest_of,
+)
+from impl.services.recovery.layout import SavedRegister, Section
+from impl.services.recovery.record import CheckpointRecord
+from impl.services.recovery.store import SectionWriter
+
+RESUMED_MIN: Final = 64
+"""From this many new objects of volumes, one list of what an interrupted upload has left is worth its cost."""
+
+
+@dataclass(frozen=True)
+class VolumesCut:
+    """Each volume as of one record of its journal, with its snapshots, and attached to no node."""
+
+    catalog: VolumeCatalog
+
+    async def digest(self, record: CheckpointRecord) -> str:
+        revision, volumes = await self.catalog.read_with_revision()
+        numbers = [(await Journal(self.catalog.backing, volume.home).last()).seq for volume in volumes.values()]
+        return digest_of(record, (revision, numbers)) if revision else ""
+
+    async def take(self, record: CheckpointRecord, writer: SectionWriter) -> Section:
+        for _ in range(ATTEMPTS_MAX):
+            revision, volumes = await self.catalog.read_with_revision()
+            try:
+                if section := await self._take(record, writer, revision, list(volumes.values())):
+                    return section
+            except (ChecksumMismatch, ReplacedMeanwhile):
+                if (await self.catalog.read_with_revision())[0] == revision:  # a collector changes it first
+                    raise
+        raise Overloaded("the volumes change faster than they can be saved")
+
+    async def _take(
+        self, record: CheckpointRecord, writer: SectionWriter, revision: int, volumes: list[Volume]
+    ) -> Section | None:
+        taken_ms, journals = self.catalog.clock.now_ms(), [Journal(self.catalog.backing, one.home) for one in volumes]
+        await each(Journal.load, journals)
+        if (await self.catalog.read_with_revision())[0] != revision:
+            return None
+        detached = msgspec.json.encode([replace(volume, holder=None, epoch=volume.epoch + 1) for volume in volumes])
+        small = [SavedRegister(VOLUME_CATALOG, "", str(revision), detached)]
+        objects: dict[str, VolumeObjects] = {}
+        seen: set[str] = set()
+        for volume, journal in zip(volumes, journals, strict=True):
+            small += [SavedRegister(path, "", str(value.tag), value.body) for path, value in journal.ring().items()]
+            for name in await self._names(volume, journal, seen):
+                objects[f"{VOLUME_OBJECTS_START}{volume.home.family}/{name}"] = journal.tree.objects
+
+        async def read(path: str) -> SavedRegister:
+            return SavedRegister(path, "", "1", await objects[path].get(path.rpartition("/")[2]))
+
+        if len(objects.keys() - writer.base.registers.keys()) >= RESUMED_MIN:
+            await writer.resume()
+        saved = await each(lambda path: writer.add(path, "", partial(read, path)), sorted(objects))
+        digest = digest_of(record, (revision, [journal.seq for journal in journals])) if revision else ""
+        return await writer.finish((*saved, *await each(writer.stored, small if revision else [])), digest, taken_ms)
+
+    async def _names(self, volume: Volume, journal: Journal, seen: set[str]) -> set[str]:
+        names = {volume.snapshots, *(run.extent for run in journal.tail)}
+        for root in (journal.root, *(snapshot.root for snapshot in (await self.catalog.snapshots(volume)).values())):
+            async for name, page in journal.tree.pages(root, seen):
+                names |= {name, *(run.extent for run in page.runs)}
+        return names - {""}

@@ -1,0 +1,66 @@
+"""The section `volumes` of the configuration."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Annotated, ClassVar, Final, Literal, Self, get_args
+
+from impl.config.cluster import NodeSettings
+from impl.config.schema import MIB, Match, Range, Seconds, Section
+from impl.config.settings import ComponentSection, Settings
+from impl.config.source import HIDDEN, Source
+from impl.config.tls import PeerTlsSettings
+
+BlockProtocol = Literal["nbd", "iscsi", "nvme"]
+PROTOCOLS: Final[tuple[BlockProtocol, ...]] = get_args(BlockProtocol)
+_CHAP_SECRET: Final = Match(".{12,}", "it is too short; use 12 random characters or more")
+"""RFC 7143, section 9.2.1, requires 96 bits."""
+
+
+class ChapAccount(Section, frozen=True):
+    """An iSCSI user."""
+
+    user: str
+    """The name of an iSCSI user."""
+    secret: Annotated[str, _CHAP_SECRET]
+    """Its secret, 12 characters or more."""
+    target_secret: Annotated[str, _CHAP_SECRET] = ""
+    """For mutual CHAP: with this, the node authenticates to the user, as `amberio`."""
+
+    def validated(self, source: Source) -> Self:
+        if self.secret and self.secret == self.target_secret:
+            source.error("target_secret", HIDDEN, "it equals secret, which allows a reflection attack; use another")
+        return self
+
+
+class VolumeSettings(ComponentSection, frozen=True):
+    """Block volumes (docs/use/volumes.md). NBD clients authenticate by `tls`, and iSCSI clients by `chap`."""
+
+    KEY: ClassVar[str] = "volumes"
+
+    anonymous: tuple[BlockProtocol, ...] = ()
+    """The protocols that need no authentication. For trusted networks."""
+    tls: PeerTlsSettings | None = None
+    chap: tuple[ChapAccount, ...] = ()
+    cache_bytes: Annotated[int, Range(0, 2**50)] = 128 * MIB
+    """The read cache of all volumes at a node."""
+    timeout_s: Seconds = 30.0
+    """How long a request waits for a quorum before it fails."""
+    collect_every_s: Seconds = 3600.0
+    """The interval between scans for unreferenced extents."""
+    trace_file: Path | None = None
+    """For tests on one machine: all nodes append the events of `Volume.tla` to this file."""
+
+    def check_cluster(self, source: Source, settings: Settings) -> None:
+        """Check that clients can authenticate for each protocol that some node serves."""
+        served = {protocol for node in settings.nodes for protocol, _ in node.block_bind_addrs}
+        for protocol, means, remedy in (
+            ("nbd", self.tls, "give volumes.tls, or "),
+            ("iscsi", self.chap, "give volumes.chap, or "),
+            ("nvme", None, ""),
+        ):
+            if protocol in served and not means and protocol not in self.anonymous:
+                why = f"no client could authenticate at {protocol}_bind_addr"
+                source.error("anonymous", list(self.anonymous), f"{why}; {remedy}add {protocol} on a trusted network")
+
+    def certificates(self, node: NodeSettings) -> Mapping[str, PeerTlsSettings]:
+        return {"volumes.tls": self.tls} if self.tls and node.nbd_bind_addr else {}
