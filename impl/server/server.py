@@ -195,7 +195,7 @@ class Server(Collector):
         log_tier: ExternalLog | None,
     ) -> None:
         settings, context, registers = config.settings, path.context, path.registers
-        clock, random, requests = context.clock, context.random, registers.requests
+        clock, requests = context.clock, registers.requests
         self._config = config
         self._environment = environment
         self.origins = origins
@@ -213,20 +213,7 @@ class Server(Collector):
         )
         self.node = node = TieredView(context, store, log_with(log_tier, Node(context, store), before_logging))
 
-        self.services = services = Services(
-            node,
-            origins.cache,
-            settings,
-            keys=keys,
-            guards=guards,
-            clock=clock,
-            random=random,
-            access_keys=environment.access_keys,
-            s3_operations=s3_operations(environment.components, environment.workers),
-            issuer_client=environment.issuer_client,
-            spool_directory=environment.spool_directory,
-        )
-        environment.reloads.register("master keys", master_keys, services.rotation.take_over, ("encryption.keys",))
+        self.services = services = self._build_services(keys, guards)
         transferrer = Transferrer(context, tiering, node, requests.reader, requests.lister, requests.coordinator)
         self.attachments = Attachments(services.buckets, self.caches, keys, transferrer)
         self.transfers = Transfers(
@@ -235,15 +222,7 @@ class Server(Collector):
         self.dry_runs = DryRuns(origins, checkpoints, keys)
         self.audit_log = AuditLog(environment.audit_directory, settings.audit.events_max, clock)
 
-        extensions = Extensions(
-            views=node.stores(),
-            copies=store,
-            end_uploads=services.buckets.uploads.end_leftovers,
-            relocations=(origins.cache.relocate, self._relocate),
-            serve_cache=self.caches.serve,
-            jobs=JobGroup(origins.cache, tiering),
-        )
-        self.runtime = runtime = NodeRuntime(path, node, extensions)
+        self.runtime = runtime = NodeRuntime(path, node, self._extensions(store))
         self.health = self._build_health()
 
         self._relay = Relay(node, self._post_to)
@@ -311,6 +290,34 @@ class Server(Collector):
         sources = SectionSources(origins, unguarded, Extents(unguarded, publisher, context.settings.site.epoch))
         sections = [section for each in self._environment.components for section in each.checkpoint_sections(sources)]
         return Checkpoints(sources, sections, publisher, self.log_tier, keys, self._configuration)
+
+    def _build_services(self, keys: ClusterKeys, guards: CheckpointGuards) -> Services:
+        environment, context = self._environment, self.origins.context
+        services = Services(
+            self.node,
+            self.origins.cache,
+            self._config.settings,
+            keys=keys,
+            guards=guards,
+            clock=context.clock,
+            random=context.random,
+            access_keys=environment.access_keys,
+            s3_operations=s3_operations(environment.components, environment.workers),
+            issuer_client=environment.issuer_client,
+            spool_directory=environment.spool_directory,
+        )
+        environment.reloads.register("master keys", master_keys, services.rotation.take_over, ("encryption.keys",))
+        return services
+
+    def _extensions(self, store: OriginStore) -> Extensions:
+        return Extensions(
+            views=self.node.stores(),
+            copies=store,
+            end_uploads=self.services.buckets.uploads.end_leftovers,
+            relocations=(self.origins.cache.relocate, self._relocate),
+            serve_cache=self.caches.serve,
+            jobs=JobGroup(self.origins.cache, self.tiering),
+        )
 
     def _build_health(self) -> HealthApi:
         log_checks: Checks = {"log": (self.log_tier.trouble, "degraded")} if self.log_tier else {}
