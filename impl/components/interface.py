@@ -65,7 +65,7 @@ class Component:
         return RunningComponent()
 
     def response_filters(self, settings: Settings) -> Sequence[ResponseFilter]:
-        """Return the functions that every API applies to its responses to GET. HTTP workers apply them, too."""
+        """Return the functions that every API applies to its responses to GET. They are pickled for HTTP workers."""
         return ()
 
     def doctor_checks(self, settings: Settings) -> Iterable[Awaitable[Sequence[Finding]]]:

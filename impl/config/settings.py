@@ -170,6 +170,10 @@ class Settings(Section, frozen=True):
         """Return the sections of all installed components."""
         return [value for value in msgspec.structs.astuple(self) if isinstance(value, ComponentSection)]
 
+    def without_components(self) -> "Settings":
+        """Return only the core's sections, which an HTTP worker can unpickle without importing any component."""
+        return Settings(**{name: getattr(self, name) for name in Settings.__struct_fields__})
+
     def node(self, node_id: str | None) -> NodeSettings:
         """The settings of one node; None means the only one. Raises ConfigError if there is no such node."""
         for node in self.nodes:

@@ -228,6 +228,7 @@ class Server(Collector):
         self._relay = Relay(node, self._post_to)
         self.rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
         self.components = self._build_components()
+        self.response_filters = [one for each in environment.components for one in each.response_filters(settings)]
         admin = self._admin_sections()
         self.routes = self._routes(admin)
 
@@ -438,9 +439,8 @@ class Server(Collector):
             *MembershipApi(node.node_id, node.membership, shared, runtime.liveness, in_flight, nodes_only).routes(),
             *self._relay.routes(nodes_only),
         )
-        filters = [each for component in self._environment.components for each in component.response_filters(settings)]
         auditor, audits_objects = Auditor(self.audit_log, node.node_id, clock), settings.audit.objects
-        middleware = Middleware(auditor, self.rate_limits, audits_objects=audits_objects, filters=filters)
+        middleware = Middleware(auditor, self.rate_limits, audits_objects=audits_objects, filters=self.response_filters)
         public = [route for component in self.components for route in component.public_routes]
         of_components = [route for component in self.components for route in component.routes]
         routes = self.services.routes(for_clients, (*of_components, *for_nodes))

@@ -7,6 +7,7 @@ from unittest.mock import patch
 
 from impl.base import metrics
 from impl.base.errors import NoQuorum, OutcomeUnknown
+from impl.base.model import TRANSACTIONS_START
 from impl.components.lakehouse.catalog import maintenance, store
 from impl.components.lakehouse.catalog.files import Files
 from impl.components.lakehouse.catalog.formats.properties import expired_snapshots
@@ -71,7 +72,7 @@ async def test_wherever_a_transaction_breaks_off_it_is_atomic_and_its_retry_appl
         assert await commits() == {done + 1}
     lake.clock.ahead_s = 86_400 * 3650
     await maintenance.run_pass(lake.catalog, DOCUMENTS)
-    assert not (await lake.node.list(store.RECORDS, 10, None, False)).items
+    assert not (await lake.node.list(TRANSACTIONS_START, 10, None, False)).items
 
 
 @with_lake

@@ -4,13 +4,14 @@ Frequent messages are MessagePack. Rare ones with arbitrary objects, such as set
 """
 
 import mmap
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import cache
 from typing import Any, BinaryIO, Final
 
 import msgspec
 
 from impl.access.credentials import Credentials
+from impl.api.admin.middleware import ResponseFilter
 from impl.api.http.exchange import HeaderPairs
 from impl.api.http.listener import ServerName
 from impl.base.model import Attributes, Head, Stored
@@ -89,6 +90,7 @@ class Configuration(msgspec.Struct, frozen=True, kw_only=True):
     http_server: ServerName
     settings: Settings
     reloaded: Settings
+    response_filters: Sequence[ResponseFilter]
     pem: bytes
     access_keys: Credentials | None
     master_keys: MasterKeys

@@ -46,7 +46,6 @@ from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
 from impl.origin.client.client import Traffic
 from impl.server import logging as logs
-from impl.server.components import COMPONENTS
 from impl.server.http_workers import messages, remote
 from impl.server.http_workers.bodies import Bodies
 from impl.server.http_workers.channel import Call, Channel, NodeNeeded, Piece
@@ -168,8 +167,9 @@ class HttpWorker:
     def _routes(self, s3: S3Api) -> tuple[Route, ...]:
         settings = self._configuration.settings
         auditor = Auditor(cast(Any, remote.RemoteAuditLog(self._link)), self._configuration.node_id, self._clock)
-        filters = [each for component in COMPONENTS for each in component.response_filters(settings)]
-        middleware = Middleware(auditor, self, audits_objects=settings.audit.objects, filters=filters)
+        middleware = Middleware(
+            auditor, self, audits_objects=settings.audit.objects, filters=self._configuration.response_filters
+        )
         # a span has the trace events of its request, which only the node knows
         own = middleware.around(s3.routes()) if settings.s3.enabled and not settings.opentelemetry.endpoint else ()
         others = Route(".*", dict.fromkeys(METHODS, Operation("forwarded", _in_node)))
