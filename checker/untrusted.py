@@ -1,4 +1,4 @@
-"""The files of a run that may come from anyone. An archive can hold links, pipes and devices under any name."""
+"""The files of a run that may come from anyone. An origin can hold links, pipes and devices under any name."""
 
 from pathlib import Path
 from typing import Final

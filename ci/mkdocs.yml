@@ -51,7 +51,7 @@ nav:
       - Upgrades: operate/upgrades.md
       - Disks: operate/disks.md
       - Cache a cloud bucket: operate/cache.md
-      - Use an archive: operate/origins.md
+      - Use an origin: operate/origins.md
       - Back up and restore: operate/backup.md
       - Recover a lost site: operate/recovery.md
       - Lock objects: use/object-lock.md
@@ -101,4 +101,5 @@ nav:
       - What is proved: verify/evidence.md
       - Decisions: internals/decisions.md
       - Storage engines: internals/engines.md
+      - How origins work: internals/origins.md
       - Bit rot: internals/bit-rot.md

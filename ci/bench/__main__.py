@@ -21,7 +21,7 @@ BENCHMARKS = {
     "guided": "guided:main",
     "shrinking": "shrinking:main",
     "healing": "healing:main",
-    "archive": "archive:main",
+    "origin": "origin:main",
     "cache": "cache.peers:main",
     "eviction": "cache.eviction:main",
     "healing_cost": "healing:cost",

@@ -30,7 +30,8 @@ from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment
 from impl.config.schema import MIB
 from impl.host.event_loop import YOUNG_OBJECTS_MAX
-from impl.origin.bucket.directory import open_directory
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.bucket.tests.rig import open_directory
 from impl.storage import engines
 from impl.storage.engine import Batch, Put
 from impl.storage.memory import MemoryQuota
@@ -145,19 +146,18 @@ def of_slatedb(root: Path) -> Figures:
 
 
 async def shipping(root: Path) -> None:
-    """With the default settings and a directory as the archive: ship parts, and read them on a node without a disk."""
+    """With the default settings and a directory as the origin: ship parts, and read them on a node without a disk."""
     clock, random = RealClock(), RealRandom()
-    archive, log = await open_directory(root, clock, random), FileLog(RealFiles(root.with_name("log")), clock)
+    origin_bucket, log = open_directory(root, OriginLimits()), FileLog(RealFiles(root.with_name("log")), clock)
 
     def node(name: str) -> LogService:
-        around = LogEnvironment(log, archive, "", RealFiles(root.with_name(name)), clock, random)
+        around = LogEnvironment(log, origin_bucket, "", RealFiles(root.with_name(name)), clock, random)
         return LogService(
             name, LogSettings(trim_after_s=0.0, ship_every_s=0.0), around, 2**40, Clocks(around.clock, ()).quorum_time
         )
 
     def requests() -> float:
-        families = (each for each in archive.metrics.collect() if each.name == "amberio_archive_requests")
-        return sum(sample.value for family in families for sample in family.samples)
+        return origin_bucket.link.traffic.requests
 
     first, keys = node("first"), [f"/x/{number}" for number in range(SHIPPED_MIB)]
     for number, each in enumerate(keys, 1):
@@ -166,19 +166,19 @@ async def shipping(root: Path) -> None:
             await first.tier.now()
             await first.shipper.elect()
             await first.shipper.ship()
-    print(f"shipping: {1024 * requests() / SHIPPED_MIB:,.0f} archive requests a GiB")
+    print(f"shipping: {1024 * requests() / SHIPPED_MIB:,.0f} origin requests a GiB")
     await first.shipper.compact()
-    amplification = archive.metrics.sent_bytes / MIB / SHIPPED_MIB
+    amplification = origin_bucket.metrics.sent_bytes / MIB / SHIPPED_MIB
     print(f"with one level of compaction: {1024 * requests() / SHIPPED_MIB:,.0f}, and {amplification:.1f} bytes a byte")
     second, began_s = node("second"), time.process_time()
     at = await second.tier.now()
     assert all([await second.tier.read(each, at) for each in keys]) and second.tier.meter.cold_reads == len(keys)
     ours_s, began_s = time.process_time() - began_s, time.process_time()
     for run in second.tier.cold.manifest.runs:
-        assert all([chunk async for chunk in (await archive.get(run.name)).chunks])
+        assert all([chunk async for chunk in (await origin_bucket.get(run.name)).chunks])
     ratio = (time.process_time() - began_s) / ours_s
     print(f"rehydration: {SHIPPED_MIB * MIB / 1e6 / ours_s:,.0f} MB a second of CPU, {ratio:.2f}× plain downloads")
-    await archive.close()
+    await origin_bucket.close()
 
 
 def in_a_node(root: Path) -> None:

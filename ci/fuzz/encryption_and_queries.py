@@ -53,7 +53,7 @@ OF_QUERIES: Final = (
 
 
 def encryption(fuzzed: bytes) -> None:
-    """A bucket's default, an envelope from an archive, or the values of the headers, one a line."""
+    """A bucket's default, an envelope from an origin, or the values of the headers, one a line."""
     text = fuzzed.decode("latin-1")
     if text.startswith("<"):
         rule = xml.read(fuzzed, ServerSideEncryptionConfiguration).as_rule()

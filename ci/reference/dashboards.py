@@ -125,8 +125,8 @@ _DISKS: Final = (
     Panel("Stripes that are not whole", "short", _by(PER_NODE, value, m.STRIPES_DAMAGED)),
     Panel("Repair of stripes", "Bps", _rates(read=m.REPAIR_READ_BYTES, written=m.REPAIR_WRITTEN_BYTES)),
 )
-_ARCHIVE: Final = (
-    _stat("Nodes that reach it", "none", value(m.ARCHIVE_UP)),
+_SHIPPING: Final = (
+    _stat("Nodes that reach it", "none", value(m.SHIPPING_UP)),
     _stat("Lag", "s", _most(m.UNSHIPPED_OLDEST_SECONDS)),
     _stat("Largest backlog", "bytes", _most(m.UNSHIPPED_BYTES)),
     _stat("Most objects quarantined", "none", _most(m.QUARANTINED)),
@@ -136,12 +136,12 @@ _ARCHIVE: Final = (
     Panel("Problems that a recovery would have", "none", _by(PER_NODE, value, m.RECOVERY_PROBLEMS)),
     Panel("Sections of the state that are not saved", "none", _by(PER_NODE, value, m.CHECKPOINT_FAILING)),
     Panel("Shipments", "ops", _rates(shipped=m.SHIPPED, finalized=m.FINALIZED, failed=m.SHIPPING_FAILURES)),
-    Panel("Requests", "reqps", _by("operation,outcome", rate, m.ARCHIVE_REQUESTS)),
-    Panel("Latency, p99", "s", _by("operation", _P99, m.ARCHIVE_SECONDS)),
-    Panel("Traffic", "Bps", _rates(sent=m.ARCHIVE_SENT_BYTES, received=m.ARCHIVE_RECEIVED_BYTES)),
+    Panel("Requests", "reqps", _by("operation,outcome", rate, m.ORIGIN_REQUESTS)),
+    Panel("Latency, p99", "s", _by("operation", _P99, m.ORIGIN_SECONDS)),
+    Panel("Traffic", "Bps", _rates(sent=m.ORIGIN_SENT_BYTES, received=m.CACHE_FETCHED_BYTES)),
     Panel("Eviction", "Bps", _rates(evicted=m.EVICTED_BYTES, fetched_again=m.FETCHED_BYTES)),
-    Panel("Circuit breakers", "none", _by("state", value, m.ARCHIVE_CIRCUIT)),
-    Panel("Open requests", "none", {"sent": value(m.ARCHIVE_IN_FLIGHT), "waiting": value(m.ARCHIVE_WAITING)}),
+    Panel("Open circuits", "none", _by("bucket", value, m.ORIGIN_CIRCUIT_OPEN)),
+    Panel("Open requests", "none", {"sent": value(m.ORIGIN_IN_FLIGHT), "waiting": value(m.ORIGIN_WAITING)}),
 )
 _CACHE: Final = (
     _stat("Hit ratio", "percentunit", f"clamp_min(1 - {rate(m.CACHE_MISSES)} / {rate(m.CACHE_READS)}, 0)"),
@@ -167,7 +167,7 @@ _BLOCK: Final = (
 )
 _LOG: Final = (
     _stat("Term of the shipper", "none", _most(m.LOG_TERM)),
-    _stat("Lag of the archive", "s", _most(m.LOG_LAG_SECONDS)),
+    _stat("Lag of the origin", "s", _most(m.LOG_LAG_SECONDS)),
     _stat("Problems in the last drill", "none", _most(m.LOG_DRILL_PROBLEMS)),
     _stat("Since a drill passed", "s", f"time() - {_most(m.LOG_DRILL_PASSED_SECONDS)}"),
     Panel("Marks", "none", {"applied": _most(m.LOG_CURRENT_SEQ), "LWM": _most(m.LOG_LWM), "HWM": _most(m.LOG_HWM)}),
@@ -220,7 +220,7 @@ DASHBOARDS: Final = {
     "rules": Dashboard("lifecycle and replication", m.CHECK_FAILING.name, _RULES),
     "disks": Dashboard("disks", m.CHECK_FAILING.name, _DISKS),
     "cache": Dashboard("cache", m.CHECK_FAILING.name, _CACHE),
-    "archive": Dashboard("archive", m.ARCHIVE_UP.name, _ARCHIVE),
+    "shipping": Dashboard("shipping", m.SHIPPING_UP.name, _SHIPPING),
     "log": Dashboard("log tier", m.LOG_CURRENT_SEQ.name, _LOG),
     "block": Dashboard("block volumes", m.VOLUMES_ATTACHED.name, _BLOCK),
     "tables": Dashboard("tables and sharing", m.CHECK_FAILING.name, _TABLES),

@@ -4,7 +4,7 @@ A message states what was wrong, the value seen, and what to do. The APIs (`impl
 class attributes; nothing else maps status codes.
 """
 
-from typing import ClassVar
+from typing import ClassVar, Literal, NamedTuple
 
 
 class AmberioError(Exception):
@@ -39,7 +39,7 @@ class InvalidPath(AmberioError):
 
 
 class KeyTooLong(AmberioError):
-    """The path is to be archived, but its key would be too long for any archive; nothing was written."""
+    """The path is to be shipped, but its key would be too long for any origin; nothing was written."""
 
     code, status = "KeyTooLong", 400
     remedy = "Use a shorter key."
@@ -273,13 +273,13 @@ class OutcomeUnknown(AmberioError):
 
 
 class NotShipped(OutcomeUnknown):
-    """The write is on the disks, and can be read; but it was to be in the archive too, which refuses this object.
+    """The write is on the disks, and can be read; but it was to be in the origin too, which refuses this object.
 
-    Clients do not retry this status by themselves: the archive takes other objects, so waiting does not help.
+    Clients do not retry this status by themselves: the origin takes other objects, so waiting does not help.
     """
 
     code, status, retry_after_s = "NotShipped", 424, None
-    remedy = "Use another key, or have an operator see why the archive refuses it ([archive](../operate/origins.md))."
+    remedy = "Use another key, or have an operator see why the origin refuses it ([origin](../operate/origins.md))."
 
 
 class OriginConflict(OutcomeUnknown):
@@ -399,96 +399,127 @@ class ForeignCheckpoint(Unrecoverable):
     """Another site's checkpoint is where this site's should be."""
 
 
-class ArchiveError(AmberioError):
-    """Base of what an archive (`impl/origin/bucket/interface.py`) raises.
+Classification = Literal["answer", "refusal", "outage", "unknown"]
+"""How a request to an origin has ended. `impl/origin/client/responses.py` explains the four classes."""
 
-    It describes the archive only; the code that serves a client's request decides what the client gets.
+
+class OriginReply(NamedTuple):
+    """An origin's error response: its HTTP status, its S3 code and message, and the headers that clients may see.
+
+    If no valid response has arrived, `status` is 0 and `message` is the reason. Only operators may see that reason,
+    since it can name addresses. `is_relayed` is true if the request was sent in place of a client of a shared bucket.
+    The S3 API then gives that client the origin's own status and code.
     """
 
-
-class ArchiveUnavailable(ArchiveError):
-    """The archive did not answer, or failed: retry later.
-
-    A write that raised this may have taken effect, or still may: perhaps only its response was lost.
-    """
-
-    code, status, retry_after_s = "ArchiveUnavailable", 503, 1
-    remedy = "Try again; `GET /_/api/v1/archive` says what is wrong ([archive](../operate/origins.md))."
+    status: int = 0
+    code: str = ""
+    message: str = ""
+    headers: tuple[tuple[str, str], ...] = ()
+    is_relayed: bool = False
 
 
-class LookupExpired(ArchiveUnavailable):
+class OriginError(AmberioError):
+    """Base of the errors of requests to an origin, in every mode. `reply` is what the origin has said, if anything."""
+
+    classification: ClassVar[Classification] = "refusal"
+    reply = OriginReply()
+
+    def __init__(self, text: str, reply: OriginReply | None = None) -> None:
+        super().__init__(text)
+        self.reply = reply or self.reply
+
+    @property
+    def detail(self) -> str:
+        """The reason for operators. Unlike the error's text, it may name the origin's address."""
+        return self.reply.message if self.reply.message and not self.reply.status else str(self)
+
+
+class OriginUnavailable(OriginError):
+    """The origin did not answer, or has failed."""
+
+    classification: ClassVar[Classification] = "outage"
+    code, status, retry_after_s = "OriginUnavailable", 503, 1
+    remedy = "Try again. `amberio origin status` says what is wrong ([outages](../operate/cache.md#outages))."
+
+
+class OriginOutcomeUnknown(OriginUnavailable):
+    """A write was sent to the origin, and got no definite response. The write may take effect, now or later."""
+
+    classification, outcome = "unknown", "unknown"
+
+
+class LookupExpired(OriginUnavailable):
     """A path has no register, and what its origin has said about it is too old to rely on. Nothing was done."""
 
     outcome = "failed"
 
 
-class ArchiveThrottled(ArchiveError):
-    """The archive limits our request rate; nothing was done.
-
-    `after_s`: how many seconds to wait; None if it gave no time.
-    """
-
-    code, status, retry_after_s = "ArchiveThrottled", 503, 1
-    remedy = "Try again later."
-
-    def __init__(self, text: str, after_s: float | None = None) -> None:
-        super().__init__(text)
-        self.after_s = after_s
+class NegativeResponse(OriginError):
+    """Base of the errors by which an origin states that it has not executed a request."""
 
 
-class NotInArchive(ArchiveError):
-    """The archive has no object under this key."""
+class NotAtOrigin(NegativeResponse):
+    """The origin has no object under this key."""
 
-    code, status = "NotInArchive", 404
+    classification, code, status = "answer", "NotAtOrigin", 404
     remedy = "Look at what is there: `GET /_/api/v1/archive/index`."
 
 
-class ArchiveChanged(ArchiveError):
+class RangeNotAtOrigin(NegativeResponse, RangeNotSatisfiable):
+    """The origin's object does not have these bytes."""
+
+    classification = "answer"
+
+
+class OriginChanged(NegativeResponse):
     """The object is not the expected one: it has another ETag, is gone, or already exists. Nothing was done."""
 
-    code, status = "ArchiveChanged", 412
-    remedy = "Find out what else writes to the archive's bucket, then try again."
+    classification, code, status = "answer", "OriginChanged", 412
+    remedy = "Find out what else writes to the origin's bucket, then try again."
 
 
-class ArchiveCorrupted(ArchiveError):
+class OriginThrottled(NegativeResponse):
+    """The origin limits our request rate; nothing was done."""
+
+    code, status, retry_after_s = "OriginThrottled", 503, 1
+    remedy = "Try again later."
+
+    @property
+    def after_s(self) -> float | None:
+        """The seconds that the origin has asked us to wait, or None if it has named no number."""
+        text = dict(self.reply.headers).get("retry-after", "")
+        return float(text) if text.isdecimal() else None
+
+
+class OriginCorrupted(NegativeResponse):
     """Bytes do not match their digest: an upload was not stored, or a download must not be served."""
 
-    code, status = "ArchiveCorrupted", 502
+    code, status = "OriginCorrupted", 502
     remedy = "Try again; if the error persists, rewrite the object."
 
 
-class ArchiveRefused(ArchiveError):
-    """The archive refuses permanently: wrong credentials, no such bucket, no space. Nothing was done.
+class OriginRefused(NegativeResponse):
+    """The origin refuses until an operator acts: wrong credentials, no such bucket, or no space. Nothing was done."""
 
-    An operator must act.
-    """
-
-    code, status = "ArchiveRefused", 502
-    remedy = "Check the archive's settings, and its keys' permissions."
+    code, status = "OriginRefused", 502
+    remedy = "Check the origin's settings, and its keys' permissions."
 
 
-class ArchiveDenied(ArchiveRefused):
-    """The archive answers 403: the cluster's credentials are not valid, or do not allow this. Nothing was done."""
+class OriginDenied(OriginRefused):
+    """The origin answers 403: the cluster's credentials are not valid, or do not allow this. Nothing was done."""
 
-    code, status = "ArchiveDenied", 403
+    code, status = "OriginDenied", 403
 
 
-class Fenced(ArchiveRefused):
+class Fenced(OriginRefused):
     """The exclusive origin belongs to another cluster, or to the site that has replaced this one."""
 
     code, status = "Fenced", 409
     remedy = "Do what the message says ([recovery](../operate/recovery.md#the-fence))."
 
 
-class ObjectRefused(ArchiveRefused):
-    """The archive refuses this one object because of its key, size or metadata, but accepts others."""
-
-
-class OriginUnavailable(AmberioError):
-    """The bucket's origin did not answer, or failed; nothing was written."""
-
-    code, status, outcome, retry_after_s = "OriginUnavailable", 503, "failed", 1
-    remedy = "Try again; the status of the origin says what is wrong ([cache](../operate/cache.md#outages))."
+class ObjectRefused(OriginRefused):
+    """The origin refuses this one object because of its key, size or metadata, but accepts others."""
 
 
 class OriginReadOnly(AmberioError):

@@ -326,53 +326,59 @@ CACHE_FETCHES: Final = Counter("amberio_cache_fetches", "Reads of objects that w
 CACHE_FETCHED_BYTES: Final = Counter("amberio_cache_fetched_bytes", "Bytes of objects fetched.", ("bucket",))
 CACHE_USED_BYTES: Final = Gauge("amberio_cache_used_bytes", "Bytes of clean pages and entries on this node.")
 CACHE_EVICTED_BYTES: Final = Counter("amberio_cache_evicted_bytes", "Bytes of pages and entries evicted.")
-ORIGIN_UP: Final = Gauge("amberio_origin_up", "0 if the last request to the origin failed, else 1.", ("bucket",))
-ORIGIN_REQUESTS: Final = Counter("amberio_origin_requests", "Requests of all kinds to the origin.", ("bucket",))
+
+# -- requests to origins
+
+ORIGIN_UP: Final = Gauge(
+    "amberio_origin_up",
+    "0 if the last request to the origin failed, else 1. The default origin's bucket is `*`.",
+    ("bucket",),
+)
+ORIGIN_REQUESTS: Final = Counter(
+    "amberio_origin_requests",
+    "Requests to the origin, by outcome: `answer`, `refusal`, `outage`, `unknown`, or `abandoned` by the node.",
+    ("bucket", "operation", "outcome"),
+)
+ORIGIN_SECONDS: Final = Histogram(
+    "amberio_origin_seconds",
+    "Time until the origin's response to a request, without the body of an object.",
+    ("bucket", "operation"),
+    bounds=(0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0),
+)
 ORIGIN_SENT_BYTES: Final = Counter("amberio_origin_sent_bytes", "Bytes of bodies sent to the origin.", ("bucket",))
+ORIGIN_RETRIES: Final = Counter("amberio_origin_retries", "Requests that were sent again.", ("bucket",))
+ORIGIN_CORRUPTED: Final = Counter(
+    "amberio_origin_corrupted", "Bodies whose digest was wrong, in either direction.", ("bucket",)
+)
+ORIGIN_UPLOADS_LEFT: Final = Counter(
+    "amberio_origin_uploads_left", "Multipart uploads that could not be aborted.", ("bucket",)
+)
+ORIGIN_IN_FLIGHT: Final = Gauge("amberio_origin_in_flight", "Requests that wait for a response.", ("bucket",))
+ORIGIN_WAITING: Final = Gauge("amberio_origin_waiting", "Requests that wait to be sent.", ("bucket",))
+ORIGIN_CIRCUIT_OPEN: Final = Gauge("amberio_origin_circuit_open", "1 while the origin is silent, else 0.", ("bucket",))
 
-# -- the archive
+# -- exclusive origins
 
-ARCHIVE_UP: Final = Gauge("amberio_archive_up", "1 if the archive answers, else 0.")
-UNSHIPPED: Final = Gauge("amberio_unshipped", "Changes waiting to be archived.")
-UNSHIPPED_BYTES: Final = Gauge("amberio_unshipped_bytes", "Bytes of bodies waiting to be archived.")
+SHIPPING_UP: Final = Gauge("amberio_shipping_up", "1 if all exclusive origins accept shipments, else 0.")
+UNSHIPPED: Final = Gauge("amberio_unshipped", "Changes waiting to be shipped.")
+UNSHIPPED_BYTES: Final = Gauge("amberio_unshipped_bytes", "Bytes of bodies waiting to be shipped.")
 UNSHIPPED_OLDEST_SECONDS: Final = Gauge("amberio_unshipped_oldest_seconds", "Age of the oldest waiting change.")
-QUARANTINED: Final = Gauge("amberio_quarantined", "Objects that the archive refuses, or that an operator has dropped.")
-SHIPPED: Final = Counter("amberio_shipped", "Objects shipped to the archive by this node.")
+QUARANTINED: Final = Gauge("amberio_quarantined", "Objects that the origin refuses, or that an operator has dropped.")
+SHIPPED: Final = Counter("amberio_shipped", "Objects shipped to the origin by this node.")
 SHIPPED_BYTES: Final = Counter("amberio_shipped_bytes", "Bytes of objects shipped.")
 SHIPPING_FAILURES: Final = Counter("amberio_shipping_failures", "Shipments that failed; they are tried again.")
 FINALIZED: Final = Counter("amberio_finalized", "Shipped objects confirmed once no older request could be alive.")
 INVALIDATED: Final = Counter(
-    "amberio_invalidated", "Shipped objects that the archive no longer had; they are shipped again."
+    "amberio_invalidated", "Shipped objects that the origin no longer had; they are shipped again."
 )
 PARTS_BYTES: Final = Gauge("amberio_parts_bytes", "Bytes of parts on this node; 0 until eviction needs to know.")
-EVICTED_PARTS: Final = Counter("amberio_evicted_parts", "Parts evicted from this node, as the archive has them.")
+EVICTED_PARTS: Final = Counter("amberio_evicted_parts", "Parts evicted from this node, as the origin has them.")
 EVICTED_BYTES: Final = Counter("amberio_evicted_bytes", "Bytes of parts and inline bodies evicted.")
 EVICTED_REGISTERS: Final = Counter("amberio_evicted_registers", "Registers of clean objects that this node evicted.")
 DIRTY_BYTES: Final = Gauge("amberio_dirty_bytes", "Bytes of cached objects here that their origin does not have yet.")
-FETCHED_PARTS: Final = Counter("amberio_fetched_parts", "Parts, or runs of pages, read from the archive.")
-FETCHED_BYTES: Final = Counter("amberio_fetched_bytes", "Bytes of parts and pages read from the archive.")
+FETCHED_PARTS: Final = Counter("amberio_fetched_parts", "Parts, or runs of pages, read from the origin.")
+FETCHED_BYTES: Final = Counter("amberio_fetched_bytes", "Bytes of parts and pages read from the origin.")
 FETCHES_SHARED: Final = Counter("amberio_fetches_shared", "Reads served by a fetch that another read had begun.")
-ARCHIVE_REQUESTS: Final = Counter(
-    "amberio_archive_requests", "Requests to the archive; the outcome is `ok` or an error.", ("operation", "outcome")
-)
-ARCHIVE_SECONDS: Final = Histogram(
-    "amberio_archive_seconds",
-    "Time of each request to the archive.",
-    ("operation",),
-    bounds=(0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0, 10.0, 30.0, 60.0),
-)
-ARCHIVE_RETRIES: Final = Counter("amberio_archive_retries", "Archive requests retried.", ("operation",))
-ARCHIVE_SENT_BYTES: Final = Counter("amberio_archive_sent_bytes", "Bytes of bodies sent to the archive.")
-ARCHIVE_RECEIVED_BYTES: Final = Counter("amberio_archive_received_bytes", "Bytes of bodies received from the archive.")
-ARCHIVE_CORRUPTED: Final = Counter("amberio_archive_corrupted", "Bodies whose digest was wrong, in either direction.")
-ARCHIVE_UPLOADS_LEFT: Final = Counter("amberio_archive_uploads_left", "Multipart uploads that could not be aborted.")
-ARCHIVE_IN_FLIGHT: Final = Gauge("amberio_archive_in_flight", "Archive requests in flight.")
-ARCHIVE_WAITING: Final = Gauge("amberio_archive_waiting", "Archive requests queued.")
-ARCHIVE_RETRIES_LEFT: Final = Gauge("amberio_archive_retries_left", "Retries that the retry budget allows.")
-ARCHIVE_CIRCUIT: Final = Gauge("amberio_archive_circuit", "1 for the current state of the circuit breaker.", ("state",))
-ARCHIVE_CIRCUIT_OPENED: Final = Counter(
-    "amberio_archive_circuit_opened", "How often the circuit breaker opened: the archive had stopped answering."
-)
 
 ICEBERG_CHANGES: Final = Counter(
     "amberio_iceberg_changes",
@@ -446,7 +452,7 @@ VOLUME_COLLECTED_BYTES: Final = Counter(
 
 _LOG_BOUNDS: Final = (0.0001, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.1, 0.5, 2.5)
 LOG_LWM: Final = Gauge("amberio_storage_orchestrator_lwm", "The log's low-water mark: entries up to it may be shipped.")
-LOG_HWM: Final = Gauge("amberio_storage_s3_hwm", "The archive's high-water mark: it has all entries up to it.")
+LOG_HWM: Final = Gauge("amberio_storage_s3_hwm", "The origin's high-water mark: it has all entries up to it.")
 LOG_CURRENT_SEQ: Final = Gauge("amberio_storage_current_seq", "The last log entry that this node has applied.")
 LOG_TERM: Final = Gauge(
     "amberio_storage_shipper_term", "The term in which this node ships the log; 0 if another node does."
@@ -456,24 +462,24 @@ LOG_APPENDS: Final = Counter(
 )
 LOG_READS: Final = Counter(
     "amberio_storage_log_reads",
-    "Reads of a key in the log tier, by source: `hot` or `archive`.",
+    "Reads of a key in the log tier, by source: `hot` or `origin`.",
     ("tier",),
 )
-LOG_LAG_BYTES: Final = Gauge("amberio_storage_s3_shipping_lag_bytes", "Applied entries that the archive lacks.")
+LOG_LAG_BYTES: Final = Gauge("amberio_storage_s3_shipping_lag_bytes", "Applied entries that the origin lacks.")
 LOG_LAG_SECONDS: Final = Gauge(
-    "amberio_storage_s3_shipping_lag_seconds", "How long this node has known the oldest entry that the archive lacks."
+    "amberio_storage_s3_shipping_lag_seconds", "How long this node has known the oldest entry that the origin lacks."
 )
 LOG_SHIPPED_SEGMENTS: Final = Counter(
-    "amberio_storage_s3_shipped_segments", "Segments of the log that this node has added to the archive."
+    "amberio_storage_s3_shipped_segments", "Segments of the log that this node has added to the origin."
 )
 LOG_SHIPPING_ERRORS: Final = Counter(
     "amberio_storage_s3_shipping_errors", "Attempts to ship or trim the log that failed."
 )
 LOG_COMPACTIONS: Final = Counter(
-    "amberio_storage_compactions", "Merges of runs in the archive, and expiries of its history."
+    "amberio_storage_compactions", "Merges of runs in the origin, and expiries of its history."
 )
 LOG_REHYDRATED_BYTES: Final = Counter(
-    "amberio_storage_rehydrated_bytes", "Bytes rehydrated from the archive into the hot tier."
+    "amberio_storage_rehydrated_bytes", "Bytes rehydrated from the origin into the hot tier."
 )
 LOG_REBUILDS: Final = Counter(
     "amberio_storage_hot_tier_rebuilds",

@@ -32,14 +32,6 @@ class S3Error(AmberioError):
         self.details: Pairs = tuple((name, str(value)) for name, value in details.items() if value is not None)
 
 
-class OriginRefusal(S3Error):
-    """An error response of a bucket's origin. The client gets its status and code."""
-
-    def __init__(self, status: int, code: str, text: str, headers: Pairs = ()) -> None:
-        super().__init__(text, headers=headers)
-        vars(self).update(status=status, code=code)
-
-
 class AccessControlListNotSupported(S3Error, status=400):
     message = "The bucket does not allow ACLs"
     remedy = "Use a bucket policy ([access](../operate/access.md))."

@@ -16,7 +16,7 @@ from impl.cli.session import Session
 from impl.config.cluster import NodeSettings
 from impl.host.progress import progress
 from impl.services.admin import node_backup
-from impl.storage.layout import NEEDS_ARCHIVE
+from impl.storage.layout import NEEDS_ORIGIN
 
 File = Annotated[Path, typer.Argument(help="The backup.")]
 Copy = Callable[[NodeSettings, Path, node_backup.OnFile], None]
@@ -44,9 +44,9 @@ def back_up_node(
         )
     _copy(node_backup.back_up, own, file, as_json)
     if settings.external_log:
-        warn("not in the backup: logged buckets, which are in the log and the archive")
-    if any((disk.path / NEEDS_ARCHIVE).exists() for disk in own.disks):
-        warn("not in the backup: evicted and imported bodies, which only the archive has")
+        warn("not in the backup: logged buckets, which are in the log and the origin")
+    if any((disk.path / NEEDS_ORIGIN).exists() for disk in own.disks):
+        warn("not in the backup: evicted and imported bodies, which only the origin has")
 
 
 @command(restore_app, "restore node n1.zip --conf config.yaml --node n1", name="node")

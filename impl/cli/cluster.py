@@ -57,7 +57,7 @@ def status(session: Session) -> None:
         "",
         *_exposure_lines(exposure),
     )
-    if any(each.report and each.report.archive and each.report.archive.quarantined for each in found.nodes):
+    if any(each.report and each.report.origin and each.report.origin.quarantined for each in found.nodes):
         warn("some objects cannot be shipped to their origin; see `amberio origin conflicts` and `amberio origin lag`")
     raise typer.Exit(0 if found.health == "healthy" else 1)
 

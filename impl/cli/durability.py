@@ -27,7 +27,7 @@ def durability(
 ) -> None:
     """Verify every copy of all data. Reports how many losses it survives.
 
-    This reads the whole archive, too. Exits with 1 if a copy or a key is missing or damaged, and otherwise with 2 if
+    This reads the whole origin, too. Exits with 1 if a copy or a key is missing or damaged, and otherwise with 2 if
     something could not be checked.
     """
     if path is not None:
@@ -42,7 +42,7 @@ def durability(
         found,
         table(("kind", "total", "damaged", "not checked", "what it is"), kinds),
         f"\n{found.objects} objects and records outside the log, of which {found.short} lack one of their "
-        f"{found.factor} copies, or that in the archive{coded}\n",
+        f"{found.factor} copies, or that in the origin{coded}\n",
         table(
             ("survives lost disks", "nodes", "racks", "slots"),
             [("lost", "lost", "lost", row[3]) if row[0] < 0 else row for row in rows],
@@ -91,7 +91,7 @@ def _verdict(one: ObjectDurability) -> str:
         return "its log is damaged" if exit_code(one.kinds) else "its log is verified, and it is as durable as the log"
     if one.survives.nodes < 0:
         return "cannot be read from the disks of the nodes that answer"
-    but = ", but not that of the archive" if one.copies.archive and one.copies.archive.is_needed else ""
+    but = ", but not that of the origin" if one.copies.origin and one.copies.origin.is_needed else ""
     of = one.survives
     losses = f"{of.nodes} nodes or disks" if of.disks is None else f"{of.disks} disks, of {of.nodes} nodes"
     return f"survives the loss of {losses}, or of {of.racks} racks{but}"
@@ -107,6 +107,6 @@ def _line(entry: LedgerEntry) -> str:
         on = ", ".join(of.holders) or "no node"
         shards = f"\n  {of.code}: its weakest stripe has {of.verified} of {of.width} shards, {spare}, on {on}"
     archived = ""
-    if copy := entry.archive:
-        archived = f"\n  {copy.reason or 'verified in the archive'}{'; no node has the body' if copy.is_needed else ''}"
+    if copy := entry.origin:
+        archived = f"\n  {copy.reason or 'verified in the origin'}{'; no node has the body' if copy.is_needed else ''}"
     return f"{entry.path}: verified on {', '.join(entry.verified) or 'no node'}{missing}{shards}{archived}"

@@ -1,11 +1,13 @@
 """The options that describe an origin, for `amberio origin` and `amberio cache`, and where its key is found."""
 
+import inspect
 import os
 import re
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial, wraps
 from pathlib import Path
-from typing import Annotated, Final, Literal
+from typing import Annotated, Any, Final, get_args
 
 import botocore.session
 import typer
@@ -15,7 +17,9 @@ from impl.cli.declarations import parse_duration, parse_size
 from impl.cli.http import CommandError
 from impl.cli.output import duration, size
 from impl.cli.program import warn
-from impl.origin.definition import AccessKey, Origin, OriginMode
+from impl.config.tiers import Mode
+from impl.origin.definition import AccessKey, Origin
+from impl.origin.options import OPTIONS, Option
 
 SOURCES: Final = "nodes, anonymous, env, profile:NAME, file:PATH, or - for standard input"
 SWITCHES: Final = "Switches"
@@ -28,59 +32,75 @@ _ASSIGNMENT: Final = re.compile(
 """A part of an access key, in shell variables, in an AWS credentials file, or in the JSON of the AWS CLI."""
 
 
-def _parse_ttl(text: str) -> int:
-    return int(text) if text.isdecimal() else parse_duration(text)
+Url = Annotated[
+    str, typer.Argument(metavar="s3://BUCKET[/PREFIX]", help="The origin. In an exclusive mode, it may be file:///DIR.")
+]
+Fields = dict[str, Any]
+"""Values of `OriginOptions` by name. An option that was not given is None."""
+Command = Callable[..., None]
 
 
-Url = Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]", help="The origin.")]
-Region = Annotated[str | None, typer.Option(metavar="NAME", help="The origin's region, unless it names one itself.")]
-Addressing = Annotated[
-    Literal["auto", "path", "virtual"] | None,
-    typer.Option(metavar="STYLE", help="How URLs name its bucket: auto, path or virtual."),
-]
-Mode = Annotated[
-    OriginMode | None,
-    typer.Option("--mode", metavar="MODE", help="shared (default); write_through or write_back for its only writer."),
-]
-ReadOnly = Annotated[
-    bool | None, typer.Option("--read-only/--read-write", rich_help_panel=SWITCHES, help="Whether writes are refused.")
-]
-AcceptIgnored = Annotated[
-    bool | None,
-    typer.Option(
-        "--allow-unsafe",
-        rich_help_panel=SWITCHES,
-        help="Allow an exclusive mode at an origin that ignores conditions.",
-    ),
-]
-Ttl = Annotated[
-    int | None,
-    typer.Option(parser=_parse_ttl, metavar="DURATION", help="How soon others' changes are seen; 60s by default."),
-]
-ServeStale = Annotated[
-    bool | None, typer.Option(rich_help_panel=SWITCHES, help="Whether expired objects are served in an outage.")
-]
-Bandwidth = Annotated[
-    int | None, typer.Option(parser=parse_size, metavar="SIZE", help="Bytes a second for each node; 0 is unlimited.")
-]
+def with_options(function: Command) -> Command:
+    """Give a command all options of an origin, in place of its parameter `fields`, which then gets their `Fields`.
+
+    If the command has a parameter with the name of an option, that parameter replaces the option.
+    """
+    own = inspect.signature(function).parameters
+    added = {name: option for name, option in OPTIONS.items() if name not in own}
+
+    @wraps(function)
+    def run(**given: Any) -> None:
+        fields = {name: _value_of(option, given.pop(name)) for name, option in added.items()}
+        function(fields=fields, **given)
+
+    parameters = []
+    for name, parameter in own.items():
+        parameters += [_parameter(*each) for each in added.items()] if name == "fields" else [parameter]
+    vars(run)["__signature__"] = inspect.Signature(parameters)
+    run.__annotations__ = {each.name: each.annotation for each in parameters}
+    return run
 
 
-def usage_fields(
-    mode: Mode, read_only: ReadOnly, ttl: Ttl, serve_stale: ServeStale, *, download: Bandwidth, upload: Bandwidth
-) -> dict[str, object]:
-    """The fields of `OriginSettings` for these options."""
-    return {
-        "mode": mode,
-        "is_read_only": read_only,
-        "ttl_s": ttl,
-        "serves_stale": serve_stale,
-        "download_bytes_per_s": download,
-        "upload_bytes_per_s": upload,
+def _parameter(name: str, option: Option) -> inspect.Parameter:
+    def choose(text: str) -> str:
+        if text not in option.choices:
+            raise typer.BadParameter(f"{text!r} is not one of {', '.join(option.choices)}")
+        return text
+
+    declare = partial(typer.Option, option.flag, help=option.help)
+    annotations = {
+        "text": Annotated[str | None, declare(metavar="NAME")],
+        "url": Annotated[str | None, declare(metavar="URL")],
+        "choice": Annotated[str | None, declare(metavar="NAME", parser=choose)],
+        "boolean": Annotated[bool | None, declare(rich_help_panel=SWITCHES)],
+        "duration": Annotated[float | None, declare(metavar="DURATION", parser=_parse_seconds)],
+        "rate": Annotated[int | None, declare(metavar="SIZE", parser=parse_size)],
+        "rules": Annotated[list[str] | None, declare(metavar="PREFIX=MODE")],
     }
+    return inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=annotations[option.kind])
+
+
+def _value_of(option: Option, given: Any) -> object:
+    if option.kind != "rules":
+        return given
+    return [_parse_rule(text) for text in given if text] if given else None
+
+
+def _parse_rule(text: str) -> dict[str, str]:
+    prefix, _, mode = text.rpartition("=")
+    if not prefix or mode not in get_args(Mode):
+        raise CommandError(f"--rule is {text!r}; use a prefix and one of {', '.join(get_args(Mode))}, as tmp/=none")
+    return {"prefix": prefix, "mode": mode}
+
+
+def _parse_seconds(text: str) -> float:
+    return float(text) if re.fullmatch(r"[0-9]{1,12}(\.[0-9]+)?", text) else parse_duration(text)
 
 
 def place_of(origin: Origin) -> str:
     """Where an origin is, for people."""
+    if origin.location.directory:
+        return origin.location.url
     return f"{origin.location.url} at {origin.location.endpoint_url or f'AWS {origin.location.region}'}"
 
 
@@ -88,7 +108,9 @@ def settings_of(origin: Origin) -> str:
     """How an origin is used, for people."""
     applies = {
         origin.mode: True,
+        **{f"{rule.prefix}={rule.mode}": True for rule in origin.rules},
         "unsafe: the origin ignores conditions": bool(origin.unsafe_conditions),
+        "conditions not tested": not origin.is_tested and not origin.location.directory,
         "read-only": origin.is_read_only,
         f"TTL {duration(origin.ttl_s)}": origin.is_shared,
         "stale reads in outages": origin.is_shared and origin.serves_stale,
@@ -113,7 +135,7 @@ def configured_endpoint(aws: botocore.session.Session, environment: Mapping[str,
 
 
 def credential_fields(source: str, cluster_key_id: str) -> dict[str, str | None]:
-    """The fields of `OriginSettings` for one of SOURCES. Raises CommandError, which never quotes a secret."""
+    """The fields of `OriginOptions` for one of SOURCES. Raises CommandError, which never quotes a secret."""
     match source.split(":", 1):
         case ["nodes"]:
             return {"credentials": "environment"}

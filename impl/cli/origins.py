@@ -9,8 +9,8 @@ import msgspec
 import typer
 from rich.table import Table
 
-from impl.api.admin.origins import Attachment, CacheStatus, Dropped, Flushed, Warmed
-from impl.api.native import api, archive
+from impl.api.admin.origins import Attachment, CacheStatus, Decision, Dropped, Flushed, Warmed
+from impl.api.native import api
 from impl.cli import origin_options as options
 from impl.cli.declarations import command, group
 from impl.cli.http import CommandError, NotFound, Unavailable
@@ -33,10 +33,11 @@ def _parse_bucket(text: str) -> str:
 
 
 Bucket = Annotated[str, typer.Argument(parser=_parse_bucket, help="A bucket of this cluster.")]
+AnyOrigin = Annotated[str, typer.Argument(parser=_parse_bucket, help="A bucket, or '*' for the default origin.")]
+RefusedPath = Annotated[str, typer.Argument(help="BUCKET/KEY, as `amberio origin status` lists it.")]
 Keys = Annotated[str, typer.Argument(metavar="BUCKET[/PREFIX]", help="The keys that begin with this prefix, or all.")]
 ObjectPath = Annotated[str, typer.Argument(help="BUCKET/KEY; if it ends with a slash, all objects below.")]
 ConflictPath = Annotated[str, typer.Argument(help="BUCKET/KEY, as `amberio origin conflicts` lists it.")]
-OriginEndpoint = Annotated[str | None, typer.Option(metavar="URL", help="The origin's S3 endpoint, if not at AWS.")]
 Credentials = Annotated[
     str | None, typer.Option(metavar="SOURCE", help=f"Where the origin's key is: {options.SOURCES}.")
 ]
@@ -46,7 +47,7 @@ Wait = Annotated[
         rich_help_panel=options.SWITCHES, help="Wait until the objects of an exclusive bucket are transferred."
     ),
 ]
-RESOLVING = "to resolve a conflict: amberio origin keep-ours PATH, or amberio origin take-theirs PATH"
+RESOLVING = "to resolve a conflict: amberio origin keep-ours PATH, or take-theirs PATH; a refusal: retry, or drop"
 POLL_S: Final = 1.0
 
 app = group("Attach buckets to cloud buckets, and steer their cache.")
@@ -57,22 +58,14 @@ app = group("Attach buckets to cloud buckets, and steer their cache.")
     "origin attach photos s3://acme-photos --credentials profile:acme --ttl 5m",
     "origin attach logs s3://edge/site-7 --origin-endpoint https://minio:9000 --credentials file:minio.env",
 )
+@options.with_options
 def attach(
     session: Session,
     bucket: Bucket,
     url: options.Url,
     *,
-    origin_endpoint: OriginEndpoint = None,
     credentials: Credentials = None,
-    region: options.Region = None,
-    addressing: options.Addressing = None,
-    mode: options.Mode = None,
-    read_only: options.ReadOnly = None,
-    ttl: options.Ttl = None,
-    serve_stale: options.ServeStale = None,
-    download_limit: options.Bandwidth = None,
-    upload_limit: options.Bandwidth = None,
-    accept_ignored_conditions: options.AcceptIgnored = None,
+    fields: options.Fields,
     wait: Wait = True,
 ) -> None:
     """Test an origin, and serve its objects in a bucket. A missing bucket is created.
@@ -84,50 +77,32 @@ def attach(
     key = options.credential_fields(credentials or "nodes", session.access_key_id)
     if credentials and credentials.startswith("profile:"):
         aws = botocore.session.Session(profile=credentials.removeprefix("profile:"))
-        if origin_endpoint is None:
-            origin_endpoint = options.configured_endpoint(aws, {})  # the variables describe the cluster
-        region = region or aws.get_scoped_config().get("region")
+        if fields["endpoint_url"] is None:
+            fields["endpoint_url"] = options.configured_endpoint(aws, {})  # the variables describe the cluster
+        fields["region"] = fields["region"] or aws.get_scoped_config().get("region")
     with progress(f"testing {url}"):
-        result = session.admin(
-            "PUT",
-            f"/buckets/{bucket}/origin",
-            url=url,
-            endpoint_url=origin_endpoint,
-            region=region,
-            addressing=addressing,
-            **options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit),
-            accepts_ignored_conditions=accept_ignored_conditions,
-            **key,
-        )
+        result = session.admin("PUT", f"/buckets/{bucket}/origin", url=url, **fields, **key)
     _show_attachment(session, result, wait)
 
 
 @command(app, "origin change photos --ttl 1h --serve-stale", "origin change photos --credentials file:new-key.env")
+@options.with_options
 def change(
     session: Session,
     bucket: Bucket,
     *,
-    url: Annotated[str | None, typer.Option(metavar="s3://BUCKET[/PREFIX]", help="Another origin.")] = None,
-    origin_endpoint: OriginEndpoint = None,
+    url: Annotated[
+        str | None, typer.Option("--url", metavar="URL", help="Another origin: s3://... or file:///...")
+    ] = None,
     credentials: Credentials = None,
-    region: options.Region = None,
-    addressing: options.Addressing = None,
-    mode: options.Mode = None,
-    read_only: options.ReadOnly = None,
-    ttl: options.Ttl = None,
-    serve_stale: options.ServeStale = None,
-    download_limit: options.Bandwidth = None,
-    upload_limit: options.Bandwidth = None,
-    accept_ignored_conditions: options.AcceptIgnored = None,
+    fields: options.Fields,
     wait: Wait = True,
 ) -> None:
     """Change some settings of a bucket's origin. A new location or key is tested first.
 
     All objects of an exclusive bucket are copied to a new location, through the cluster.
     """
-    fields = options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit)
-    fields |= {"url": url, "endpoint_url": origin_endpoint, "region": region, "addressing": addressing}
-    fields |= {"accepts_ignored_conditions": accept_ignored_conditions}
+    fields["url"] = url
     if credentials:
         fields |= options.credential_fields(credentials, session.access_key_id)
     if all(value is None for value in fields.values()):
@@ -156,7 +131,7 @@ def detach(
 @command(app, "origin flush photos --wait")
 def flush(
     session: Session,
-    bucket: Bucket,
+    bucket: AnyOrigin,
     wait: Annotated[bool, typer.Option(help="Wait for an origin that is unreachable, and for a transfer.")] = False,
 ) -> None:
     """Ship all that was written before this command. Exits with 1 if the origin refuses some of it."""
@@ -194,7 +169,7 @@ def flush(
 
 @command(app, "origin list")
 def list_origins(session: Session) -> None:
-    """Show the buckets that have an origin."""
+    """Show the buckets that have an origin. The default origin is listed as `*`."""
     result = session.admin("GET", "/origins")
     found = msgspec.convert(result, list[Attachment])
     rows = [(each.bucket, place_of(each.origin), settings_of(each.origin)) for each in found]
@@ -202,7 +177,7 @@ def list_origins(session: Session) -> None:
 
 
 @command(app, "origin status photos")
-def status(session: Session, bucket: Bucket) -> None:
+def status(session: Session, bucket: AnyOrigin) -> None:
     """Show what is cached of a bucket, and what that has saved. Exits with 1 if anything is wrong.
 
     Each node counts since its start. Saved is what clients have read less what was fetched, warming included.
@@ -294,7 +269,7 @@ def lag(session: Session) -> None:
     These are the nodes' queues. `amberio durability` verifies what the origin holds.
     """
     found, is_whole = reports(session)
-    lags = {node: report.archive for node, report in found.items() if report.archive is not None}
+    lags = {node: report.origin for node, report in found.items() if report.origin is not None}
     if not lags:
         raise CommandError("this cluster has no exclusive origin; see docs/operate/origins.md")
     rows = [
@@ -308,13 +283,13 @@ def lag(session: Session) -> None:
 @command(app, "origin ship photos/2026/")
 def ship(session: Session, path: ObjectPath) -> None:
     """Ship objects to the origin now, whatever its mode, and read them back. Exits with 1 unless all succeed."""
-    _for_each(session, path, archive.BLOBS, "shipped")
+    _for_each(session, path, "ship", "shipped")
 
 
 @command(app, "origin restore photos/cat.jpg")
 def restore(session: Session, path: ObjectPath) -> None:
     """Bring objects back from the origin to the disks, with all versions, verified. Exits with 1 unless all succeed."""
-    _for_each(session, path, archive.RESTORE, "restored")
+    _for_each(session, path, "restore", "restored")
 
 
 @command(app, "origin conflicts")
@@ -324,7 +299,7 @@ def conflicts(session: Session) -> None:
     A node lists those of which it is a replica. `amberio origin lag` counts them on each node, among the refused.
     """
     found, after = [], ""
-    while page := msgspec.json.decode(session.send("GET", archive.PREFIX, {"after": after}))["refused"]:
+    while page := session.admin("GET", "/origins/shipping", after=after)["refused"]:
         found += [each for each in page if each["is_conflict"]]
         after = page[-1]["path"]
     rows = [(each["path"], each["reason"]) for each in found]
@@ -335,19 +310,35 @@ def conflicts(session: Session) -> None:
 @command(app, "origin keep-ours photos/cat.jpg", name="keep-ours")
 def keep_ours(session: Session, path: ConflictPath) -> None:
     """Resolve a conflict: replace the origin's object by the cluster's, or delete it if that is deleted."""
-    session.show(msgspec.json.decode(session.send("POST", archive.KEEP_OURS + path)), f"{path}: kept ours")
+    session.show(_resolve(session, path, "keep-ours"), f"{path}: kept ours")
 
 
 @command(app, "origin take-theirs photos/cat.jpg", name="take-theirs")
 def take_theirs(session: Session, path: ConflictPath) -> None:
     """Resolve a conflict: replace the cluster's object by the origin's, or delete it if that is deleted."""
-    session.show(msgspec.json.decode(session.send("POST", archive.TAKE_THEIRS + path)), f"{path}: took theirs")
+    session.show(_resolve(session, path, "take-theirs"), f"{path}: took theirs")
+
+
+@command(app, "origin retry photos/cat.jpg")
+def retry(session: Session, path: RefusedPath) -> None:
+    """Ship an object that its origin has refused, without waiting for the next automatic retry."""
+    session.show(_resolve(session, path, "retry"), f"{path}: shipped")
+
+
+@command(app, "origin drop photos/cat.jpg")
+def drop(session: Session, path: RefusedPath) -> None:
+    """Give up on shipping an object that its origin refuses. The object stays in the cluster."""
+    session.show(_resolve(session, path, "drop"), f"{path}: will not be shipped")
+
+
+def _resolve(session: Session, path: str, decision: Decision) -> object:
+    return session.admin("POST", "/origins/quarantine", path=path, decision=decision)
 
 
 def _for_each(session: Session, named: str, route: str, verb: str) -> None:
     paths: Iterable[tuple[str, bool]] = ((named, False),)
     if named.endswith("/"):
-        with_deleted = "true" if route == archive.RESTORE else "false"  # a delete marker may hide versions
+        with_deleted = "true" if route == "restore" else "false"  # a delete marker may hide versions
         pages = session.pages(f"{api.PREFIX}/blobs", prefix=named, exact="true", include_deleted=with_deleted)
         paths = ((item["path"], item["deleted"]) for page in pages for item in page["items"])
     done = failed = 0
@@ -355,7 +346,7 @@ def _for_each(session: Session, named: str, route: str, verb: str) -> None:
     with progress(named) as shown:
         for path, is_deleted in paths:
             try:
-                may_be_evicted |= msgspec.json.decode(session.send("POST", route + path)).get("may_be_evicted", False)
+                may_be_evicted |= session.admin("POST", f"/origins/{route}", path=path).get("may_be_evicted", False)
                 done += 1
             except Unavailable:
                 raise
@@ -409,8 +400,8 @@ def _show_attachment(session: Session, result: object, wait: bool) -> None:
     options.warn_of_ignored_conditions(found.origin)
     if not (found.origin.is_shared or found.origin.is_read_only):
         warn(
-            "note: `amberio recover` will need the master keys, so keep a copy outside this site: each secret of "
-            "encryption.keys, and auth.cluster_secret, as the only line of a file"
+            "note: `amberio recover` will need the master keys. Keep copies of auth.cluster_secret and of each secret "
+            "in encryption.keys outside this site, one in each file"
         )
 
 
@@ -429,12 +420,14 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
     yield "origin", place_of(origin)
     yield "settings", settings_of(origin)
     key = origin.credentials
-    yield "credentials", key.access_key_id if isinstance(key, StoredKey) else key.replace("environment", "nodes")
-    yield "cached", size(found.cached_bytes)
-    yield "pinned", _pins(found)
-    ratios = f"{found.hit_ratio or 0:.1%} of requests, {found.byte_hit_ratio or 0:.1%} of bytes"
-    yield "hit ratio", "no reads yet" if found.hit_ratio is None else ratios
-    yield "saved", f"{found.saved_requests:,} requests, {size(found.saved_bytes)}"
+    if not origin.location.directory:
+        yield "credentials", key.access_key_id if isinstance(key, StoredKey) else key.replace("environment", "nodes")
+    if origin.scope == "bucket":  # reads and bodies are counted by attached bucket
+        yield "cached", size(found.cached_bytes)
+        yield "pinned", _pins(found)
+        ratios = f"{found.hit_ratio or 0:.1%} of requests, {found.byte_hit_ratio or 0:.1%} of bytes"
+        yield "hit ratio", "no reads yet" if found.hit_ratio is None else ratios
+        yield "saved", f"{found.saved_requests:,} requests, {size(found.saved_bytes)}"
     if lags := [report.lag for report in found.nodes.values() if report.lag]:
         most, oldest_s = max(lags, key=lambda lag: lag.pending), max(lag.oldest_s for lag in lags)
         yield "lag", f"up to {most.pending:,} changes on a node ({size(most.pending_bytes)}), for {oldest_s:.0f} s"
@@ -454,6 +447,9 @@ def _quarantined(found: CacheStatus) -> dict[str, str]:
 
 
 def _nodes_table(found: CacheStatus) -> Table:
+    if found.origin.scope == "all":
+        silent = ((node, f"no answer: {reason}") for node, reason in found.silent.items())
+        return table(("node", "trouble"), [*((node, _trouble(its)) for node, its in found.nodes.items()), *silent])
     rows: list[tuple[str | None, ...]] = [
         (
             node,

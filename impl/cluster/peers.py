@@ -199,7 +199,7 @@ class Peers:
         self._control[node].notify(FrameKind.CHOSEN, wire.encode(deletions))
 
     def report_refused(self, nodes: Sequence[str], refused: Refused) -> None:
-        """Report to each of `nodes` what the archive refuses; unreachable nodes find out by themselves."""
+        """Report to each of `nodes` what the origin refuses; unreachable nodes find out by themselves."""
         payload = wire.encode(refused)
         for node in nodes:
             self._control[node].notify(FrameKind.REFUSED, payload)

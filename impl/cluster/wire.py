@@ -89,7 +89,7 @@ class FrameKind(IntEnum):
     DIGESTS = 18  # None -> the digest of each slot
     ACCEPTED = 19  # AskAccepted -> AcceptedPage
     BEHIND = 20  # Behind -> None
-    # the archive
+    # the origin
     ARCHIVED = 21  # Archived
     REFUSED = 22  # Refused
     # after a lost disk

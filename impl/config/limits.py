@@ -192,7 +192,7 @@ class AdvancedSettings(Section, frozen=True):
     shard_lookups_max: Annotated[int, Range(0, 2**20)] = 32
     """To find more stripes than this, a node lists their directory first."""
     eviction_failures_max: Positive = 64
-    """An eviction pass ends once the archive has failed to confirm this many paths."""
+    """An eviction pass ends once the origin has failed to confirm this many paths."""
     cache_page_bytes: Annotated[int, Range(256, 64 * KIB), Agreed()] = 64 * KIB
     """The unit in which objects at an origin are fetched and cached."""
     cache_block_pages: Annotated[int, Range(1, 64), Agreed()] = 64

@@ -30,7 +30,7 @@ from impl.config.recovery import RecoverySettings, SiteSettings
 from impl.config.schema import Address, Derived, Key, Range, Section
 from impl.config.source import Source, suggest
 from impl.config.storage import BodySettings, EncryptionSettings, ReedSolomon, StorageSettings
-from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
+from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings, ShippingSettings, mode_by_rules
 from impl.config.tls import PeerTlsSettings, TlsSettings
 from impl.protocol.upgrade import NEWEST, OLDEST
 
@@ -143,13 +143,21 @@ class Settings(Section, frozen=True):
     advanced: AdvancedSettings = ADVANCED_DEFAULTS
 
     @property
-    def looks_up_archive(self) -> bool:
-        """May the default origin have objects of which the cluster has no register?"""
-        return self.init_scan.enabled or self.site.epoch > 0
+    def shipping(self) -> ShippingSettings:
+        """The limits in the section `archive`. `impl/origin/configured.py` reads the rest of that section."""
+        return self.archive
+
+    @property
+    def external_directories(self) -> Mapping[str, Path | None]:
+        """The directories that hold data but are no disks of a node, by their keys in the configuration."""
+        return {
+            "archive.directory.path": self.archive.directory,
+            **(self.external_log.directories if self.external_log else {}),
+        }
 
     @property
     def is_recoverable(self) -> bool:
-        """Does it keep a checkpoint and fences? A cluster of followers only reads the archive of another."""
+        """Does it keep a checkpoint and fences? A cluster of followers only reads the origin of another."""
         return self.recovery.enabled and not all(self.is_follower(node.node_id) for node in self.nodes)
 
     @property
@@ -224,7 +232,7 @@ class Settings(Section, frozen=True):
         if self.storage.engine == "memory" and several:
             source.error("storage.engine", "memory", f"but {several} has several disks, which it cannot use; give one")
         if self.init_scan.enabled and self.archive.kind == "none":
-            remedy = "there is nothing to import without an archive; give archive.archive_type"
+            remedy = "there is nothing to import without an origin; give archive.archive_type"
             source.error("init_scan.enabled", "true", remedy)
         if self.site.epoch and not self.site.url and self.archive.kind == "none":
             source.error("site.url", "missing", "without the section `archive`, name an origin, as s3://bucket/")
@@ -238,7 +246,8 @@ class Settings(Section, frozen=True):
             bodies = replace(bodies, rs=ReedSolomon(storage.data_blocks, storage.parity_blocks))
         bodies.check_cluster(source.at("bodies"), len(self.nodes), sum(len(node.disks) for node in self.nodes))
         for prefix in sorted({"", *bodies.codes, *(rule.prefix for rule in archive.rules)}):
-            if archive.evict and archive.mode_of(prefix) != "none" and (code := bodies.code_of(prefix)):
+            is_shipped = mode_by_rules(archive.rules, prefix, archive.mode) != "none"
+            if archive.evict and is_shipped and (code := bodies.code_of(prefix)):
                 remedy = "but shards are never evicted; replicate these paths, or do without archive.evict"
                 source.error("bodies", f"{code} for {prefix or 'all paths'}", remedy)
         return bodies

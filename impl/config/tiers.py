@@ -1,6 +1,7 @@
-"""The sections for the tiers behind the cluster: the archive, and the import from it."""
+"""The sections for the tiers behind the cluster: the default origin, and the import from it."""
 
 import os
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final, Literal, Self
 
@@ -8,8 +9,6 @@ from msgspec.structs import replace
 
 from impl.base.model import (
     PATH_BYTES_MAX,
-    SYSTEM_START,
-    object_of,
 )
 from impl.config.schema import (
     GIB,
@@ -28,7 +27,7 @@ DEFAULT_START: Final = "archive-"
 """The prefix of the ids of default origins: those that the section `archive` defines, or once defined."""
 LOOKUP_LIFETIME_S_MAX: Final = 60.0
 KEY_BYTES_MAX: Final = 1024
-"""The longest key of any archive, as in S3."""
+"""The longest key of any origin, as in S3."""
 UPLOAD_ID_END: Final = "L"
 """The ids of uploads to logged buckets end in this, since the paths of their parts name no bucket."""
 
@@ -39,11 +38,11 @@ class S3ArchiveSettings(Section, frozen=True):
     """The location and credentials of an S3 bucket."""
 
     bucket: Annotated[str, Agreed()] = ""
-    """The bucket of the archive. Required with `archive_type: s3`."""
+    """The bucket of the default origin. Required with `archive_type: s3`."""
     region: str = "us-east-1"
     """Its region."""
     endpoint_url: Annotated[str | None, Key("endpoint"), Match("https?://.*", "use a URL, such as https://host")] = None
-    """The URL of a store other than AWS."""
+    """The URL of a store other than AWS. By default it is `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, if set."""
     access_key_id: Annotated[str | None, Key("credentials.access_key_id")] = None
     """Without a key, that of the environment is used, as by any AWS client."""
     secret_access_key: Annotated[str | None, Key("credentials.secret_access_key")] = None
@@ -54,8 +53,8 @@ class S3ArchiveSettings(Section, frozen=True):
     """Whether the bucket is in the path or in the host name. With an `endpoint`, `auto` means the path."""
     connect_s: Seconds = 5.0
     """The timeout for connecting."""
-    read_s: Seconds = 20.0
-    """The timeout of each read from a socket."""
+    read_s: Seconds = 30.0
+    """How long the origin may take to begin its response to a read. Any other silence may last twice as long."""
     allow_http: bool = False
     """Allow an endpoint without TLS."""
 
@@ -68,7 +67,7 @@ class S3ArchiveSettings(Section, frozen=True):
         return self
 
 
-class ModeRule(Section, frozen=True):
+class ModeRule(Section, frozen=True, forbid_unknown_fields=True):
     """The mode of the paths with a prefix."""
 
     prefix: str
@@ -77,39 +76,59 @@ class ModeRule(Section, frozen=True):
     """Their mode."""
 
 
-class ArchiveSettings(Section, frozen=True):
-    """The archive behind the cluster, and what is shipped there when (docs/operate/origins.md).
+def mode_by_rules(rules: Sequence[ModeRule], key: str, default: Mode) -> Mode:
+    """Return the mode of the rule with the longest prefix of `key`, or `default` if no rule matches."""
+    matching = [rule for rule in rules if key.startswith(rule.prefix)]
+    return max(matching, key=lambda rule: len(rule.prefix)).mode if matching else default
 
-    Nodes must agree on the archive, since each evicts bodies and collects tombstones that another one has archived.
-    They must agree on whether to evict, since a node that expects no evicted bodies would overwrite them there.
-    """
 
-    kind: Annotated[Literal["none", "s3", "directory"], Key("archive_type"), Agreed()] = "none"
-    """The kind of archive."""
-    mode: Annotated[Mode, Derived("`write_through` with an archive"), Agreed()] = "none"
-    """Whether a write is acknowledged after the archive has it, or before. With `none`, it is not archived."""
-    rules: Annotated[tuple[ModeRule, ...], Agreed(lambda rules: [f"{rule.prefix}: {rule.mode}" for rule in rules])] = ()
-    s3: S3ArchiveSettings | None = None
-    directory: Annotated[Path | None, Key("directory.path"), Agreed(os.path.abspath)] = None
-    """An existing directory. Required with `archive_type: directory`."""
-    key_prefix: Annotated[str, Key(alias="s3.key_prefix"), Agreed()] = ""
-    """The prefix of keys in the archive, before the bucket's name."""
+class ShippingSettings(Section, frozen=True):
+    """A node's limits for shipping to exclusive origins, and for evicting what they have."""
+
     lag_bytes_max: Positive = 4 * GIB
     """How much may wait on a node to be shipped. Beyond it, write-back writes get 503 SlowDown."""
     lag_s_max: Seconds = 3600.0
     """How long a write may wait to be shipped. Beyond it, write-back writes get 503 SlowDown."""
     evict: Annotated[bool, Agreed()] = False
-    """Whether nodes keep only `cache.size_bytes` of what the archive has, as they do for a bucket's own origin."""
+    """Whether nodes keep only `cache.size_bytes` of what the default origin has, as for an attached origin."""
     request_lifetime_s: Annotated[Seconds, Agreed(float)] = 900.0
-    """After this time a request to the archive can no longer take effect. S3 rejects signatures after 15 minutes."""
+    """After this time a request to the origin can no longer take effect. S3 rejects signatures after 15 minutes."""
     ship_concurrency: Annotated[int, Range(1, 256)] = 8
     """How many objects a node ships concurrently."""
     quarantine_retry_s: Seconds = 600.0
-    """The interval between retries of a quarantined object: one that the archive refuses while it accepts others."""
+    """The interval between retries of a quarantined object: one that the origin refuses while it accepts others."""
+
+    @property
+    def lookup_lifetime_s(self) -> float:
+        """By how long a register outlasts the last change at its origin (spec: Lifetime of Lookup.tla)."""
+        return min(self.request_lifetime_s, LOOKUP_LIFETIME_S_MAX)
+
+    def is_cache(self, origin: str) -> bool:
+        """May the objects of the origin with this id be evicted?"""
+        return bool(origin) and (self.evict or not origin.startswith(DEFAULT_START))
+
+
+class ArchiveSettings(ShippingSettings, frozen=True):
+    """The limits for each exclusive origin, followed by the default origin (docs/operate/origins.md).
+
+    Nodes must agree on the origin, since each evicts bodies and collects tombstones that another one has shipped.
+    They must agree on whether to evict, since a node that expects no evicted bodies would overwrite them there.
+    """
+
+    kind: Annotated[Literal["none", "s3", "directory"], Key("archive_type"), Agreed()] = "none"
+    """The kind of default origin."""
+    mode: Annotated[Mode, Derived("`write_through` with an origin"), Agreed()] = "none"
+    """Whether a write is acknowledged after the origin has it, or before. With `none`, it is shipped on demand."""
+    rules: Annotated[tuple[ModeRule, ...], Agreed(lambda rules: [f"{rule.prefix}: {rule.mode}" for rule in rules])] = ()
+    s3: S3ArchiveSettings | None = None
+    directory: Annotated[Path | None, Key("directory.path"), Agreed(os.path.abspath)] = None
+    """An existing directory. Required with `archive_type: directory`."""
+    key_prefix: Annotated[str, Key(alias="s3.key_prefix"), Agreed()] = ""
+    """The prefix of keys in the default origin, before the bucket's name."""
 
     def validated(self, source: Source) -> Self:
         if self.kind == "none" and (self.mode != "none" or any(rule.mode != "none" for rule in self.rules)):
-            source.error("archive_type", "none", "a mode needs an archive; use s3 or directory, or mode none")
+            source.error("archive_type", "none", "a mode needs an origin; use s3 or directory, or mode none")
         if self.kind == "s3" and not (self.s3 and self.s3.bucket):
             source.error("s3.bucket", "missing", "give a text")
         if self.kind == "directory" and not self.directory:
@@ -122,23 +141,6 @@ class ArchiveSettings(Section, frozen=True):
             s3=self.s3 if self.kind == "s3" else None,
             directory=self.directory if self.kind == "directory" else None,
         )
-
-    @property
-    def lookup_lifetime_s(self) -> float:
-        """By how long a register outlasts the last change at its origin (spec: Lifetime of Lookup.tla)."""
-        return min(self.request_lifetime_s, LOOKUP_LIFETIME_S_MAX)
-
-    def is_cache(self, origin: str) -> bool:
-        """May the objects of the origin with this id be evicted?"""
-        return bool(origin) and (self.evict or not origin.startswith(DEFAULT_START))
-
-    def mode_of(self, path: str) -> Mode:
-        """The mode of a path. Paths that are not objects, such as buckets, are never archived."""
-        path = object_of(path)
-        if self.kind == "none" or path.startswith(SYSTEM_START):
-            return "none"
-        matching = [rule for rule in self.rules if path.startswith(rule.prefix)]
-        return max(matching, key=lambda rule: len(rule.prefix)).mode if matching else self.mode
 
 
 class CacheSettings(Section, frozen=True):
@@ -153,9 +155,9 @@ class CacheSettings(Section, frozen=True):
 
 
 class ScanSettings(Section, frozen=True):
-    """The use of objects that the archive already holds."""
+    """The use of objects that the default origin already holds."""
 
     enabled: Annotated[bool, Agreed()] = False
-    """The archive's folders become buckets, and keys that the cluster does not have are looked up there."""
+    """The default origin's folders become buckets, and keys that the cluster does not have are looked up there."""
     page_size: Annotated[int, Range(1, 1000)] = 1000
     """How many objects are listed at a time in the search for those folders."""

@@ -1,5 +1,6 @@
 """The node as the layers above it see it: its interfaces, and the values that they return."""
 
+import hashlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
@@ -11,6 +12,7 @@ from impl.base.model import (
     Attributes,
     DiskStatus,
     Head,
+    PartRef,
     Register,
     ReplicaSet,
     Stored,
@@ -22,6 +24,14 @@ from impl.protocol.membership import Membership
 from impl.protocol.operations import Condition
 from impl.protocol.retention import QuorumTime
 from impl.protocol.upgrade import Feature
+
+Source = Callable[[PartRef], Awaitable[bytes]]
+"""Fetches a part that no replica has from elsewhere; its digest is verified already."""
+
+
+def inline(body: bytes) -> Stored:
+    """A small body as it is stored in the head; its ETag is the first 128 bits of its SHA-256."""
+    return Stored(body, (), len(body), hashlib.sha256(body).hexdigest()[:32])
 
 
 class WriteResult(Protocol):

@@ -25,8 +25,7 @@ from impl.base.requester import ARRIVAL
 from impl.node import status
 from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
-from impl.node.interface import BodySource, Listing, MemberStatus, ObjectListing, Written
-from impl.node.parts.uploads import inline
+from impl.node.interface import BodySource, Listing, MemberStatus, ObjectListing, Written, inline
 from impl.node.store import ListQuery, ObjectStore
 from impl.node.versions.flusher import Flusher
 from impl.node.versions.reading import READS_MAX, indexed_body, load_for

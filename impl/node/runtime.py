@@ -22,6 +22,7 @@ from impl.node.coordinator.read_leases import ReadLeases
 from impl.node.coordinator.reader import Reader
 from impl.node.disks.operations import DiskOperations
 from impl.node.disks.rebalancer import Rebalancer, Relocate
+from impl.node.interface import Source
 from impl.node.limits import MemoryLimits
 from impl.node.maintenance.garbage_collector import CollectionSchedule, EndUploads, GarbageCollector
 from impl.node.maintenance.healer import Healer
@@ -37,7 +38,7 @@ from impl.node.membership.moves import Moves
 from impl.node.membership.register import Unfinished
 from impl.node.membership.rejoiner import Rejoiner
 from impl.node.node import Node
-from impl.node.parts.uploads import Source, Uploads
+from impl.node.parts.uploads import Uploads
 from impl.node.register_store import RegisterStore, RequestHandlers
 from impl.node.replica.deletions import DeletionAgreement
 from impl.node.replica.grants import Grants
@@ -64,10 +65,9 @@ class RequestPath:
     def __init__(self, context: NodeContext, external_source: Callable[[str, Head], Source | None]) -> None:
         settings, clock = context.settings, context.clock
         self.context = context
-        self.striping: Striping
 
-        # Bodies. A node's calls about shards may go to itself, so they lead back up, as those of other nodes do.
-        stripes = StripeStore(context, lambda call: self.striping.respond(call))
+        # Bodies
+        stripes = StripeStore(context)
         memory = MemoryLimits(settings.limits.uploads_bytes_max, settings.limits.downloads_bytes_max)
         uploads = Uploads(context, stripes.stripes, object_bytes_max=settings.limits.object_bytes_max, memory=memory)
 
@@ -76,12 +76,7 @@ class RequestPath:
         grants = Grants(context.topology.nodes, self._recall_lease, context.tracer, clock, settings.advanced)
         context.epochs.follow(lambda membership: grants.admit(membership.nodes()))
         self.pinning = pinning = PartPinning(
-            context,
-            uploads,
-            stripes.names,
-            grants,
-            in_archive=external_source,
-            on_accepted=lambda path, head: self.striping.on_accepted(path, head),
+            context, uploads, stripes.names, grants, at_origin=external_source, on_accepted=stripes.hints.add
         )
         self.replica = replica = Replica(context, pinning, grants)
         self.progress = MoveProgress()

@@ -10,8 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple, Protocol
 
 from impl.base.model import Head, Register, Stored
-from impl.node.interface import BodySource, Listing, ObjectListing
-from impl.node.parts.uploads import Source
+from impl.node.interface import BodySource, Listing, ObjectListing, Source
 from impl.protocol.change import Result
 from impl.protocol.events import Outcome
 from impl.protocol.operations import Change, Write

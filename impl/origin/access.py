@@ -4,11 +4,15 @@ The checkpoint of the cluster's state is built on these parts. Shipping is built
 that checkpoint (impl/server/server.py).
 """
 
+from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 
+from impl.base.errors import OriginUnavailable
 from impl.node.context import NodeContext
 from impl.node.node import Node
 from impl.node.register_store import RegisterStore
+from impl.origin.bucket.tree import check_root
 from impl.origin.cache import Cache, open_store
 from impl.origin.connections import Origins, Unseal
 from impl.origin.environment import OriginEnvironment
@@ -16,7 +20,7 @@ from impl.origin.exclusive.backlog import Backlogs
 from impl.origin.exclusive.fetcher import Fetcher
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.site import SiteRegister
-from impl.origin.exclusive.tier import open_tier
+from impl.origin.exclusive.tier import was_there_before
 
 
 @dataclass(frozen=True)
@@ -24,7 +28,6 @@ class OriginAccess:
     """One node's access to all origins."""
 
     context: NodeContext
-    environment: OriginEnvironment
     registers: RegisterStore
     node: Node
     """The node on its plain registers, for the cluster's own records. It never waits for an origin."""
@@ -37,13 +40,17 @@ class OriginAccess:
 async def open_origins(
     context: NodeContext, environment: OriginEnvironment, registers: RegisterStore, unseal: Unseal
 ) -> OriginAccess:
-    """Open the default origin if there is one. Other origins are opened at their first use. Raises ConfigError."""
+    """Open the default origin if there is one. Other origins are opened at their first use.
+
+    Raises ConfigError, or OriginRefused if the default origin is a directory that holds something else.
+    """
     node, requests, store = Node(context, registers), registers.requests, open_store(context)
     site, origins = SiteRegister(context, node), Origins(context, environment, node, unseal, store)
-    default = await open_tier(context, environment, site) if context.settings.archive.kind != "none" else None
-    resolver = Resolver(
-        context, default, registers.head, origins.client, site, requests.leases.holds, environment.limits
-    )
+    was_there = origins.default is not None and await was_there_before(context, origins.default)
+    if origins.default is not None and (directory := origins.default.location.directory):
+        with suppress(OSError, OriginUnavailable):  # the directory may be mounted later
+            check_root(Path(directory), was_there=was_there)
+    resolver = Resolver(context, origins, registers.head, site, requests.leases.holds, default_was_there=was_there)
     fetcher = Fetcher(resolver)
     cache = Cache(context, node, store, origins, requests.uploads.read_budget, fetcher.fetch_range)
-    return OriginAccess(context, environment, registers, node, resolver, fetcher, cache, Backlogs(context))
+    return OriginAccess(context, registers, node, resolver, fetcher, cache, Backlogs(context))

@@ -11,7 +11,7 @@ from impl.base.background import Job
 from impl.base.budget import Budget
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
-from impl.origin.client.client import Traffic
+from impl.origin.client.link import Traffic
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin
 from impl.origin.disk.store import SHRINK_BYTES, CacheStore, delete_cache
@@ -69,7 +69,7 @@ class Cache(Job):
 
     def traffic(self, bucket: str) -> Traffic:
         """This node's counters for a bucket with an origin."""
-        return self.origins.links[bucket].traffic
+        return self.origins.link(bucket).traffic
 
     async def close(self) -> None:
         await self._calls.close()

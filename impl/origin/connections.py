@@ -1,24 +1,26 @@
 """The origins of buckets as one node sees them: their definitions, credentials, clients and traffic."""
 
 import asyncio
-from collections import defaultdict
+import os
 from collections.abc import Callable, Iterator
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 from prometheus_client import Metric
 
-from impl.base import metrics
 from impl.base.background import Job
-from impl.base.errors import AmberioError, OriginUnavailable
+from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable
 from impl.base.model import BUCKETS_START, attribute
-from impl.base.s3_errors import OriginRefusal
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
-from impl.origin.client.client import OriginClient, OriginLink
+from impl.origin.bucket.remote import RemoteBucket
+from impl.origin.client.client import OriginClient
+from impl.origin.client.link import OriginLink, link_metrics
 from impl.origin.client.requests import OriginRequest
-from impl.origin.client.transport import Transport, TransportError
-from impl.origin.definition import SEALED_KEY, AccessKey, Origin, StoredKey, origin_of
+from impl.origin.configured import configured_key, default_origin
+from impl.origin.connector import Connector
+from impl.origin.definition import ALL_BUCKETS, SEALED_KEY, AccessKey, Location, Origin, StoredKey, origin_of
 from impl.origin.disk.store import CacheStore
 from impl.origin.environment import OriginEnvironment
 
@@ -29,7 +31,7 @@ Unseal = Callable[[str, str], bytes]
 
 
 class Origins(Job):
-    """`links` has what the requests for each bucket share, by its name."""
+    """The origins of one node. Each is named by its bucket, and the `default` origin by ALL_BUCKETS."""
 
     def __init__(
         self,
@@ -40,16 +42,32 @@ class Origins(Job):
         store: CacheStore,
     ) -> None:
         self._clock = context.clock
-        self._open_transport = environment.open_transport
+        self.connector = Connector(environment, context.clock, context.random)
+        self.default = default_origin(context.settings)
+        self._configured_key = configured_key(context.settings)
         self._registers = registers
         self._unseal = unseal
+        self._directories = context.directories
         self._store = store
-        self._transport: Transport | None = None
-        self._opening = asyncio.Lock()
-        self.links = defaultdict[str, OriginLink](lambda: OriginLink(self._clock))
+        self.links: dict[str, OriginLink] = {}
+
+    def taken_locations(self) -> Iterator[tuple[str, Location]]:
+        """Yield the places that this node uses apart from the origins of buckets, each after its name for messages."""
+        if self.default is not None:
+            yield "the default origin", without_links(self.default.location)
+        for disk in self._directories.by_number.values():
+            yield f"disk {disk.number} of this node", without_links(Location(directory=str(disk.path)))
+
+    def link(self, bucket: str) -> OriginLink:
+        """Return the breaker and the counters of a bucket's origin."""
+        if bucket not in self.links:
+            self.links[bucket] = OriginLink(self._clock, bucket)
+        return self.links[bucket]
 
     async def of(self, bucket: str) -> Origin | None:
         """The current origin of a bucket, usually from memory. Raises NoQuorum."""
+        if bucket == ALL_BUCKETS:
+            return self.default
         if (origin := origin_of(await self._registers.head(BUCKETS_START + bucket))) is not None:
             self._store.pin(origin.id, origin.pins)
         return origin
@@ -61,66 +79,53 @@ class Origins(Job):
         return await self.client(bucket, origin)
 
     async def client(self, bucket: str, origin: Origin) -> OriginClient:
-        """A client for the next few requests. Raises what `credentials` does."""
-        return await self.client_with(origin, await self.credentials(origin), self.links[bucket])
+        """Return a client for the next few requests. Raises what `key_of` and `Connector.client` do."""
+        return await self.connector.client(origin, await self.key_of(origin), self.link(bucket))
 
-    async def client_with(self, origin: Origin, key: AccessKey | None, link: OriginLink) -> OriginClient:
-        """The same for an origin that is not recorded yet. Raises OriginUnavailable."""
-        return OriginClient(origin, key, link, self._transport or await self._opened(), self._clock)
+    def open(self, bucket: str, current: Callable[[], Origin], *, was_there: bool = True) -> RemoteBucket:
+        """Open an exclusive origin as `Connector.open_with` does. Each request uses the key of its `current` record."""
+        return self.connector.open_with(
+            current(), self.link(bucket), lambda: self.client(bucket, current()), was_there=was_there
+        )
 
-    async def credentials(self, origin: Origin) -> AccessKey | None:
-        """The key to sign with now; None if anonymous. Raises OriginUnavailable, KeyUnavailable, NoQuorum."""
-        if origin.credentials == "anonymous":
-            return None
-        if isinstance(origin.credentials, StoredKey):
-            head = await self._registers.head(origin.credentials.path)
-            if head is None or head.deleted:
-                raise OriginUnavailable("the origin's credentials have been replaced; try again, or set them again")
-            opened = self._unseal(attribute(head.attributes, SEALED_KEY), origin.credentials.path)
-            return msgspec.json.decode(opened, type=AccessKey)
-        try:
-            key = await (await self._opened()).default_key()
-        except TransportError as error:
-            raise OriginUnavailable(str(error)) from None
-        if key is None:
-            raise OriginUnavailable(
-                "the node has no AWS credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, "
-                "or make the origin anonymous"
-            )
-        return key
+    async def key_of(self, origin: Origin) -> AccessKey | None:
+        """Return the `key` that `Connector.client` takes. Raises OriginUnavailable, KeyUnavailable, NoQuorum."""
+        if not isinstance(origin.credentials, StoredKey):
+            return self._configured_key if origin == self.default else None
+        head = await self._registers.head(origin.credentials.path)
+        if head is None or head.deleted:
+            raise OriginUnavailable("the origin's credentials have been replaced; try again, or set them again")
+        opened = self._unseal(attribute(head.attributes, SEALED_KEY), origin.credentials.path)
+        return msgspec.json.decode(opened, type=AccessKey)
 
     async def probe(self, bucket: str, origin: Origin) -> None:
-        """Bring `Traffic.trouble` up to date. A refusal is an answer: the key may be limited to a prefix."""
-        traffic = self.links[bucket].traffic
+        """Bring `Traffic.trouble` up to date. A refusal is no trouble, as the key may be limited to a prefix."""
+        traffic = self.link(bucket).traffic
         try:
             async with asyncio.timeout(PROBE_S):
-                await (await self.client(bucket, origin)).call(OriginRequest("HEAD"))
-        except OriginRefusal:
+                if origin.location.directory:
+                    await self._list_once(bucket, origin)
+                else:
+                    await (await self.client(bucket, origin)).call(OriginRequest("HEAD"))
+        except NegativeResponse:
             pass
         except (AmberioError, TimeoutError) as error:
             traffic.trouble = traffic.trouble or str(error) or f"it has not answered within {PROBE_S:g} s"
 
     async def close(self) -> None:
-        if self._transport is not None:
-            await self._transport.close()
+        await self.connector.close()
 
     def collect(self) -> Iterator[Metric]:
-        traffic = {(bucket,): link.traffic for bucket, link in self.links.items()}.items()
-        yield metrics.CACHE_READS.by({labels: its.reads for labels, its in traffic})
-        yield metrics.CACHE_READ_BYTES.by({labels: its.read_bytes for labels, its in traffic})
-        yield metrics.CACHE_MISSES.by({labels: its.misses for labels, its in traffic})
-        yield metrics.CACHE_MISSED_BYTES.by({labels: its.missed_bytes for labels, its in traffic})
-        yield metrics.CACHE_STALE_READS.by({labels: its.stale_reads for labels, its in traffic})
-        yield metrics.CACHE_FETCHES.by({labels: its.fetches for labels, its in traffic})
-        yield metrics.CACHE_FETCHED_BYTES.by({labels: its.fetched_bytes for labels, its in traffic})
-        yield metrics.ORIGIN_UP.by({labels: its.trouble is None for labels, its in traffic})
-        yield metrics.ORIGIN_REQUESTS.by({labels: its.requests for labels, its in traffic})
-        yield metrics.ORIGIN_SENT_BYTES.by({labels: its.sent_bytes for labels, its in traffic})
+        return link_metrics(list(self.links.values()))
 
-    async def _opened(self) -> Transport:
-        async with self._opening:
-            try:
-                self._transport = self._transport or await self._open_transport()
-            except TransportError as error:
-                raise OriginUnavailable(str(error)) from None
-        return self._transport
+    async def _list_once(self, bucket: str, origin: Origin) -> None:
+        origin_bucket = self.open(bucket, lambda: origin)
+        try:
+            await origin_bucket.list(origin.location.prefix, None, 1)
+        finally:
+            await origin_bucket.close()
+
+
+def without_links(location: Location) -> Location:
+    """Return a location whose directory, if it has one, is named without symbolic links."""
+    return replace(location, directory=os.path.realpath(location.directory)) if location.directory else location

@@ -1,6 +1,8 @@
-"""An origin as the cluster records it: in an attribute of the bucket's register, so that both change atomically. Pure.
+"""The record that describes an origin. Pure.
 
-See docs/operate/cache.md for what the modes promise.
+`amberio origin attach` makes a record from its options (options.py), and stores it in an attribute of the bucket's
+register, so that both change atomically. The configuration's section `archive` is parsed into the same record
+(configured.py). docs/operate/cache.md says what the modes promise.
 """
 
 import posixpath
@@ -10,8 +12,11 @@ from typing import Final, Literal, get_args
 import msgspec
 
 from impl.base.model import CONTROL_START, Head, attribute
+from impl.config.tiers import Mode, ModeRule
 
 ATTRIBUTE: Final = "origin"
+REGION: Final = "[A-Za-z0-9_-]{1,63}"
+"""The pattern of a region's name."""
 DECODED_MAX: Final = 1024
 """How many origins are kept decoded: every request needs that of its bucket."""
 KEYS_START: Final = CONTROL_START + "origin-keys/"
@@ -26,8 +31,12 @@ SITE_START: Final = RESERVED + "site/"
 UNPACKING: Final = "x-amz-meta-snowball-auto-extract"
 """With this metadata, MinIO unpacks a body into objects anywhere in its bucket. It is never sent."""
 
-OriginMode = Literal["shared", "write_through", "write_back"]
-"""In `shared`, the origin decides the order of writes. The other two are exclusive: this cluster's registers decide."""
+ALL_BUCKETS: Final = "*"
+"""Stands for the default origin in commands, URLs and metrics that name an origin by its bucket."""
+
+OriginMode = Literal["shared", Mode]
+"""In `shared`, the origin decides the order of writes. The other modes are exclusive: this cluster's registers decide.
+In `none`, an object is shipped only on demand."""
 
 Detachment = Literal["fetch", "leave", "abandon"]
 """How an exclusive origin is detached. `fetch`: the cluster gets what is only there. `leave`: all is shipped, and then
@@ -38,21 +47,26 @@ from the previous location to the new one."""
 
 
 class Location(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An S3 bucket, and the prefix in it that precedes our keys. Without `endpoint_url`, it is at AWS."""
+    """An S3 bucket or a `directory`, and the prefix of our keys there. A bucket without `endpoint_url` is at AWS."""
 
-    bucket: str
+    bucket: str = ""
     prefix: str = ""
     endpoint_url: str | None = None
     region: str = "us-east-1"
     addressing: Literal["auto", "path", "virtual"] = "auto"
+    directory: str = ""
+    """An absolute path. Every node must reach the same files there."""
 
     @property
     def url(self) -> str:
-        """The location as S3 tools write it."""
-        return f"s3://{self.bucket}/{self.prefix}"
+        """The location as S3 tools write it, or `file://` and the directory."""
+        return f"file://{self.directory}" if self.directory else f"s3://{self.bucket}/{self.prefix}"
 
     def overlaps(self, other: "Location") -> bool:
         """Whether both may have the same object, as far as their names show."""
+        if self.directory or other.directory:
+            shared = self.directory and other.directory and posixpath.commonpath((self.directory, other.directory))
+            return bool(shared) and shared in (self.directory, other.directory)
         is_nested = self.prefix.startswith(other.prefix) or other.prefix.startswith(self.prefix)
         return is_nested and (self.endpoint_url, self.bucket) == (other.endpoint_url, other.bucket)
 
@@ -81,19 +95,32 @@ class AccessKey(msgspec.Struct, frozen=True):
 
 
 class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The origin of one bucket."""
+    """An origin: where it is, how the cluster uses it, and what it was found to support."""
 
     id: str
     """Names what is cached from it. It is unique to one attachment of one location, and outlasts other changes."""
     location: Location
-    credentials: StoredKey | Literal["environment", "anonymous"] = "environment"
-    """With `environment`, each node finds credentials as any AWS client does."""
+    credentials: StoredKey | Literal["environment", "configuration", "anonymous"] = "environment"
+    """With `environment`, each node finds a key as any AWS client does. With `configuration`, its file has one."""
+    scope: Literal["bucket", "all"] = "bucket"
+    """The origin with the scope `all` is the *default origin*. It serves each bucket that has no origin of its own, and
+    its keys begin with the name of their bucket."""
     mode: OriginMode = "shared"
+    rules: tuple[ModeRule, ...] = ()
+    """In an exclusive mode, other modes for the keys with certain prefixes. The longest matching prefix wins."""
+    lookups: Literal["all", "own", "none"] = "all"
+    """In an exclusive mode, which objects are imported when a key has no register: all of them, only those that this
+    site or a predecessor has shipped, or none."""
+    connect_timeout_s: float = 5.0
+    read_timeout_s: float = 30.0
+    """How long the origin may take to begin its response to a read. Any other silence may last twice as long."""
     is_read_only: bool = False
     ttl_s: float = 60.0
     """In shared mode, how long a response of the origin is trusted."""
     serves_stale: bool = False
     """In shared mode, whether expired entries are served while the origin is unreachable."""
+    is_tested: bool = True
+    """Whether the next three fields are results of a test (client/probe.py). Otherwise they are unknown."""
     ignored_conditions: tuple[str, ...] = ()
     """Conditions that the origin accepts without checking them, such as `DeleteObject If-Match`. They are refused."""
     merges_slashes: bool = False
@@ -121,7 +148,17 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def is_partial(self) -> bool:
         """Whether its bucket may have objects that are neither there nor queued for it."""
-        return self.transfer not in ("", "move")
+        return self.transfer not in ("", "move") or "none" in self.modes
+
+    @property
+    def modes(self) -> set[OriginMode]:
+        """All modes that its keys can have."""
+        return {self.mode, *(rule.mode for rule in self.rules)}
+
+    @property
+    def may_have_md5_etags(self) -> bool:
+        """Whether an ETag that looks like an MD5 should be compared with the body's."""
+        return self.has_md5_etags or not self.is_tested
 
     @property
     def unsafe_conditions(self) -> list[str]:

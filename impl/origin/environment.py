@@ -1,21 +1,40 @@
 """The means by which a node reaches origins. The program passes the real ones, and the simulator its own."""
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
+from functools import partial
+from pathlib import Path
 
-from impl.config.tiers import ArchiveSettings
-from impl.origin.bucket.interface import Archive
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.base.environment import RealDisk, RealRandom
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.bucket.tree import DirectoryTree
 from impl.origin.client.transport import Transport
 
 
 @dataclass(frozen=True, kw_only=True)
 class OriginEnvironment:
-    """The functions that open origins, and the limits of requests to them."""
+    """The functions that open the network and directories, and the limits of requests."""
 
-    open_archive: Callable[[ArchiveSettings, bool], Awaitable[Archive]]
-    """The flag says whether this origin has responded before."""
     open_transport: Callable[[], Awaitable[Transport]]
-    """Called before the first request to an origin."""
-    limits: ArchiveLimits = field(default_factory=ArchiveLimits)
+    """Called before the first request to an S3 origin. Raises TransportError."""
+    open_tree: Callable[[Path, bool], DirectoryTree]
+    """Returns the files of an origin in a directory. If the flag is true, an empty directory is a missing mount."""
+    limits: OriginLimits = field(default_factory=OriginLimits)
     """The time-outs, retries and part sizes of requests to exclusive origins. The simulator draws smaller ones."""
+
+
+def origin_environment() -> OriginEnvironment:
+    """Return the means by which this machine reaches origins."""
+    return OriginEnvironment(
+        open_transport=partial(asyncio.to_thread, _load_transport),
+        open_tree=lambda root, was_there: DirectoryTree(root, RealDisk(), RealRandom(), was_there),
+    )
+
+
+def _load_transport() -> Transport:
+    from impl.origin.bucket.s3 import service_model  # lazy imports: they are slow, and a node may have no origin
+    from impl.origin.client.http import HttpTransport
+
+    service_model()
+    return HttpTransport()

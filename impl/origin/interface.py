@@ -6,8 +6,8 @@ from typing import Literal, Protocol, Self
 import msgspec
 
 from impl.base.model import Applied, Head, Quarantine, Stored
-from impl.config.tiers import Mode
 from impl.node.interface import ObjectNode
+from impl.origin.definition import OriginMode
 
 DiscoveryState = Literal["off", "running", "done"]
 
@@ -26,7 +26,7 @@ class Lag(msgspec.Struct, frozen=True):
     shipping_failures: int
     circuit: str
     trouble: str | None
-    mode: Mode
+    mode: OriginMode
     discovery: DiscoveryState
 
 
@@ -55,7 +55,7 @@ class ConflictOperations(Protocol):
     async def take_theirs(self, path: str) -> int: ...
 
 
-class ArchiveOperations(Protocol):
+class ShippingOperations(Protocol):
     """The origin operations of a node, run by its background task."""
 
     @property
@@ -63,7 +63,7 @@ class ArchiveOperations(Protocol):
     @property
     def conflicts(self) -> ConflictOperations: ...
     def lag(self) -> Lag: ...
-    async def archive(self, path: str) -> tuple[int, str]: ...
+    async def ship_now(self, path: str) -> tuple[int, str]: ...
     async def verify(self, path: str, generation: int) -> bool: ...
     async def index(self, prefix: str, after: str | None, limit: int) -> tuple[Sequence[OriginRecord], str | None]: ...
 
@@ -74,7 +74,7 @@ class ColdTier(Protocol):
     @property
     def evicts(self) -> bool: ...
 
-    async def archive(self, path: str) -> tuple[int, str]: ...
+    async def ship_now(self, path: str) -> tuple[int, str]: ...
 
     def evict_transitioned(self) -> None: ...
 
@@ -110,13 +110,13 @@ class TieredNode(RoutedNode, Protocol):
         """Return whether the default origin may have buckets that the cluster has not found yet."""
 
     async def awaits_import(self, prefix: str) -> bool:
-        """Return whether objects with this prefix may be in a bucket that is not found yet. Raises ArchiveError."""
+        """Return whether objects with this prefix may be in a bucket that is not found yet. Raises OriginError."""
 
     async def await_versions(self, prefix: str) -> None:
         """Wait until a recovered site has imported all versions of a bucket. Raises NotReady, NoQuorum."""
 
-    async def archived_envelope(self, path: str) -> str:
-        """Return the envelope of the origin's copy of a path, or "" if none is encrypted. Raises ArchiveError."""
+    async def envelope_at_origin(self, path: str) -> str:
+        """Return the envelope of the origin's copy of a path, or "" if none is encrypted. Raises OriginError."""
 
     async def restore(self, path: str) -> int:
         """Bring a path's body back to the disks of its replicas, and return its size in bytes.
@@ -125,7 +125,7 @@ class TieredNode(RoutedNode, Protocol):
         NeverWritten, ChecksumMismatch if there is no intact copy, NoQuorum, DiskFull, Overloaded.
         """
 
-    async def rearchive(self, path: str) -> int:
+    async def ship_again(self, path: str) -> int:
         """Replace the origin's copy of a path, and return the generation that was shipped. Raises AmberioError."""
 
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:

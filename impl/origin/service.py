@@ -66,11 +66,11 @@ class CacheService:
     async def _report(self, call: calls.Report) -> NodeReport:
         origins, store = self.cache.origins, self.cache.store
         origin = await origins.of(call.bucket)
-        if origin and origin.transfer != "abandon" and (call.probes or origins.links[call.bucket].traffic.trouble):
+        if origin and origin.transfer != "abandon" and (call.probes or origins.link(call.bucket).traffic.trouble):
             await origins.probe(call.bucket, origin)
         usage, lag = await store.usage(call.origin_id), await self._tiering.lag_of(call.bucket)
         if origin and not origin.is_shared:
             bodies = await self._tiering.usage_of(call.bucket)
             usage = Usage(usage.cached_bytes + bodies.cached_bytes, usage.pinned_bytes + bodies.pinned_bytes)
         used_bytes = max(store.used_bytes + store.reserved_bytes, usage.cached_bytes)
-        return NodeReport(origins.links[call.bucket].traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag)
+        return NodeReport(origins.link(call.bucket).traffic, usage, used_bytes, store.limit_bytes, store.trouble, lag)

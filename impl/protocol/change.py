@@ -10,8 +10,8 @@ from zlib import crc32
 import msgspec
 
 from impl.base.model import (
-    ARCHIVED_ETAG,
     NULL_VERSION,
+    ORIGIN_ETAG,
     RECENT_WRITES_MAX,
     WHOLE_OBJECT,
     Applied,
@@ -137,7 +137,7 @@ def is_overwrite(change: Write) -> bool:
 def admitted_etag(change: Change) -> str:
     """Return the ETag of the origin's object that a change records in the head, or ""."""
     if isinstance(change, Import):
-        return change.terms.origin_etag or attribute(change.attributes, ARCHIVED_ETAG) or change.etag or ""
+        return change.terms.origin_etag or attribute(change.attributes, ORIGIN_ETAG) or change.etag or ""
     if isinstance(change, Write):
         return change.terms.origin_etag
     return change.etag if isinstance(change, Admit) else ""

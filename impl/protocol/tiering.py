@@ -192,7 +192,7 @@ def on_invalidate(register: Register, path: str, generation: int, cause: str) ->
 def on_quarantine(register: Register, generation: int, why: Quarantine) -> Step:
     """Stop waiting for the origin to hold this head, which it refuses.
 
-    Not an action of the spec: the head is not recorded as archived, so its parts are not evicted, nor its tombstone
+    Not an action of the spec: the head is not recorded as shipped, so its parts are not evicted, nor its tombstone
     forgotten.
     """
     is_held = register.archived >= register.generation and not why.is_conflict

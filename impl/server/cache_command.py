@@ -17,7 +17,7 @@ import typer
 from botocore.exceptions import BotoCoreError
 
 from impl.access.credentials import Credential
-from impl.api.admin.origins import Attachment, OriginSettings, edited
+from impl.api.admin.origins import Attachment
 from impl.base.errors import ConfigError
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
@@ -27,6 +27,7 @@ from impl.cli.session import Session
 from impl.config.storage import DEFAULT_KEY
 from impl.host.progress import progress
 from impl.origin.definition import Location, Origin
+from impl.origin.options import OriginOptions, edited
 from impl.server import quickstart
 from impl.server.quickstart import QuickstartOptions, TrialDirectory
 from impl.services.rules.bucket import check_bucket_name
@@ -45,6 +46,7 @@ Anonymous = Annotated[
 ]
 
 
+@options.with_options
 def cache(
     url: options.Url,
     *,
@@ -54,15 +56,7 @@ def cache(
     endpoint_url: Annotated[str | None, typer.Option(metavar="URL", help="The origin's, if not at AWS.")] = None,
     profile: Annotated[str | None, typer.Option(metavar="NAME", help="The AWS profile for the origin.")] = None,
     is_anonymous: Anonymous = None,
-    region: options.Region = None,
-    addressing: options.Addressing = None,
-    mode: options.Mode = None,
-    read_only: options.ReadOnly = None,
-    ttl: options.Ttl = None,
-    serve_stale: options.ServeStale = None,
-    download_limit: options.Bandwidth = None,
-    upload_limit: options.Bandwidth = None,
-    accept_ignored_conditions: options.AcceptIgnored = None,
+    fields: options.Fields,
     nodes: NodeCount = None,
     host: Host = None,
     port: Port = None,
@@ -75,13 +69,13 @@ def cache(
     given, and keeps the other settings. Only --nodes, --host, --port, and whether the mode is shared cannot change.
     """
     default_endpoint, default_region = select_profile(profile)
-    fields = options.usage_fields(mode, read_only, ttl, serve_stale, download=download_limit, upload=upload_limit)
-    fields |= {"url": url, "region": region, "addressing": addressing}
-    fields["accepts_ignored_conditions"] = accept_ignored_conditions
+    fields["url"] = url
     fields["endpoint_url"] = default_endpoint if endpoint_url is None else endpoint_url
     fields["credentials"] = {None: None, True: "anonymous", False: "environment"}[is_anonymous]
-    location = _edited(Origin("", Location("")), fields).location
-    bucket = check_bucket_name(name or location.bucket)
+    location = _edited(
+        Origin("", Location(), mode="write_back"), fields
+    ).location  # a later start may leave out the mode
+    bucket = check_bucket_name(name or location.bucket or Path(location.directory).name)
     trial = quickstart.prepare(data, QuickstartOptions(nodes, host, port, cache_bytes=size_bytes))
     if (key := quickstart.root_key(trial.settings)) is None:
         raise ConfigError(f"{trial.configuration} names no root key; add one, or give another --data")
@@ -152,7 +146,7 @@ def _shortage_of_space(trial: TrialDirectory, directory: Path) -> str | None:
 
 def _edited(origin: Origin, fields: Mapping[str, object]) -> Origin:
     try:
-        return edited(origin, msgspec.convert({"bucket": "", **fields}, OriginSettings))
+        return edited(origin, msgspec.convert({"bucket": "", **fields}, OriginOptions))
     except msgspec.ValidationError as error:
         raise ConfigError(f"an option is invalid: {error}") from None
 

@@ -22,11 +22,11 @@ from impl.config.secret_values import without_secrets
 from impl.config.settings import Settings
 from impl.config.source import Errors
 from impl.config.tls import TlsContext, peer_context, server_context
-from impl.origin.exclusive.tier import default_id
+from impl.origin.configured import default_origin
 from impl.protocol.membership import Member, Membership
 from impl.protocol.placement import Site
 from impl.server.config_file import Tree, examine, load, read_tree
-from impl.storage.layout import DISK_TABLE, NEEDS_ARCHIVE
+from impl.storage.layout import DISK_TABLE, NEEDS_ORIGIN
 from impl.storage.multidisk.discovery import with_disks_in_use
 
 SECRET_VARIABLE: Final = "AMBERIO_SECRET"
@@ -161,26 +161,29 @@ def with_data(configuration: Mapping[str, object], me: NodeSettings, directories
     return changed
 
 
-class ArchiveMarker(Job):
-    """Keeps a node from starting without its archive once that may hold the only copy of some bodies.
+class OriginMarker(Job):
+    """Keeps a node from starting without its default origin once that may hold the only copy of some bodies.
 
-    Without the archive, reads of such objects would fail. Worse, a new version of one would not bring the old body back
-    first, and would replace it in the archive when that is configured again. Raises ConfigError.
+    Without the origin, reads of such objects would fail. Worse, a new version of one would not bring the old body back
+    first, and would replace it in the origin when that is configured again. Raises ConfigError.
     """
 
     def __init__(self, settings: Settings, me: NodeSettings) -> None:
-        self._settings = settings
-        self._files = [disk.path / NEEDS_ARCHIVE for disk in me.disks]
-        if settings.archive.kind == "none" and (found := [str(file) for file in self._files if file.exists()]):
+        origin = default_origin(settings)
+        self._is_needed = origin is not None and (settings.shipping.is_cache(origin.id) or origin.lookups != "none")
+        self._files = [disk.path / NEEDS_ORIGIN for disk in me.disks]
+        if origin is None and (found := [str(file) for file in self._files if file.exists()]):
             raise ConfigError(
-                "no archive is configured, but this node has run with eviction or init_scan, so one may have the only "
+                "no default origin is configured, but this node has run with eviction or init_scan, "
+                "so one may have the only "
                 "copy of some bodies: put the section `archive` back (with `mode: none`, no new objects go there); or, "
                 f"if you need none of those bodies, remove {' and '.join(found)}"
             )
-        self._content = f"Some bodies of this node may be in {default_id(settings.archive)} only.\n".encode()
+        self._content = f"Some bodies of this node may be in {origin and origin.id} only.\n".encode()
         if found := [str(file) for file in self._files if self._names_another(file)]:
             raise ConfigError(
-                "the archive's bucket, directory or key_prefix has changed, but the former one may have the only copy "
+                "the default origin's bucket, directory or key_prefix has changed, "
+                "but the former one may have the only copy "
                 "of some bodies: put it back; or copy it to the new one with its metadata, or restore its bodies "
                 f"(docs/operate/origins.md), and then remove {' and '.join(found)}"
             )
@@ -193,8 +196,7 @@ class ArchiveMarker(Job):
 
     def start(self) -> None:
         """Mark the disks of a node that may evict or import. A full or failed one is tried again at the next start."""
-        archive = self._settings.archive
-        if archive.kind != "none" and (archive.evict or self._settings.looks_up_archive):
+        if self._is_needed:
             for file in self._files:
                 with suppress(OSError):
                     if not file.exists():

@@ -208,7 +208,7 @@ class SocketListeners(Job):
         self._workers = workers = HttpWorkers(
             self._worker_count, server, router, self._clock, configuration, has_http2=has_http2
         )
-        self._reloads.on_applied = workers.reconfigure
+        self._reloads.applied.subscribe(workers.reconfigure)
         self._closing.push_async_callback(workers.close)
         workers.start()
 

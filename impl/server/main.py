@@ -40,13 +40,11 @@ from impl.host.systemd import report_started
 from impl.job_processes.pool import WorkerPool
 from impl.node.environment import NodeEnvironment
 from impl.node.runtime import NodeRuntime
-from impl.origin.bucket.opening import open_archive
-from impl.origin.client.transport import Transport
 from impl.origin.connections import Origins
-from impl.origin.environment import OriginEnvironment
+from impl.origin.environment import origin_environment
 from impl.server import logging as logs
 from impl.server.components import COMPONENTS, MISSING
-from impl.server.configuration import ArchiveMarker, NodeConfig
+from impl.server.configuration import NodeConfig, OriginMarker
 from impl.server.listeners import SocketListeners
 from impl.server.process import RESTART, Reloads, StopSignals, first_of
 from impl.server.server import Environment, Server, start_server
@@ -89,7 +87,6 @@ async def serve(
     if server is None:
         return 0
     node, failed = server.runtime.node, server.runtime.failed
-    reloads.has_new_disk = server.runtime.disk_operations.lacks_disk_of
     try:
         await _until_recovered(server.takeover, stop.leave, failed)
         tune_garbage_collector()
@@ -142,20 +139,6 @@ def node_environment(peer_tls: PeerTls | None = None) -> NodeEnvironment:
     )
 
 
-def origin_environment() -> OriginEnvironment:
-    """Return the means by which this machine reaches origins."""
-
-    def load_transport() -> Transport:
-        from impl.origin.client.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
-
-        return HttpTransport()
-
-    return OriginEnvironment(
-        open_archive=partial(open_archive, clock=RealClock(), random=RealRandom(), disk=RealDisk()),
-        open_transport=partial(asyncio.to_thread, load_transport),
-    )
-
-
 def _environment(
     config: NodeConfig, reloads: Reloads, stop: StopSignals, http_server: ServerName, http_workers: int
 ) -> Environment:
@@ -196,7 +179,7 @@ def _environment(
         stop=stop,
         examine=examine,
         host=JobGroup(
-            ArchiveMarker(settings, config.me),
+            OriginMarker(settings, config.me),
             relay,
             listeners,
             workers,
@@ -267,7 +250,7 @@ async def _unless(stopped: asyncio.Event, starting: Awaitable[T]) -> T | None:
 
 
 def leave(code: int) -> NoReturn:
-    """Exit without waiting for threads that are blocked by a silent archive. For RESTART, run the program again."""
+    """Exit without waiting for threads that are blocked by a silent origin. For RESTART, run the program again."""
     if code == RESTART:
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     for late in (signal.SIGTERM, signal.SIGINT):

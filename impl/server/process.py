@@ -33,6 +33,7 @@ from impl.api.admin.reports import Figures
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job
 from impl.base.errors import AmberioError
+from impl.base.signals import Signal
 from impl.config.secret_values import only_hosts
 from impl.config.settings import Settings
 from impl.host.control_threads import in_control_thread
@@ -117,12 +118,12 @@ class Reloads(Job):
         """The settings as last accepted; those that no part covers only take effect after a restart."""
         self.refusals: dict[str, str] = {}
         """Why the last load of a part was refused, by its name."""
-        self.on_applied: Callable[[], None] = lambda: None
-        self.has_new_disk: Callable[[Settings], bool] = lambda settings: False
-        """Would a start with these settings add a disk to this node?"""
+        self.applied: Signal[[]] = Signal()
+        self.reread: Signal[[]] = Signal()
+        """`applied` is emitted after each part that was loaded, and `reread` after the configuration itself."""
         self._started_with = settings
         self._reread = reread
-        self._log = log
+        self.log = log
         self.tasks = (BackgroundTask("reloading", self.reload, self.until_requested, waits_first=True),)
         self._parts: list[_Part[Any]] = []
         self._covered: set[str] = set()
@@ -159,10 +160,10 @@ class Reloads(Job):
                     is_accepted &= await self._load(part)
             return is_accepted
 
-    def restart_needed(self) -> list[str]:
+    def restart_needed(self, *, has_new_disk: bool) -> list[str]:
         """The settings that have changed since the start, and that no part applies."""
         old, new = self._started_with, self.settings
-        if not self.has_new_disk(new):  # a node's disks are those of its disk table, whatever else the list says
+        if not has_new_disk:  # a node's disks are those of its disk table, whatever else the list says
             old, new = _without_disks(old), _without_disks(new)
         return [key for key in changes(old, new) if not self._covers(key)]
 
@@ -174,8 +175,7 @@ class Reloads(Job):
 
     def _take_over(self, settings: Settings) -> None:
         self.settings = settings
-        if changed := self.restart_needed():
-            self._log.warning("restart needed", changed=", ".join(changed))
+        self.reread.emit()
 
     def _covers(self, key: str) -> bool:
         return any(key == covered or key.startswith(f"{covered}.") for covered in self._covered)
@@ -187,15 +187,15 @@ class Reloads(Job):
             self._results[part.name, "refused"] += 1
             reasons = str(error).splitlines() if isinstance(error, AmberioError) else [repr(error)]
             for reason in reasons:
-                self._log.error(
+                self.log.error(
                     "reload refused", part=part.name, reason=reason, action="kept the previous configuration"
                 )
             self.refusals[part.name] = "; ".join(reasons)
             return False
-        self.on_applied()
+        self.applied.emit()
         self.refusals.pop(part.name, None)
         self._results[part.name, "loaded"] += 1
-        self._log.info("reloaded", part=part.name)
+        self.log.info("reloaded", part=part.name)
         return True
 
     def collect(self) -> Iterator[Metric]:
@@ -239,7 +239,10 @@ class ServerProcess:
         in_flight: Callable[[], int],
         problems: Callable[[], Sequence[str]],
         missing_keys: Callable[[], Awaitable[list[str]]],
+        has_new_disk: Callable[[Settings], bool],
     ) -> None:
+        """`has_new_disk` says whether a start with some settings would add a disk to this node."""
+        self._has_new_disk = has_new_disk
         self._missing_keys = missing_keys
         self._configuration = configuration
         self._reloads = reloads
@@ -247,6 +250,7 @@ class ServerProcess:
         self._metrics = metrics
         self._in_flight = in_flight
         self.problems = problems
+        reloads.reread.subscribe(self._warn_of_restart)
 
     def figures(self) -> Figures:
         """The current metrics."""
@@ -271,10 +275,15 @@ class ServerProcess:
     async def reload(self) -> Reloaded:
         """Reload as on SIGHUP."""
         await self._reloads.reload()
-        return Reloaded(
-            list(self._reloads.refusals.values()), self._reloads.restart_needed(), await self._missing_keys()
-        )
+        return Reloaded(list(self._reloads.refusals.values()), self._restart_needed(), await self._missing_keys())
 
     def restart(self) -> None:
         """Stop as on SIGTERM, and start again."""
         self._stop.restart()
+
+    def _restart_needed(self) -> list[str]:
+        return self._reloads.restart_needed(has_new_disk=self._has_new_disk(self._reloads.settings))
+
+    def _warn_of_restart(self) -> None:
+        if changed := self._restart_needed():
+            self._reloads.log.warning("restart needed", changed=", ".join(changed))

@@ -18,31 +18,29 @@ import structlog
 import typer
 from msgspec.structs import asdict, replace
 
-from impl.api.admin.origins import OriginSettings, edited
-from impl.base.environment import RealClock, RealRandom
-from impl.base.errors import ArchiveError, CheckpointDamaged, ConfigError, OriginUnavailable, Unrecoverable
+from impl.base.errors import CheckpointDamaged, ConfigError, OriginError, Unrecoverable
 from impl.cli import origin_options as options
 from impl.cli.declarations import AsJson, group
 from impl.cli.program import Host, LocalNode, NodeCount, Port, epilog, unwrapped, warn
 from impl.config.settings import Settings
 from impl.config.storage import DEFAULT_KEY
-from impl.config.tiers import ArchiveSettings
 from impl.config.yaml_reader import read_yaml
 from impl.host.event_loop import run
 from impl.host.printable import printable
 from impl.host.progress import progress
 from impl.origin.bucket.fence import read_fence
-from impl.origin.bucket.interface import Archive
-from impl.origin.bucket.origin import open_origin
-from impl.origin.client.client import OriginClient, OriginLink
+from impl.origin.bucket.interface import OriginBucket
 from impl.origin.client.probe import region_of
-from impl.origin.client.transport import Transport, TransportError
-from impl.origin.definition import SITE_START, AccessKey, Location, Origin
+from impl.origin.configured import configured_key, default_origin
+from impl.origin.connections import without_links
+from impl.origin.connector import Connector, machine_connector
+from impl.origin.definition import SITE_START, Location, Origin
+from impl.origin.options import OPTIONS, OriginOptions, edited
 from impl.server import quickstart, recover_config
 from impl.server.cache_command import Size, select_profile
 from impl.server.config_file import load, settings_of
 from impl.server.configuration import from_file
-from impl.server.main import node_environment, origin_environment, serve
+from impl.server.main import node_environment, serve
 from impl.server.quickstart import QuickstartOptions
 from impl.server.recover_config import Sections
 from impl.server.services import master_keys
@@ -60,7 +58,7 @@ EXIT_CODES: Final = ("stopped, or it would work", "it would not work, or a node 
 
 
 def recover(
-    url: Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]", help="The origin, or an archive's directory.")],
+    url: Annotated[str, typer.Argument(metavar="s3://BUCKET[/PREFIX]", help="The origin's URL, or its directory.")],
     *,
     key: Annotated[
         list[str] | None, typer.Option(metavar="[NAME=]FILE", help="Holds a master key; once for each, newest first.")
@@ -78,7 +76,7 @@ def recover(
     port: Port = None,
     endpoint_url: Annotated[str | None, typer.Option(metavar="URL", help="The origin's, if not at AWS.")] = None,
     profile: Annotated[str | None, typer.Option(metavar="NAME", help="The AWS profile for the origin.")] = None,
-    region: options.Region = None,
+    region: Annotated[str | None, typer.Option(metavar="NAME", help=OPTIONS["region"].help)] = None,
     accept_problems: Annotated[
         bool, typer.Option("--accept-problems", help="Go on although some origins, tables or volumes are unreadable.")
     ] = False,
@@ -138,17 +136,16 @@ class _Draft:
 class _Found:
     """What an origin has. `place` has its actual region, and `epoch` is that of the next site."""
 
-    place: Location | Path
+    place: Location
     checkpoint: Checkpoint
     check: RecoveryCheck
     epoch: int
 
 
-def _place(url: str, endpoint_url: str | None, region: str | None) -> Location | Path:
-    if "://" not in url:
-        return Path(url)
-    settings = OriginSettings(bucket="", url=url, endpoint_url=endpoint_url, region=region)
-    return edited(Origin("", Location("")), settings).location
+def _place(url: str, endpoint_url: str | None, region: str | None) -> Location:
+    url = url if "://" in url else f"file://{Path(url).absolute()}"
+    given = OriginOptions(bucket="", url=url, endpoint_url=endpoint_url, region=region, mode="write_through")
+    return edited(Origin("", Location()), given).location
 
 
 def _draft(file: Path, wanted: QuickstartOptions | None, key_files: Sequence[str]) -> _Draft:
@@ -176,7 +173,7 @@ def _tree(text: str) -> Sections:
     return msgspec.convert(read_yaml(text), Sections)
 
 
-def _begin(place: Location | Path, draft: _Draft, accepts_problems: bool) -> _Found:
+def _begin(place: Location, draft: _Draft, accepts_problems: bool) -> _Found:
     found = _examine(place, draft.settings, reads_all=False)
     warn(*found.check.problems)
     if found.check.problems and not accepts_problems:
@@ -185,7 +182,7 @@ def _begin(place: Location | Path, draft: _Draft, accepts_problems: bool) -> _Fo
     return found
 
 
-def _resume(place: Location | Path, draft: _Draft, disk: Path) -> _Found | None:
+def _resume(place: Location, draft: _Draft, disk: Path) -> _Found | None:
     """What an unfinished recovery will restore. A finished one starts without its origin."""
     if not (epoch := draft.settings.site.epoch):
         raise ConfigError(f"{disk} has the data of a cluster; recover onto empty disks")
@@ -199,7 +196,7 @@ def _resume(place: Location | Path, draft: _Draft, disk: Path) -> _Found | None:
     return found if found.checkpoint.manifest.epoch < epoch else None
 
 
-def _dry_run(place: Location | Path, settings: Settings, as_json: bool) -> int:
+def _dry_run(place: Location, settings: Settings, as_json: bool) -> int:
     try:
         check = _examine(place, settings, reads_all=True).check
     except Unrecoverable as error:
@@ -217,85 +214,62 @@ def _summary(title: str, check: RecoveryCheck, as_json: bool, **more: object) ->
     return "\n- ".join(map(printable, (f"{title}:", *check.problems, *through, *check.lines())))
 
 
-def _examine(place: Location | Path, settings: Settings, *, reads_all: bool) -> _Found:
+def _examine(place: Location, settings: Settings, *, reads_all: bool) -> _Found:
     """Raises Unrecoverable."""
 
     async def examine() -> _Found:
         async with AsyncExitStack() as opened:
-            origins = _Origins(await origin_environment().open_transport())
-            opened.push_async_callback(origins.transport.close)
-            where, archive, prefix = await origins.open_place(place, settings)
-            opened.push_async_callback(archive.close)
-            checkpoint = await read_checkpoint(archive, prefix, keys)
+            connector = await opened.enter_async_context(machine_connector())
+            where, origin_bucket, prefix = await _open(connector, place, settings)
+            opened.push_async_callback(origin_bucket.close)
+            checkpoint = await read_checkpoint(origin_bucket, prefix, keys)
             _require_home(where, checkpoint)
-            fence, _ = await read_fence(archive, prefix)
+            fence, _ = await read_fence(origin_bucket, prefix)
             sampler = None if reads_all else environment.random
             # one damaged version must not keep the whole site from coming back
-            check = await verify(archive, prefix, keys, origins.open, sampler, with_versions=reads_all)
+            check = await verify(origin_bucket, prefix, keys, connector.open, sampler, with_versions=reads_all)
             return _Found(
                 where, checkpoint, check, 1 + max(checkpoint.manifest.epoch, fence.owner.epoch if fence else 0)
             )
 
     structlog.configure(logger_factory=structlog.PrintLoggerFactory(sys.stderr))  # until a node sets up its log
     environment, keys = node_environment(), master_keys(settings)
-    name = options.place_of(Origin("", place)) if isinstance(place, Location) else place
+    name = options.place_of(Origin("", place))
     try:
         with progress(f"verifying {name}"):
             return asyncio.run(examine())
     except CheckpointDamaged as error:  # AWS_ENDPOINT_URL may name the cache, and not its origin
         raise CheckpointDamaged(f"{name}: {error}") from None
-    except (ArchiveError, OriginUnavailable, TransportError) as error:
-        raise Unrecoverable(f"{name} cannot be read: {error}") from None
+    except OriginError as error:
+        raise Unrecoverable(f"{name} cannot be read: {error.detail}") from None
 
 
-async def _prefix_in(archive: Archive, prefix: str) -> str:
+async def _prefix_in(origin_bucket: OriginBucket, prefix: str) -> str:
     """A URL's prefix ends with a slash, but `archive.key_prefix` need not."""
-    with suppress(ArchiveError):  # reading the checkpoint reports it
+    with suppress(OriginError):  # reading the checkpoint reports it
         for each in (prefix, prefix.removesuffix("/")):
-            if (await archive.list(each + SITE_START, None, 1)).objects:
+            if (await origin_bucket.list(each + SITE_START, None, 1)).objects:
                 return each
     return prefix
 
 
-def _require_home(place: Location | Path, checkpoint: Checkpoint) -> None:
+def _require_home(place: Location, checkpoint: Checkpoint) -> None:
     """A recovery from a copy would fence and use the original, which the bucket still names."""
     if origin := checkpoint.origins().get(checkpoint.manifest.home.bucket):
         urls = [each.location.url for each in (origin, origin.previous) if each]
-        if not isinstance(place, Location) or place.url not in urls:
+        if without_links(place).url not in urls:
             raise Unrecoverable(f"this is a copy of the state at {urls[0]}; recover from there")
 
 
-class _Origins:
-    """Opens origins without a node."""
-
-    def __init__(self, transport: Transport) -> None:
-        self.transport = transport
-        self._environment = origin_environment()
-
-    async def open_place(self, place: Location | Path, settings: Settings) -> tuple[Location | Path, Archive, str]:
-        """The place with its region, its archive, and the prefix of its keys."""
-        if recover_config.is_archive(place, settings):
-            return place, await self._environment.open_archive(settings.archive, True), settings.archive.key_prefix
-        if isinstance(place, Path):
-            return place, await self._environment.open_archive(ArchiveSettings("directory", directory=place), True), ""
-        place = replace(place, region=await region_of(await self._client(Origin("", place), None)))
-        archive = await self.open(Origin("", place), None)
-        return replace(place, prefix=(prefix := await _prefix_in(archive, place.prefix))), archive, prefix
-
-    async def open(self, origin: Origin, key: AccessKey | None) -> Archive:
-        """See `OpenOrigin`."""
-        return open_origin(
-            origin,
-            lambda: self._client(origin, key),
-            self._environment.limits,
-            RealClock(),
-            RealRandom(),
-        )
-
-    async def _client(self, origin: Origin, key: AccessKey | None) -> OriginClient:
-        if origin.credentials == "environment" and (key := await self.transport.default_key()) is None:
-            raise OriginUnavailable("there are no credentials; set AWS_ACCESS_KEY_ID and its secret, or give --profile")
-        return OriginClient(origin, key, OriginLink(RealClock()), self.transport, RealClock())
+async def _open(connector: Connector, place: Location, settings: Settings) -> tuple[Location, OriginBucket, str]:
+    """Return the place with its actual region, its bucket, and the prefix of its keys."""
+    if (default := default_origin(settings)) and recover_config.is_default_origin(place, settings):
+        return place, connector.open(default, configured_key(settings)), default.location.prefix
+    if not place.directory:
+        place = replace(place, region=await region_of(await connector.client(Origin("", place), None)))
+    origin_bucket = connector.open(Origin("", place), None)
+    prefix = await _prefix_in(origin_bucket, place.prefix)
+    return replace(place, prefix=prefix), origin_bucket, prefix
 
 
 def _configure(draft: _Draft, found: _Found) -> None:
@@ -305,7 +279,7 @@ def _configure(draft: _Draft, found: _Found) -> None:
     sections |= recover_config.data_sections(saved.tree, draft.settings, place if is_default else None)
     if draft.settings.site.epoch < found.epoch:
         sections["site"] = {"epoch": found.epoch, "recovered_ms": node_environment().clock.now_ms()}
-        if isinstance(place, Location) and not is_default:
+        if not is_default:
             sections["site"] |= {"url": place.url, "endpoint": place.endpoint_url, "region": place.region}
     text = recover_config.with_sections(draft.text, sections)
     settings_of(_tree(text), os.environ, f"{draft.file.name}, with the lost site's settings")

@@ -12,6 +12,7 @@ from impl.base.errors import ConfigError
 from impl.config.settings import Settings
 from impl.config.source import Errors, Source
 from impl.config.yaml_reader import BadYaml, read_yaml
+from impl.origin.configured import default_origin
 from impl.origin.definition import Location
 from impl.server.components import SETTINGS_SECTIONS, refuse_missing_components
 from impl.server.config_file import examine, settings_of
@@ -29,7 +30,7 @@ FOR_CLIENTS: Final = (
 """The sections that say how a site behaves, and not on which machines."""
 
 
-def data_sections(saved: Sections, own: Settings, archive: Location | Path | None) -> Sections:
+def data_sections(saved: Sections, own: Settings, archive: Location | None) -> Sections:
     """The sections `archive`, `init_scan` and `log`, if only the lost site has them. `archive` is where that is.
 
     Raises ConfigError if those of `own` would hide data.
@@ -40,7 +41,7 @@ def data_sections(saved: Sections, own: Settings, archive: Location | Path | Non
     lost, added = examine(saved, os.environ, "the saved configuration")[0], Sections()
     if lost.archive.kind != "none" and own.archive.kind == "none":
         added["archive"] = _archive(saved["archive"], archive)
-    elif archive is not None and not is_archive(archive, own):
+    elif archive is not None and not is_default_origin(archive, own):
         raise ConfigError("this origin was the lost site's `archive`, but that section names another; leave it out")
     if lost.init_scan.enabled and not own.init_scan.enabled:
         added["init_scan"] = {"enabled": True}
@@ -50,13 +51,14 @@ def data_sections(saved: Sections, own: Settings, archive: Location | Path | Non
     return added
 
 
-def is_archive(place: Location | Path, settings: Settings) -> bool:
-    """Does the section `archive` name this place?"""
-    own = settings.archive
-    if isinstance(place, Path):
-        return own.directory is not None and own.directory.resolve() == place.resolve()
-    has_prefix = own.key_prefix.rstrip("/") == place.prefix.rstrip("/")
-    return own.s3 is not None and own.s3.bucket == place.bucket and has_prefix
+def is_default_origin(place: Location, settings: Settings) -> bool:
+    """Return whether the section `archive` names this place."""
+    if (origin := default_origin(settings)) is None:
+        return False
+    own = origin.location
+    if place.directory:
+        return bool(own.directory) and Path(own.directory).resolve() == Path(place.directory).resolve()
+    return own.bucket == place.bucket and own.prefix.rstrip("/") == place.prefix.rstrip("/")
 
 
 def client_sections(saved: Sections, own: Mapping[str, Any]) -> tuple[Sections, list[str]]:
@@ -91,10 +93,10 @@ def lines_of(sections: Sections) -> list[str]:
     return [f"{name}: {json.dumps(value, ensure_ascii=False)}" for name, value in sections.items()]
 
 
-def _archive(saved: Sections, place: Location | Path | None) -> Sections:
+def _archive(saved: Sections, place: Location | None) -> Sections:
     """The nodes find its credentials in their environment."""
-    if isinstance(place, Path):
-        return saved | {"directory": {"path": str(place.absolute())}}
+    if place is not None and place.directory:
+        return saved | {"directory": {"path": place.directory}}
     s3 = {name: value for name, value in (saved.get("s3") or {}).items() if name != "credentials"}
     if place is None:
         return saved | ({"s3": s3} if s3 else {})

@@ -26,6 +26,7 @@ from prometheus_client.registry import Collector
 
 from impl.access.credentials import KeyRing
 from impl.api.admin.api import DescriptionAdmin, IdentityAdmin, admin_routes
+from impl.api.admin.archive_urls import ArchiveUrls
 from impl.api.admin.audit import AuditAdmin, Auditor
 from impl.api.admin.buckets import BucketsAdmin
 from impl.api.admin.cluster import ClusterAdmin
@@ -51,7 +52,6 @@ from impl.api.internal.membership import MembershipApi
 from impl.api.internal.replica import InternalApi
 from impl.api.monitoring.health import Checks, HealthApi, checks_of
 from impl.api.monitoring.metrics import metrics_route
-from impl.api.native.archive import ArchiveApi
 from impl.api.s3.remote import S3Remote
 from impl.base import metrics
 from impl.base.background import Job, JobGroup, task_metrics
@@ -227,6 +227,7 @@ class Server(Collector):
 
         self._relay = Relay(node, self._post_to)
         self.rate_limits = LimitsAdmin(node, services.directory, self._relay, clock)
+        self._origins_admin = OriginsAdmin(services.buckets, self.attachments, self.caches, self.transfers, tiering)
         self.components = self._build_components()
         self.response_filters = [one for each in environment.components for one in each.response_filters(settings)]
         admin = self._admin_sections()
@@ -364,8 +365,10 @@ class Server(Collector):
 
     def _configuration(self) -> Configuration:
         """Return what the checkpoint saves of the configuration file and of the file of access keys."""
-        archive, ring = self._config.settings.archive, self._environment.access_keys
-        modes: dict[str, str] = {"": archive.mode, **{rule.prefix: rule.mode for rule in archive.rules}}
+        default, ring = self.origins.cache.origins.default, self._environment.access_keys
+        modes: dict[str, str] = (
+            {"": default.mode, **{rule.prefix: rule.mode for rule in default.rules}} if default else {}
+        )
         return Configuration(self._config.shared.configuration, ring.keys.entries() if ring.is_set else None, modes)
 
     def _admin_sections(self) -> Sequence[object]:
@@ -390,6 +393,7 @@ class Server(Collector):
             environment.listeners.in_flight,
             problems,
             services.rotation.missing_now,
+            runtime.disk_operations.lacks_disk_of,
         )
         nodes = NodesAdmin(node, runtime.healer, runtime.liveness, runtime.rebalancer, process, settings, clock)
         return (
@@ -404,7 +408,7 @@ class Server(Collector):
             AuditAdmin(self.audit_log, relay),
             traces,
             BucketsAdmin(services.buckets),
-            OriginsAdmin(services.buckets, self.attachments, self.caches, self.transfers),
+            self._origins_admin,
             ConfigurationAdmin(node, services.keys, self.attachments, random),
             durability,
             RecoveryAdmin(
@@ -428,7 +432,7 @@ class Server(Collector):
             metrics_route((self,)),
             *admin_routes(admin, self._relay),
             *self.health.routes(),
-            *ArchiveApi(node, self.tiering).routes(),
+            *ArchiveUrls(node, self.tiering, self._origins_admin).routes(),
         )
         nodes_only = NodesOnly(Secret(*settings.auth.secrets), clock, random)
         in_flight, shared = self._environment.listeners.in_flight, config.shared.with_members

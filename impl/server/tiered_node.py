@@ -70,7 +70,7 @@ class TieredView(RoutedView):
         for tier in await importer.sources_of(prefix):
             await importer.await_all(tier)
 
-    async def archived_envelope(self, path: str) -> str:
+    async def envelope_at_origin(self, path: str) -> str:
         return "" if self.is_logged(path) else await self._tiering.envelope(path)
 
     async def restore(self, path: str) -> int:
@@ -78,7 +78,7 @@ class TieredView(RoutedView):
             return await self._log.store.restore(path)
         return await self._tiering.restorer.restore(path)
 
-    async def rearchive(self, path: str) -> int:
+    async def ship_again(self, path: str) -> int:
         return await self._origins.replace_copy(path)
 
     async def confirm_upload_part(self, path: str, stored: Stored) -> None:

@@ -4,7 +4,7 @@ A node's ordinary reads and lists show what its configuration selects. They leav
 
 - the registers of a bucket that is in `log.buckets`, and the log's entries of a bucket that is not;
 - a whole log that is no longer configured;
-- logs and buckets in the archive that are not discovered yet (`TieredNode.awaits_import`).
+- logs and buckets in the origin that are not discovered yet (`TieredNode.awaits_import`).
 
 The first can be read through `TieredNode.stores`. The others cannot, so a decision that depends on them is refused.
 Objects that are only at an exclusive origin are in every list (impl/origin/exclusive/overlay.py).
@@ -30,10 +30,10 @@ async def require_all_logs(node: RoutedNode) -> None:
 
 
 async def require_complete(node: TieredNode) -> None:
-    """Raises Conflict unless the node's stores have every head of the cluster, and ArchiveError."""
+    """Raises Conflict unless the node's stores have every head of the cluster, and OriginError."""
     await require_all_logs(node)
     if await node.awaits_import(""):
-        raise Conflict("the archive has buckets that may not be discovered yet; try again in a moment")
+        raise Conflict("the origin has buckets that may not be discovered yet; try again in a moment")
 
 
 async def walk_stores(node: TieredNode, prefix: str) -> AsyncIterator[tuple[TieredNode, str, Head]]:

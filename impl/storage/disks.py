@@ -19,6 +19,7 @@ import structlog
 from impl.base.background import InProgress
 from impl.base.errors import AmberioError, Damaged, DiskFailed, DiskFull, InternalError, NotReady
 from impl.base.model import TOTAL_SLOTS, slot_of
+from impl.base.signals import Signal
 from impl.config.limits import ADVANCED_DEFAULTS, AdvancedSettings
 from impl.protocol.disks import DiskTable
 from impl.protocol.placement import place_on_disks
@@ -49,7 +50,7 @@ T = TypeVar("T")
 OnCorrupt = Callable[[str], object]
 """Receives the path of a corrupt row."""
 OnRepaired = Callable[["DataDisk", Sequence[str], Waiting], None]
-"""Receives the disk, the paths whose registers a rebuild has lost, and by how much the archive backlog shrank."""
+"""Receives the disk, the paths whose registers a rebuild has lost, and by how much the origin backlog shrank."""
 
 log = structlog.get_logger(__name__)
 
@@ -394,7 +395,7 @@ class DiskSet:
         """The slots that were lost with a disk and have not caught up: this node does not vote there."""
         self.failed = asyncio.Event()
         """Set once no disk is in service."""
-        self.on_failed: Callable[[DataDisk], None] = lambda disk: None
+        self.disk_failed: Signal[[DataDisk]] = Signal()
 
     def assign(self, disks: Collection[DataDisk], slots: Sequence[int]) -> None:
         """Route each slot to the disk with its number in `slots`."""
@@ -462,7 +463,7 @@ class DiskSet:
             log.critical("a disk of this node is out of service", disk=disk.number, slots=slots, disks_left=left)
         else:
             self.failed.set()
-        self.on_failed(disk)
+        self.disk_failed.emit(disk)
 
 
 def listed_in(table: DiskTable) -> tuple[DiskEntry, ...]:

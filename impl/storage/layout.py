@@ -18,7 +18,7 @@ membership        the latest membership that the node has recorded (impl/node/to
 joined.json       the configuration that a node has fetched with `join` (impl/server/joining.py)
 audit/            the audit log, on the first disk (impl/services/admin/audit_log.py)
 hot/              the log tier's copy of recent entries, on the first disk (impl/components/logtier/opening.py)
-needs-archive     says that some bodies may be in the archive only (impl/server/configuration.py)
+needs-archive     says that some bodies may be in the origin only (impl/server/configuration.py)
 cache-<node>.db   clean pages and entries of origins, on the first disk; it may be deleted (cache_file.py)
 cache-<node>/     its long runs of pages; it may be deleted too (cache_extents.py)
 corrupt/<digest>   parts that no longer matched their digest, kept for diagnosis
@@ -41,10 +41,10 @@ CACHE_START: Final = "cache-"
 LOCK: Final = "lock"
 AGREED_SETTINGS: Final = "settings.json"
 STRIPING: Final = "striping"
-NEEDS_ARCHIVE: Final = "needs-archive"
+NEEDS_ORIGIN: Final = "needs-archive"
 JOINED: Final = "joined.json"
 MEMBERSHIP: Final = "membership"
-OF_THE_NODE: Final = ("cluster.json", AGREED_SETTINGS, STRIPING, NEEDS_ARCHIVE, JOINED, MEMBERSHIP)
+OF_THE_NODE: Final = ("cluster.json", AGREED_SETTINGS, STRIPING, NEEDS_ORIGIN, JOINED, MEMBERSHIP)
 """The files of which each disk has a copy."""
 DISK_TABLE: Final = "disk-table"
 AUDIT: Final = "audit"

@@ -198,7 +198,7 @@ class Queries:
             ]
         )
 
-    # -- for the archive: the registers themselves are its queue
+    # -- for the origin: the registers themselves are its queue
 
     @_of_one_table
     async def unshipped(self, after: tuple[int, str], limit: int) -> list[Unshipped]:
@@ -208,12 +208,12 @@ class Queries:
 
     @_of_one_table
     async def unfinalized(self, after: str, limit: int) -> list[tuple[str, int]]:
-        """The next paths whose archived generation is not finalized, each with that generation."""
+        """The next paths whose shipped generation is not finalized, each with that generation."""
         return sorted(await self._rows(lambda view: view.unfinalized(after, limit)))[:limit]
 
     @_of_one_table
     async def quarantined(self, after: str, limit: int) -> list[tuple[str, Quarantine]]:
-        """The next paths whose heads the archive refuses, each with the reason."""
+        """The next paths whose heads the origin refuses, each with the reason."""
         return sorted(await self._rows(lambda view: view.quarantined(after, limit)), key=_PATH)[:limit]
 
     # -- for garbage collection and scrubbing

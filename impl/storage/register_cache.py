@@ -1,6 +1,6 @@
-"""What a node keeps in memory about its registers: those used last, and the totals of the archive backlog.
+"""What a node keeps in memory about its registers: those used last, and the totals of the origin backlog.
 
-Both are updated with every commit. The queue for the archive is the registers themselves (`Queries.unshipped`);
+Both are updated with every commit. The queue for the origin is the registers themselves (`Queries.unshipped`);
 back-pressure and metrics read the totals, and `Backlog.grew` wakes the shipper.
 """
 
@@ -76,9 +76,9 @@ def content_bytes(version: Head | Version) -> int:
 
 
 class Backlog:
-    """The backlog of one node: registers whose head the archive is not known to hold, and their size in bytes.
+    """The backlog of one node: registers whose head the origin is not known to hold, and their size in bytes.
 
-    `quarantined` counts the registers whose head the archive refuses; the other totals leave them out.
+    `quarantined` counts the registers whose head the origin refuses; the other totals leave them out.
     """
 
     def __init__(self) -> None:

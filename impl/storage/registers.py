@@ -25,6 +25,7 @@ from prometheus_client.registry import Collector
 from impl.base import metrics
 from impl.base.errors import AmberioError, DiskFailed, InternalError, Overloaded, RegisterLost, as_ours
 from impl.base.model import NO_BALLOT, UNPROMISED, Register, Rows
+from impl.base.signals import Signal
 from impl.protocol import events
 from impl.protocol.acceptor import Step, raised_floor, raised_floors
 from impl.storage.commits import GroupCommits
@@ -80,7 +81,7 @@ class Registers(Collector):
         self._in_flight: dict[str, _Flight] = {}
         # registers whose rows are corrupt: this node does not vote on them until they are recovered (spec: Rejoin)
         self._lost: dict[str, RegisterLost] = {}
-        self._on_lost: Callable[[str], None] = lambda path: None
+        self._register_lost: Signal[[str]] = Signal()
         # each disk has its own queues, so that a slow one delays only its own slots
         self._commits: dict[DataDisk, GroupCommits] = {}
         self._cold: dict[DataDisk, dict[str, list[OnRead]]] = {}
@@ -573,7 +574,7 @@ class Registers(Collector):
 
     def report_lost(self, on_lost: Callable[[str], None]) -> None:
         """Call `on_lost` with each path whose register is lost: those found so far, and later ones."""
-        self._on_lost = on_lost
+        self._register_lost.subscribe(on_lost)
         for path in self._lost:  # found while the node started
             on_lost(path)
 
@@ -607,7 +608,7 @@ class Registers(Collector):
         lost = self._lost[path] = RegisterLost(path, disk.state.number(PROMISED))
         self.digests.change(path, self._slot_of(path), row.accepted, NO_BALLOT)
         self.backlog.forget(row.unshipped_bytes, row.is_quarantined)
-        self._loop.call_soon(self._on_lost, path)
+        self._loop.call_soon(self._register_lost.emit, path)
         return lost
 
 

@@ -21,12 +21,9 @@ BUILDERS: Final = (
     "server/services.py",
     "server/tiered_node.py",
 )
-CYCLES: Final = [
-    "lambda call: self.striping.respond(call)",
-    "lambda path, head: self.striping.on_accepted(path, head)",
-    "lambda name, head: origins.fetcher.source(name, head)",
-]
-"""The cycles that are left in these modules. Do not add one."""
+CYCLES: Final = ["lambda name, head: origins.fetcher.source(name, head)"]
+"""A replica may need an evicted part from an origin, and that origin's record is read from the replicas. This recursion
+is part of the design. It ends after one step, because the registers of buckets have no origin. Do not add another."""
 
 
 def late_dependencies(source: str) -> Iterator[str]:
@@ -47,8 +44,24 @@ def late_dependencies(source: str) -> Iterator[str]:
                     yield ast.unparse(node)
 
 
-def test_the_builders_pass_dependencies_to_constructors_except_for_the_known_cycles() -> None:
+def test_the_builders_pass_dependencies_to_constructors_except_for_the_known_cycle() -> None:
     assert [found for name in BUILDERS for found in late_dependencies((IMPL / name).read_text())] == CYCLES
+
+
+def sources() -> dict[str, str]:
+    files = (file for file in sorted(IMPL.rglob("*.py")) if "tests" not in file.relative_to(IMPL).parts)
+    return {file.relative_to(IMPL).as_posix(): file.read_text() for file in files}
+
+
+def test_no_attribute_is_a_hook_that_does_nothing_until_it_is_assigned() -> None:
+    placeholder = re.compile(r"^ +[\w.]+\.\w+(: .*)? = lambda.*: (None|True|False)$", re.MULTILINE)
+    assert [name for name, text in sources().items() if placeholder.search(text)] == []
+
+
+def test_the_section_archive_is_read_only_where_configurations_are_parsed_or_written() -> None:
+    reads = re.compile(r"\b(settings|own|lost)\.(archive|init_scan\.enabled)\b")
+    readers = {name for name, text in sources().items() if reads.search(text) and not name.endswith("settings.py")}
+    assert readers == {"origin/configured.py", "server/recover_config.py"}
 
 
 @pytest.mark.parametrize("body", ["a = A()\n a.hook = b.wait", "a = A(lambda: b.wait())\n b = B(a)"])

@@ -1,4 +1,4 @@
-"""Master keys over time: rotated, wrong, lost, kept in Vault, and all that is left beside the archive."""
+"""Master keys over time: rotated, wrong, lost, kept in Vault, and all that is left beside the origin."""
 
 import os
 import random
@@ -140,10 +140,10 @@ def test_a_wrong_key_is_noticed_at_the_start_and_a_lost_one_can_be_abandoned(tmp
 
 
 @pytest.mark.deep
-def test_the_archive_and_the_keys_are_enough_to_read_restore_and_import(tmp_path: Path) -> None:
+def test_the_origin_and_the_keys_are_enough_to_read_restore_and_import(tmp_path: Path) -> None:
     (tmp_path / "archive").mkdir()
     archive = {"archive": {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}}
-    parts = {number: content(900 + number) for number in range(1, 180)}  # too many sizes for an archive's metadata
+    parts = {number: content(900 + number) for number in range(1, 180)}  # too many sizes for an origin's metadata
     bodies = {"sse-s3": b"".join(parts.values()), "sse-kms": b"small", "sse-c": content(9_000_000)}
 
     def check(nodes: OperatedNodes) -> None:

@@ -133,7 +133,7 @@ def bucket(name: str, root: Caller) -> Probes:
             "cursor": b"former" in urlsafe_b64decode((owner.ok(deleted).json["next_cursor"] or "") + "=="),
             "read of a tombstone": owner.ask(f"GET {BLOBS}/{name}/former").status == 410,
             "delete of a tombstone": owner.can(f"DELETE {BLOBS}/{name}/former"),
-            "log or archive": owner.sees(past, x_amberio_at_seq=seq),
+            "log or origin": owner.sees(past, x_amberio_at_seq=seq),
             "uploads": owner.sees(f"GET /{name}?uploads"),
             "namespaces": owner.sees(f"GET {catalog}/namespaces"),
             "storage key": owner.ok(f"GET {catalog}/catalog/effective-policy").json["has-storage-key"],

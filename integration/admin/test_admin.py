@@ -198,7 +198,7 @@ def test_a_bandwidth_limit_counts_downloads_and_cannot_lock_the_operator_out(nod
     assert nodes.json("limits", "remove", "root") == {}
 
 
-def test_a_folder_is_shipped_to_the_archive_and_restored(nodes: Nodes) -> None:
+def test_a_folder_is_shipped_to_the_origin_and_restored(nodes: Nodes) -> None:
     nodes.request("PUT /shipped")
     for key in ("a", "b%20%3F"):
         nodes.request(f"PUT /shipped/{key}", b"x")

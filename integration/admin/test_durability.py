@@ -147,9 +147,9 @@ CASES = (
     Case({"objects"}, older, "versioned/older", PARTS, 3, half),
     Case({"shards"}, large, "plain/coded-zeroed", SHARDS, 2, zeros),
     Case({"shards"}, large, "plain/coded-cut", SHARDS, 2, half),
-    Case({"archive"}, small, "plain/archived-inline", ARCHIVE, 1, None),
-    Case({"archive", "objects"}, evicted, "plain/archived-gone", ARCHIVE, 1, None),
-    Case({"archive", "objects"}, evicted, "plain/archived-cut", ARCHIVE, 1, half),
+    Case({"origin"}, small, "plain/archived-inline", ARCHIVE, 1, None),
+    Case({"origin", "objects"}, evicted, "plain/archived-gone", ARCHIVE, 1, None),
+    Case({"origin", "objects"}, evicted, "plain/archived-cut", ARCHIVE, 1, half),
     Case({"uploads"}, uploading, "plain/upload", PARTS, 3, zeros),
     Case({"shards"}, uploading, "plain/coded-upload", SHARDS, 2, zeros),
     Case({"volumes"}, volume, "disk", PARTS, 3, zeros),
@@ -202,7 +202,7 @@ def test_a_prefix_is_no_object_and_is_not_called_safe(nodes: Everything) -> None
     assert {nodes.amberio("durability", path).code for path in ("plain/", "nothing/", "logged/nothing", "")} == {2}
 
 
-def test_heal_ships_what_the_archive_has_lost_and_a_loss_degrades_the_cluster(nodes: Everything) -> None:
+def test_heal_ships_what_the_origin_has_lost_and_a_loss_degrades_the_cluster(nodes: Everything) -> None:
     marker = random.randbytes(16).hex().encode()
     small(nodes, "plain/archived-again", marker)
     evicted(nodes, "plain/archived-lost", marker)
@@ -215,7 +215,7 @@ def test_heal_ships_what_the_archive_has_lost_and_a_loss_degrades_the_cluster(no
     nodes.wait_for("healthy")
 
 
-def test_nothing_is_claimed_of_an_archive_that_cannot_be_read(nodes: Everything) -> None:
+def test_nothing_is_claimed_of_an_origin_that_cannot_be_read(nodes: Everything) -> None:
     evicted(nodes, "plain/archived-unknown", random.randbytes(16).hex().encode())
     with replaced({nodes.root / "archive": b""}, None):
         ended = nodes.amberio("durability", "plain/archived-unknown")

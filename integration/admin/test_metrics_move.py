@@ -98,18 +98,18 @@ def test_by_an_unauthenticated_link(nodes: WatchedNodes) -> None:
 def test_by_shipping_evicting_and_fetching(nodes: WatchedNodes) -> None:
     assert nodes.put("n1", "cold", random.randbytes(PART_BYTES)).status == 201
     nodes.assert_moved(
-        metrics.ARCHIVE_UP, metrics.SHIPPED, metrics.SHIPPED_BYTES, metrics.ARCHIVE_REQUESTS,
-        metrics.ARCHIVE_SECONDS, metrics.ARCHIVE_SENT_BYTES, metrics.ARCHIVE_CIRCUIT, metrics.ARCHIVE_RETRIES_LEFT,
+        metrics.SHIPPING_UP, metrics.SHIPPED, metrics.SHIPPED_BYTES, metrics.ORIGIN_REQUESTS,
+        metrics.ORIGIN_SECONDS, metrics.ORIGIN_SENT_BYTES,
         metrics.PARTS_BYTES, metrics.EVICTED_PARTS, metrics.EVICTED_BYTES, metrics.FETCHED_PARTS, metrics.FETCHED_BYTES,
-        metrics.ARCHIVE_RECEIVED_BYTES, by=lambda: nodes.get("n1", "cold"),
+        metrics.CACHE_FETCHED_BYTES, by=lambda: nodes.get("n1", "cold"),
     )  # fmt: skip
 
 
-def test_by_deletions_that_the_archive_keeps_or_undoes(nodes: WatchedNodes) -> None:
+def test_by_deletions_that_the_origin_keeps_or_undoes(nodes: WatchedNodes) -> None:
     def files(path: str) -> list[Path]:
         return [*nodes.archive.glob(f"objects/{path}=*")]
 
-    def delete_in_archive() -> dict[Path, bytes]:
+    def delete_in_origin() -> dict[Path, bytes]:
         path = f"deleted-{next(numbers)}"
         nodes.put("n1", path, b"body")
         wait_until(lambda: bool(files(path)) and not nodes.ask("n1", "GET", "/_/api/v1/archive").json["pending"])
@@ -118,18 +118,18 @@ def test_by_deletions_that_the_archive_keeps_or_undoes(nodes: WatchedNodes) -> N
         wait_until(lambda: not files(path))
         return before
 
-    nodes.assert_moved(metrics.FINALIZED, by=delete_in_archive)
+    nodes.assert_moved(metrics.FINALIZED, by=delete_in_origin)
     nodes.assert_moved(
-        metrics.INVALIDATED, by=lambda: [file.write_bytes(old) for file, old in delete_in_archive().items()]
+        metrics.INVALIDATED, by=lambda: [file.write_bytes(old) for file, old in delete_in_origin().items()]
     )
 
 
-def test_by_an_archive_that_is_away(nodes: WatchedNodes) -> None:
+def test_by_an_origin_that_is_away(nodes: WatchedNodes) -> None:
     away = nodes.archive.rename(nodes.root / "away")
     nodes.put("n1", "waits", b"body")
     nodes.assert_moved(
         metrics.UNSHIPPED, metrics.UNSHIPPED_BYTES, metrics.UNSHIPPED_OLDEST_SECONDS, metrics.SHIPPING_FAILURES,
-        metrics.ARCHIVE_RETRIES,
+        metrics.ORIGIN_RETRIES,
     )  # fmt: skip
     away.rename(nodes.archive)
 

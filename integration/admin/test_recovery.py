@@ -48,7 +48,7 @@ class Site(Logged):
         self.start()
 
     def import_anew(self, **changes: object) -> None:
-        """Serve the archive's objects from a new cluster, which ignores the state of the former one."""
+        """Serve the origin's objects from a new cluster, which ignores the state of the former one."""
         self.close()
         shutil.rmtree(self.root / "disks")
         self.restart(more={"init_scan": {"enabled": True}, "recovery": {"enabled": False}}, **changes)
@@ -174,7 +174,7 @@ def test_hidden_buckets_keep_their_keys_uploads_and_owners(tmp_path: Path) -> No
         nodes.json("encryption", "rotate")
 
 
-def test_after_a_rotation_neither_the_longest_key_nor_the_archive_needs_the_old_key(tmp_path: Path) -> None:
+def test_after_a_rotation_neither_the_longest_key_nor_the_origin_needs_the_old_key(tmp_path: Path) -> None:
     nodes, longest = site(tmp_path), "k" * 1024
     with running(nodes):
         nodes.request("PUT /secrets")
@@ -195,7 +195,7 @@ def test_after_a_rotation_neither_the_longest_key_nor_the_archive_needs_the_old_
         assert nodes.read("secrets/imported") == BODY
 
 
-def test_an_import_grants_nothing_by_tags_or_owners_that_the_archive_lacks(tmp_path: Path) -> None:
+def test_an_import_grants_nothing_by_tags_or_owners_that_the_origin_lacks(tmp_path: Path) -> None:
     nodes, backup = site(tmp_path), tmp_path / "backup.json"
     reads = {"Principal": "*", "Action": "s3:GetObject", "Resource": f"{S3}tagged/*"}
     secret = {"Effect": "Deny", "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}}
@@ -236,7 +236,7 @@ def test_an_import_grants_nothing_by_tags_or_owners_that_the_archive_lacks(tmp_p
 
 
 @pytest.mark.deep
-def test_a_log_whose_archive_is_lost_is_reported_and_not_trimmed(tmp_path: Path) -> None:
+def test_a_log_whose_origin_is_lost_is_reported_and_not_trimmed(tmp_path: Path) -> None:
     nodes = site(tmp_path, logged=("logged",), settings={"trim_after_s": 10})
     with running(nodes):
         wait_until(lambda: nodes.request("PUT /logged").status == 200)

@@ -23,7 +23,7 @@ pytestmark = pytest.mark.gate
 
 LARGE = random.Random(1).randbytes(24 * MIB + 123)
 OVERHEAD_BYTES = 2 * MIB
-"""Besides the write-ahead logs and the reserve, whose sizes are fixed (docs/operate/origins.md)."""
+"""Besides the write-ahead logs and the reserve, whose sizes are fixed (docs/internals/origins.md)."""
 
 
 def cluster(root: Path, nodes: int, lifetime_s: int, size_bytes: int = 1024 * MIB) -> Nodes:

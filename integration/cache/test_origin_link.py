@@ -1,20 +1,27 @@
 """One node's requests to an origin, in virtual time: bandwidth caps, and an origin that is silent."""
 
 import asyncio
+import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from itertools import pairwise
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
+from impl.base import metrics
 from impl.base.environment import RealClock
 from impl.base.errors import OriginUnavailable
 from impl.config.schema import KIB, MIB
-from impl.origin.client.client import SILENT_AFTER_S, OriginClient, OriginLink
+from impl.origin.bucket.s3 import S3Bucket
+from impl.origin.client.client import OriginClient
+from impl.origin.client.link import SILENT_AFTER_S, OriginLink
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.transport import HttpRequest, Transport, TransportError
 from impl.origin.definition import Location, Origin
+from impl.tests.moved import assert_moved
 from tracegen.backends.sim.loop import SimLoop
 
 PIECE = bytes(256 * KIB)
@@ -116,6 +123,7 @@ def test_reads_do_not_pile_up_at_a_silent_origin_and_its_return_is_noticed() -> 
             reads.append(asyncio.ensure_future(wire.download()))
             await asyncio.sleep(1 / 20)
         assert sum(not read.done() for read in reads) <= TIMEOUT_S + 1
+        assert_moved(wire.client.link, metrics.ORIGIN_IN_FLIGHT, metrics.ORIGIN_CIRCUIT_OPEN)
         wire.is_silent = False
         await asyncio.sleep(1)
         await wire.download()
@@ -142,3 +150,23 @@ def test_no_write_is_sent_to_an_origin_that_is_known_to_be_silent_until_it_retur
         await unanswered
 
     run(main)
+
+
+def test_a_request_for_the_wrong_region_is_repeated_in_the_right_one() -> None:
+    hosts = []
+
+    async def nothing() -> AsyncIterator[bytes]:
+        yield b""
+
+    async def send(request: HttpRequest) -> Reply:
+        hosts.append(request.headers["host"])
+        return Reply(nothing(), {"x-amz-bucket-region": "eu-west-1"}, 204 if "eu-west-1" in request.url else 301)
+
+    async def main() -> None:
+        client = dataclasses.replace(Wire().client, transport=Mock(send=send))
+        bucket = S3Bucket(client.origin, partial(asyncio.sleep, 0, client), client.clock)
+        await bucket.delete_object("a", None)
+        await bucket.delete_object("b", None)
+
+    run(main)
+    assert [host.split(".")[2] for host in hosts] == ["us-east-1", "eu-west-1", "eu-west-1"]

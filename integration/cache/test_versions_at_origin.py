@@ -7,7 +7,7 @@ import pytest
 from integration.support.attached import Attached, attached, refusal
 from integration.support.cluster import Nodes
 from integration.support.moto_server import Moto
-from tracegen.systems.amberio.archive.records import ArchivedVersion, versions_in
+from tracegen.systems.amberio.origin.records import OriginVersion, versions_in
 
 pytestmark = pytest.mark.gate
 
@@ -34,7 +34,7 @@ def versioned(nodes: Nodes, moto: Moto, mode: str) -> Attached:
     return bucket
 
 
-def at_origin(bucket: Attached) -> list[ArchivedVersion]:
+def at_origin(bucket: Attached) -> list[OriginVersion]:
     keys = [each["Key"] for each in bucket.origin.list_objects_v2().get("Contents", ())]
     return versions_in({key: bucket.origin.get(key) or b"" for key in keys})
 

@@ -190,7 +190,7 @@ def test_a_version_whose_body_is_lost_keeps_no_other_from_being_converted(tmp_pa
 
 
 @pytest.mark.deep
-def test_a_coded_body_is_archived_and_comes_back_when_all_its_shards_are_gone(tmp_path: Path) -> None:
+def test_a_coded_body_is_shipped_and_comes_back_when_all_its_shards_are_gone(tmp_path: Path) -> None:
     (tmp_path / "archive").mkdir()
     archive = {"archive_type": "directory", "directory": {"path": str(tmp_path / "archive")}}
     with running(Coded(tmp_path, 3, more={"bodies": {"rs": {"k": 2, "m": 1}}, "archive": archive})) as nodes:

@@ -194,7 +194,7 @@ def test_what_is_deleted_everywhere_is_forgotten_and_may_be_written_again(forget
         assert {forgetting.get(node, path).status for node in forgetting.names} == {404}
         assert forgetting.delete("n3", path).status == 404
         recreated = forgetting.put("n3", path, b"rewritten")
-        # never a generation that a client has seen: conditions, versions and the archive rely on that
+        # never a generation that a client has seen: conditions, versions and the origin rely on that
         assert (recreated.status, recreated.json["generation"]) == (201, 4)
         assert {forgetting.get(node, path).body for node in forgetting.names} == {b"rewritten"}
     metrics = forgetting.scrape().decode()

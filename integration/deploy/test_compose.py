@@ -169,7 +169,7 @@ def test_a_composition_serves_and_keeps_its_data(file: str, tmp_path: Path) -> N
         if "prometheus" in project.urls:
             assert_monitored(project, nodes)
         if settings[nodes[0]].archive.s3:
-            assert_archived(project, nodes)
+            assert_at_origin(project, nodes)
         project.compose("kill", *spare or nodes)
         if spare:
             assert_kept()
@@ -178,7 +178,7 @@ def test_a_composition_serves_and_keeps_its_data(file: str, tmp_path: Path) -> N
         assert_kept()
         project.until(nodes[0], "PUT", f"{BLOBS}/docs/later", b"body")
         if settings[nodes[0]].archive.s3:
-            assert_archived(project, nodes)
+            assert_at_origin(project, nodes)
 
 
 def assert_monitored(project: Project, nodes: list[str]) -> None:
@@ -194,9 +194,9 @@ def assert_monitored(project: Project, nodes: list[str]) -> None:
     assert [rule["name"] for rule in loaded["rules"]] == [rule["alert"] for rule in expected["rules"]]
 
 
-def assert_archived(project: Project, nodes: list[str]) -> None:
+def assert_at_origin(project: Project, nodes: list[str]) -> None:
     def is_idle(node: str) -> bool:
         lag = json.loads(project.until(node, "GET", "/_/api/v1/archive"))
         return lag["pending"] == 0 and lag["trouble"] is None
 
-    wait_until(lambda: all(map(is_idle, nodes)), "the archive lags", timeout_s=TIMEOUT_S, every_s=1)
+    wait_until(lambda: all(map(is_idle, nodes)), "the origin lags", timeout_s=TIMEOUT_S, every_s=1)

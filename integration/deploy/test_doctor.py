@@ -263,34 +263,38 @@ def test_a_renewed_certificate_counts_once_it_is_reloaded(tmp_path: Path) -> Non
         assert round((nodes.total(series) - before_s) / 86_400) == 100
 
 
-# -- the archive, the registry and the log
+# -- the origin, the registry and the log
 
 
-def with_archive(root: Path, endpoint: str, bucket: str = "archive") -> Nodes:
+def with_exclusive_origin(root: Path, endpoint: str, bucket: str = "archive") -> Nodes:
     key = {"access_key_id": "key", "secret_access_key": ORIGIN_SECRET}
     s3 = {"bucket": bucket, "endpoint": endpoint, "allow_http": True, "credentials": key}
     return Nodes(root, 1, more={"archive": {"archive_type": "s3", "s3": s3}})
 
 
-def test_an_archive_that_ignores_a_condition_is_left_empty(moto: Moto, tmp_path: Path) -> None:
-    report = before_start(with_archive(tmp_path, moto.url))
+def test_an_origin_that_ignores_a_condition_is_left_empty(moto: Moto, tmp_path: Path) -> None:
+    report = before_start(with_exclusive_origin(tmp_path, moto.url))
     assert report.has("origins", "warning", "ignores CompleteMultipartUpload If-Match") and report.has("clocks", "ok")
     assert "Contents" not in moto.client.list_objects_v2(Bucket="archive")
     assert "Uploads" not in moto.client.list_multipart_uploads(Bucket="archive")
 
 
-def test_an_archive_that_cannot_be_used(moto: Moto, tmp_path: Path) -> None:
+def test_an_origin_that_cannot_be_used(moto: Moto, tmp_path: Path) -> None:
     nowhere = f"http://127.0.0.1:{free_ports(1)[0]}"
-    assert before_start(with_archive(tmp_path, nowhere.replace("//", f"//user:{PASSWORD}@"))).code
-    assert before_start(with_archive(tmp_path, nowhere)).has("origins", "error", "cannot be reached")
-    assert before_start(with_archive(tmp_path, moto.url, "missing")).has("origins", "error", "create the bucket")
+    assert before_start(with_exclusive_origin(tmp_path, nowhere.replace("//", f"//user:{PASSWORD}@"))).code
+    assert before_start(with_exclusive_origin(tmp_path, nowhere)).has("origins", "error", "cannot be reached")
+    assert before_start(with_exclusive_origin(tmp_path, moto.url, "missing")).has(
+        "origins", "error", "create the bucket"
+    )
     moto.trouble = lambda request: "refuse" if request["REQUEST_METHOD"] == "PUT" else None
-    assert before_start(with_archive(tmp_path, moto.url)).has("origins", "error", "InvalidAccessKeyId", "PutObject")
+    assert before_start(with_exclusive_origin(tmp_path, moto.url)).has(
+        "origins", "error", "InvalidAccessKeyId", "PutObject"
+    )
     moto.trouble = lambda request: "fail" if request["REQUEST_METHOD"] == "PUT" else None
-    assert before_start(with_archive(tmp_path, moto.url)).has("origins", "error", "500")
+    assert before_start(with_exclusive_origin(tmp_path, moto.url)).has("origins", "error", "500")
 
 
-def test_a_directory_that_is_no_archive(tmp_path: Path) -> None:
+def test_a_directory_that_is_no_origin(tmp_path: Path) -> None:
     nodes = Nodes(tmp_path, 1, more={"archive": presets.DIRECTORY_ARCHIVE})
     assert before_start(nodes).problems == []
     (tmp_path / "archive/holiday.jpg").touch()
@@ -417,8 +421,8 @@ def test_a_wrong_clock(nodes: Nodes, moto: Moto, tmp_path: Path) -> None:
     fake = ("env", "FAKETIME_FORCE_MONOTONIC_FIX=0", "faketime", "-m", "--exclude-monotonic", "-f")
     report = in_a_process(nodes, *fake, "+5m")
     assert report.has("clocks", "warning", "ahead of that of n2", "NTP")
-    report = in_a_process(with_archive(tmp_path, moto.url), *fake, "-1h")
-    assert report.has("clocks", "error", "behind that of the archive")
+    report = in_a_process(with_exclusive_origin(tmp_path, moto.url), *fake, "-1h")
+    assert report.has("clocks", "error", "behind that of the origin")
 
 
 @pytest.mark.gate

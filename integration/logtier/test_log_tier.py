@@ -172,7 +172,7 @@ def test_a_transition_is_refused_as_it_could_never_be_made(tmp_path: Path) -> No
             s3.put_bucket_lifecycle_configuration(Bucket="logged", LifecycleConfiguration={"Rules": [rule]})
 
 
-def test_no_client_can_write_over_the_archive_of_the_log(node: Logged) -> None:
+def test_no_client_can_write_over_the_origin_of_the_log(node: Logged) -> None:
     before = node.status()["last"]
     assert node.request("PUT /_/api/v1/blobs/_amberio-log/manifest", b"mine").status == 201
     assert node.status()["last"] == before + 1, "it is an entry, and not a register that is written back"

@@ -1,4 +1,4 @@
-"""The log-authoritative tier on real nodes, while its archive, its disks, its log and its nodes fail."""
+"""The log-authoritative tier on real nodes, while its origin, its disks, its log and its nodes fail."""
 
 import contextlib
 import random
@@ -30,7 +30,7 @@ def flip_a_bit(file: Path, offset: int) -> None:
     file.write_bytes(content)
 
 
-def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: Path) -> None:
+def test_while_the_origin_is_down_writes_go_on_until_the_log_is_full(tmp_path: Path) -> None:
     with running(node := Logged(tmp_path, 1, settings={"bytes_max": 500_000, "fanout": 64})):
         s3, written = node.client(), {"first": random.randbytes(300_000)}
         s3.create_bucket(Bucket="logged")
@@ -55,7 +55,7 @@ def test_while_the_archive_is_down_writes_go_on_until_the_log_is_full(tmp_path: 
         assert contents(s3) == written
 
 
-def test_corruption_in_the_hot_tier_is_healed_and_corruption_in_the_archive_is_reported(tmp_path: Path) -> None:
+def test_corruption_in_the_hot_tier_is_healed_and_corruption_in_the_origin_is_reported(tmp_path: Path) -> None:
     settings = {"hot_bytes": 10**8, "pool_bytes": 50_000, "fanout": 64}
     with running(node := Logged(tmp_path, 1, settings=settings, wal={"segment_bytes": 20_000})):
         s3, written = node.client(), {f"k{number}": random.randbytes(50_000) for number in range(8)}
@@ -192,9 +192,9 @@ def test_no_increment_is_lost_and_the_past_stays_while_the_shipper_is_killed(tmp
 
 def test_a_follower_outside_the_cluster_serves_what_it_is_asked_to_have(tmp_path: Path) -> None:
     (tmp_path / "follower").mkdir()
-    same_archive = {"archive": {"directory": {"path": tmp_path / "archive"}}}
+    same_origin = {"archive": {"directory": {"path": tmp_path / "archive"}}}
     with log_in_etcd(tmp_path) as settings, running(primary := Logged(tmp_path, 1, settings=settings)):
-        follower = Logged(tmp_path / "follower", 1, more=same_archive, settings=settings | {"followers": ["n1"]})
+        follower = Logged(tmp_path / "follower", 1, more=same_origin, settings=settings | {"followers": ["n1"]})
         s3 = primary.client()
         s3.create_bucket(Bucket="logged")
         s3.put_object(Bucket="logged", Key="shipped", Body=b"old")
@@ -210,7 +210,7 @@ def test_of_nodes_with_different_etcd_clusters_only_those_of_one_serve(tmp_path:
         (tmp_path / name).mkdir()
     with log_in_etcd(tmp_path / "a") as first, log_in_etcd(tmp_path / "b") as second:
         nodes = Logged(tmp_path, 2, settings=first, per_node={"n2": {"log": second}})
-        nodes.more = {"log": {"low_water_mark": "manual"}}  # an archive with entries refuses any empty log
+        nodes.more = {"log": {"low_water_mark": "manual"}}  # an origin with entries refuses any empty log
         with running(nodes):
             wait_until(lambda: any(nodes.request("PUT /logged", at=at).status == 200 for at in nodes.names))
             found = {nodes.request("GET /logged", at=at).status: at for at in nodes.names}

@@ -1,4 +1,4 @@
-"""A bucket that has left the archive for an origin of its own, and has come back, is recovered as it was last."""
+"""A bucket that has left the default origin for one of its own, and has come back, is recovered as it was last."""
 
 from pathlib import Path
 
@@ -17,7 +17,7 @@ KEYS = ("deleted", "hidden", "kept", "rewritten", "thinned")
 @pytest.mark.parametrize("forgets", [False, True])
 def test_what_was_deleted_while_a_bucket_was_attached_stays_deleted(tmp_path: Path, forgets: bool) -> None:
     with moto_server.running() as moto:
-        archive = BucketClient(moto.client, f"archive-{forgets:d}")
+        archive = BucketClient(moto.client, f"origin-{forgets:d}")
         archive.create_bucket()
         s3 = {"bucket": archive.bucket, "region": "us-east-1", "endpoint": moto.url, "allow_http": True}
         section = {"archive_type": "s3", "s3": s3, "mode": "write_through", "request_lifetime_s": 4}

@@ -199,7 +199,7 @@ def test_a_dry_run_checks_the_given_key_and_not_that_of_a_configuration_in_its_d
     assert dry.code == 1 and "master key" in dry.out
 
 
-def test_an_archive_whose_prefix_has_no_slash_is_recovered_from_the_url_in_the_status(
+def test_an_origin_whose_prefix_has_no_slash_is_recovered_from_the_url_in_the_status(
     moto: Moto, tmp_path: Path
 ) -> None:
     moto.reset()

@@ -219,7 +219,7 @@ def test_a_retry_gets_the_first_outcome_unless_it_asks_for_another_key(s3: Any, 
         s3.put_object(**at, Body=b"x", IfNoneMatch="*", **WRONG)
 
 
-def test_no_disk_archive_log_or_trace_has_plaintext_or_a_key(nodes: Nodes, s3: Any, at: At) -> None:
+def test_no_disk_origin_log_or_trace_has_plaintext_or_a_key(nodes: Nodes, s3: Any, at: At) -> None:
     secret, public, pin = random.randbytes(12).hex().encode(), random.randbytes(12).hex().encode(), b"4711"
     for mode in WRITING:
         body = public if mode == "plain" else secret

@@ -1,4 +1,4 @@
-"""Lifecycle, notifications and access logs on a real node with an archive, on which a day lasts a fifth of a second."""
+"""Lifecycle, notifications and access logs on a real node with an origin, on which a day lasts a fifth of a second."""
 
 import json
 import re

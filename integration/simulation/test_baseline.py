@@ -58,7 +58,7 @@ def test_every_seed_passes_and_all_of_the_spec_is_reached(tmp_path: Path) -> Non
     outcomes = list(SeedSearch(tmp_path, keep_every=TLC_EVERY).results(cases_of("cluster", (), SEEDS)))
     assert {outcome.seed: outcome.found for outcome in outcomes if outcome.found} == {}
     assert [outcome.seed for outcome in outcomes] == list(SEEDS)
-    lookups = run_case(Case(1, scenario=scenarios.find("import-beside-writes")), tmp_path)  # drawn archives are empty
+    lookups = run_case(Case(1, scenario=scenarios.find("import-beside-writes")), tmp_path)  # drawn origins are empty
     reached = {each for one in (*outcomes, lookups) for each in one.reached}
     assert [describe(branch) for branch in never_reached(reached)] == []
     kept = [Path(outcome.kept) for outcome in outcomes if outcome.kept]

@@ -18,10 +18,8 @@ IN_GATE: Final = ("import-beside-writes",)
 
 
 def attached(scenario: AmberioScenario) -> AmberioScenario:
-    """Return the scenario with the origin as its bucket's own. Such an origin has only one mode."""
-    archive = scenario.archive
-    mode = archive.rules[0].mode if archive.mode == "none" else archive.mode
-    return replace(scenario, archive=replace(archive, scope="bucket", mode=mode, rules=()))
+    """Return the scenario with the origin as its bucket's own."""
+    return replace(scenario, origin=replace(scenario.origin, scope="bucket"))
 
 
 @pytest.mark.parametrize(
@@ -29,7 +27,7 @@ def attached(scenario: AmberioScenario) -> AmberioScenario:
     [
         pytest.param(attached(each), id=each.name, marks=pytest.mark.gate if each.name in IN_GATE else pytest.mark.deep)
         for each in map(scenarios.load, sorted(scenarios.scenario_files()))
-        if each.archive.kind == "s3"
+        if each.origin.kind == "s3"
     ],
 )
 def test_a_scenario_passes_on_an_attached_origin(scenario: AmberioScenario, tmp_path: Path) -> None:

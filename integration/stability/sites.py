@@ -22,7 +22,7 @@ CLUSTER: Final = SMALL.plus(
     bodies={"rules": [{"prefix": "coded/", "rs": {"k": 2, "m": 1}}]},
     trace={"enabled": True, "directory": "$ROOT/traces"},
 )
-# its archive has a checkpoint, the records of versions, and the runs of a log
+# its origin has a checkpoint, the records of versions, and the runs of a log
 SINGLE: Final = SMALL.plus(
     storage={"engine": "files"},
     archive=DIRECTORY_ARCHIVE | {"mode": "write_through"},

@@ -89,7 +89,7 @@ def test_the_data_of_the_release_is_served_before_and_after_finalizing(
 
 @pytest.mark.gate
 @each(list(RELEASES))
-def test_a_site_of_the_release_is_recovered_from_its_archive(release: Path, tmp_path: Path) -> None:
+def test_a_site_of_the_release_is_recovered_from_its_origin(release: Path, tmp_path: Path) -> None:
     expected = sites.unpack("single", release, tmp_path)
     shutil.rmtree(tmp_path / "disks")
     with running(Successor(tmp_path, 1, preset=sites.SINGLE, origin=tmp_path / "archive")) as nodes:

@@ -100,7 +100,7 @@ class Nodes:
         self.processes: dict[str, subprocess.Popen[bytes] | forking.ForkedNode] = {}
 
     def config(self, node: str) -> Path:
-        """Write the node's configuration file, and create the credentials file and archive that it names."""
+        """Write the node's configuration file, and create the credentials file and origin that it names."""
         self.root.mkdir(parents=True, exist_ok=True)
         if self.preset.keys and not self.keys_file.exists():
             self.write_keys(self.preset.keys)

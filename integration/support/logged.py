@@ -46,7 +46,7 @@ class Logged(Nodes):
         return self.request("GET /_admin/v1/log", at=at).json
 
     def await_shipped(self, at: str = "n1") -> None:
-        """Wait until the archive has all entries, and the log none."""
+        """Wait until the origin has all entries, and the log none."""
         wait_until(lambda: (status := self.status(at)).get("last", -1) == status.get("trimmed"))
 
     def write_run(self) -> None:

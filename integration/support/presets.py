@@ -59,4 +59,4 @@ IAM = Preset(
 ADMINISTERED = Preset(tuple(account_key(f"AKIA{name.upper()}", name) for name in ACCOUNTS))
 """A key for each of ACCOUNTS."""
 CLOSED = ADMINISTERED.plus(native=None, monitoring=None, archive=DIRECTORY_ARCHIVE | {"mode": "write_back"})
-"""The same with an archive, and every API requires authentication."""
+"""The same with an origin, and every API requires authentication."""

@@ -1,4 +1,4 @@
-"""Clusters that archive to a moto bucket, and what any S3 client sees in it."""
+"""Clusters that origin to a moto bucket, and what any S3 client sees in it."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ from integration.support.moto_server import Moto
 
 @dataclass
 class TieredNodes(Nodes):
-    """A cluster that archives to a moto bucket."""
+    """A cluster that ships to a moto bucket."""
 
     endpoint: str = ""
     bucket: str = ""
@@ -29,13 +29,13 @@ class TieredNodes(Nodes):
 
 
 def tiered(moto: Moto, root: Path, count: int, **archive: object) -> TieredNodes:
-    bucket = f"archive-{root.name.lower().replace('_', '-')}"[:60]
+    bucket = f"origin-{root.name.lower().replace('_', '-')}"[:60]
     moto.client.create_bucket(Bucket=bucket)
     return TieredNodes(root, count, endpoint=moto.url, bucket=bucket, archive=archive)
 
 
-def in_archive(moto: Moto, nodes: TieredNodes, path: str) -> Any:
-    """What any S3 client reads in the archive: the body, its type and metadata; None if there is nothing."""
+def at_origin(moto: Moto, nodes: TieredNodes, path: str) -> Any:
+    """What any S3 client reads in the origin: the body, its type and metadata; None if there is nothing."""
     try:
         response = moto.client.get_object(Bucket=nodes.bucket, Key=path)
     except ClientError as error:
@@ -45,8 +45,8 @@ def in_archive(moto: Moto, nodes: TieredNodes, path: str) -> Any:
     return response["Body"].read(), response["ContentType"], response["Metadata"]
 
 
-def body_in_archive(moto: Moto, nodes: TieredNodes, path: str) -> bytes | None:
-    found = in_archive(moto, nodes, path)
+def body_at_origin(moto: Moto, nodes: TieredNodes, path: str) -> bytes | None:
+    found = at_origin(moto, nodes, path)
     return None if found is None else bytes(found[0])
 
 

@@ -21,7 +21,7 @@ _PRESET = Preset((*presets.GRPC.keys, ROOT_KEY), presets.GRPC.sections)
 
 @dataclass
 class WatchedNodes(GrpcNodes):
-    """Nodes with two disks each. They archive all paths except those below `local/`."""
+    """Nodes with two disks each. They origin all paths except those below `local/`."""
 
     preset: Preset = _PRESET
     disk_names: tuple[str, ...] = ("a", "b")

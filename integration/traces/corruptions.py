@@ -25,7 +25,7 @@ SHORT: Final = 150  # events; longer traces are used only if there is no other
 TRIED: Final = 30  # events of a path to try until one can be corrupted in this way
 TAIL: Final = 5  # events to keep after the last one that may contradict
 ACCEPTOR: Final = frozenset(("Restart", "Promise", "Claim", "Accept", "Adopt", "Collect", "Refuse", "Report"))
-RECORD: Final = frozenset(("Restart", "Confirm", "Finalize", "Invalidate", "Evict"))  # they include what is archived
+RECORD: Final = frozenset(("Restart", "Confirm", "Finalize", "Invalidate", "Evict"))  # they include what is shipped
 HARMLESS_WITHOUT: Final = frozenset(("Refuse", "Acknowledge", "Read", "Evict", "Respond"))  # nothing follows from them
 # a request may be answered twice, and a floor reported twice
 HARMLESS_TWICE: Final = frozenset(("Refuse", "Report", "Probe", "Admit", "Stage", "Evict", "Respond", "Floor"))

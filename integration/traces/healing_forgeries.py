@@ -136,7 +136,7 @@ def a_claim_on_a_new_disk(trace: HealingBuilder) -> None:
 
 @_against("Lose", "head'")
 def an_eviction_from_an_empty_disk(trace: HealingBuilder) -> None:
-    _, confirm = trace.archive(trace.write(A))
+    _, confirm = trace.ship_and_confirm(trace.write(A))
     trace.lose()
     trace.confirm(LOST, confirm)
     trace.evict(LOST, generation=1, was_generation=1)
@@ -174,7 +174,7 @@ def a_request_from_before_the_loss(trace: HealingBuilder) -> None:
 
 @_against("ForgetAll", "knows'")
 def a_record_from_before_the_loss(trace: HealingBuilder) -> None:
-    trace.archive(trace.write(A))
+    trace.ship_and_confirm(trace.write(A))
     with _before_the_last_event(trace):
         trace.lose("n1")
 

@@ -88,7 +88,7 @@ def healing_traces() -> list[TraceBuilder]:
 
 
 def a_new_disk_is_empty(trace: HealingBuilder) -> TraceBuilder:
-    trace.confirm(LOST, trace.archive(trace.write(A))[1])
+    trace.confirm(LOST, trace.ship_and_confirm(trace.write(A))[1])
     trace.lose()
     trace.restart()
     return trace
@@ -103,8 +103,8 @@ def a_head_is_taken_over_and_proposed_again(trace: HealingBuilder) -> TraceBuild
     return trace
 
 
-def a_row_is_recovered_without_its_archive_record(trace: HealingBuilder) -> TraceBuilder:
-    trace.confirm(LOST, trace.archive(trace.write(A))[1])
+def a_row_is_recovered_without_its_origin_record(trace: HealingBuilder) -> TraceBuilder:
+    trace.confirm(LOST, trace.ship_and_confirm(trace.write(A))[1])
     trace.rejoin(trace.prepare())
     trace.restart()
     return trace
@@ -130,7 +130,7 @@ def write_ids_are_forgotten_with_the_tombstone(trace: HealingBuilder) -> TraceBu
 _VALID: Final = (
     a_new_disk_is_empty,
     a_head_is_taken_over_and_proposed_again,
-    a_row_is_recovered_without_its_archive_record,
+    a_row_is_recovered_without_its_origin_record,
     only_a_promise_is_taken_over,
     write_ids_are_forgotten_with_the_tombstone,
 )

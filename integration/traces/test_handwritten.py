@@ -1,4 +1,4 @@
-"""Traces about the archive: valid traces are accepted, and a false one is refused for the one condition that it
+"""Traces about the origin: valid traces are accepted, and a false one is refused for the one condition that it
 breaks.
 
 The traces are written by hand (tiering_traces.py). Corrupted copies of them are among those in test_corruptions.py.
@@ -18,7 +18,7 @@ from impl.tests import schema
 from integration.traces.recombination import MANIFEST, write
 from integration.traces.tiering_forgeries import tiering_forgeries
 from integration.traces.tiering_traces import tiering_traces
-from tracegen.search.coverage import OF_THE_ARCHIVE, WITH_AN_ARCHIVE, describe
+from tracegen.search.coverage import OF_THE_ORIGIN, WITH_AN_ORIGIN, describe
 from tracegen.systems.amberio.watch.check import check_traces
 
 pytestmark = pytest.mark.gate
@@ -34,9 +34,9 @@ def test_valid_traces_are_accepted_by_the_spec_and_by_the_check_in_the_loop(tmp_
         [],
         [],
     )
-    with_an_archive = {describe(branch) for branch in WITH_AN_ARCHIVE}
-    assert [branch for branch in verdict.replay.never_taken if branch.partition(" ")[0] in OF_THE_ARCHIVE] == []
-    assert with_an_archive.isdisjoint(verdict.replay.never_taken)
+    with_an_origin = {describe(branch) for branch in WITH_AN_ORIGIN}
+    assert [branch for branch in verdict.replay.never_taken if branch.partition(" ")[0] in OF_THE_ORIGIN] == []
+    assert with_an_origin.isdisjoint(verdict.replay.never_taken)
     assert check_traces(run).anomalies == []
 
 

@@ -145,7 +145,7 @@ def test_without_the_edges_from_what_a_read_counted_the_verdict_would_be_a_matte
     assert UNCAUSED_RUNS <= len(refused) < len(numbers)
 
 
-def test_every_order_of_what_is_done_with_the_archive_is_accepted(tmp_path: Path) -> None:
+def test_every_order_of_what_is_done_with_the_origin_is_accepted(tmp_path: Path) -> None:
     handwritten = [(builder.path, builder.behaviour()) for builder in tiering_traces()]
     checked = in_many_orders(load(write(tmp_path / "traces", handwritten), MANIFEST_OF_ALL), {})
     assert len(checked.orders) >= len(handwritten) * ORDERS // 2

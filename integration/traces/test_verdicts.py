@@ -32,7 +32,7 @@ from integration.traces.recombination import (
     run_of_processes,
     run_of_simulator,
 )
-from tracegen.search.coverage import OF_THE_ARCHIVE
+from tracegen.search.coverage import OF_THE_ORIGIN
 
 BASELINE: Final = str(Path(__file__).parent / "baseline.toml")
 ONE_KEY: Final = str(Path(__file__).parent / "one-key.toml")
@@ -388,7 +388,7 @@ def test_every_line_that_nodes_write_is_valid_by_the_schema_of_traces(baseline: 
     of_stripes = {
         kind for other in MANIFEST.also for kind in other.kinds
     }  # see tracegen/systems/amberio/tests/sim/test_stripes.py
-    assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - of_stripes - OF_THE_ARCHIVE - OF_A_LOST_DISK - {
+    assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - of_stripes - OF_THE_ORIGIN - OF_A_LOST_DISK - {
         "Guard",
         "Recall",
         "Enter",

@@ -1,4 +1,4 @@
-"""Traces of the archive that end with a false event, which only one condition rejects, like those in forgeries.py."""
+"""Traces of the origin that end with a false event, which only one condition rejects, like those in forgeries.py."""
 
 from collections.abc import Callable
 from typing import Final
@@ -57,7 +57,7 @@ def a_generation_of_nothing(trace: TraceBuilder) -> None:
 @_against("Probe", "found.generation > 0 => found.generation \\in sent")
 def an_object_that_nobody_sent(trace: TraceBuilder) -> None:
     """The deletion of this generation was sent, and a deletion writes no object."""
-    ship, _ = trace.archive(trace.write(A))
+    ship, _ = trace.ship_and_confirm(trace.write(A))
     deleted = trace.write(None)
     sent = trace.request("n1", deleted, ship)
     trace.probe("n1", trace.read("n1"), sent, found_etag=A)
@@ -65,13 +65,13 @@ def an_object_that_nobody_sent(trace: TraceBuilder) -> None:
 
 @_against("Ship", "probed[n].head.generation > probed[n].found.generation")
 def a_request_for_what_is_there_already(trace: TraceBuilder) -> None:
-    ship, _ = trace.archive(trace.write(A))
+    ship, _ = trace.ship_and_confirm(trace.write(A))
     trace.request("n1", trace.read("n1"), ship)
 
 
 @_against("Ship", "probed[n].head.deleted => probed[n].found.present")
 def a_deletion_of_nothing(trace: TraceBuilder) -> None:
-    trace.archive(trace.write(A))
+    trace.ship_and_confirm(trace.write(A))
     trace.request("n1", trace.write(None))
 
 
@@ -112,8 +112,8 @@ def a_response_of_nothing(trace: TraceBuilder) -> None:
 
 def _second_shipped(trace: TraceBuilder) -> tuple[TraceEntry, TraceEntry]:
     """The second generation is on record at the node that wrote it; return the Ship and the Confirm."""
-    ship, _ = trace.archive(trace.write(A))
-    return trace.archive(trace.write(B), ship)
+    ship, _ = trace.ship_and_confirm(trace.write(A))
+    return trace.ship_and_confirm(trace.write(B), ship)
 
 
 @_against("Confirm", 'by # "learned" => generation = knows[n]')
@@ -124,21 +124,21 @@ def a_record_of_what_was_only_sent(trace: TraceBuilder) -> None:
 
 @_against("Confirm", 'by = "learned" => [generation |-> generation, finalized |-> isFinalized] \\in recorded')
 def a_record_that_no_node_sent(trace: TraceBuilder) -> None:
-    _, confirm = trace.archive(trace.write(A))
+    _, confirm = trace.ship_and_confirm(trace.write(A))
     trace.confirm("n2", confirm, generation=2)
 
 
 @_against("Confirm", 'by # "learned" => isFinalized = isFirst')
 def a_record_that_is_finalized_by_a_response(trace: TraceBuilder) -> None:
-    ship, _ = trace.archive(trace.write(A))
+    ship, _ = trace.ship_and_confirm(trace.write(A))
     shipped = trace.shipped(trace.request("n1", trace.write(B), ship))
     trace.confirm("n1", shipped, is_finalized=True)
 
 
 @_against("Confirm", "generation = archived[n]")
 def a_record_of_what_is_older(trace: TraceBuilder) -> None:
-    ship, first = trace.archive(trace.write(A))
-    _, second = trace.archive(trace.write(B), ship)
+    ship, first = trace.ship_and_confirm(trace.write(A))
+    _, second = trace.ship_and_confirm(trace.write(B), ship)
     trace.confirm("n2", second)
     trace.confirm("n2", first)
 
@@ -152,7 +152,7 @@ def a_record_once_more(trace: TraceBuilder) -> None:
 
 @_against("Confirm", "~finalized[n]")
 def a_finalized_record_once_more(trace: TraceBuilder) -> None:
-    _, confirm = trace.archive(trace.write(A))
+    _, confirm = trace.ship_and_confirm(trace.write(A))
     trace.confirm("n2", confirm)
     trace.confirm("n2", confirm)
 
@@ -173,7 +173,7 @@ def finalized_what_is_no_more_on_record(trace: TraceBuilder) -> None:
     ship, confirm = _second_shipped(trace)
     trace.confirm("n2", confirm)
     probe = trace.probe("n2", trace.read("n2"), ship)
-    _, third = trace.archive(trace.write(A), ship)
+    _, third = trace.ship_and_confirm(trace.write(A), ship)
     trace.confirm("n2", third)
     trace.finalize("n2", probe, generation=2)
 
@@ -203,7 +203,7 @@ def finalized_by_a_probe_from_before(trace: TraceBuilder) -> None:
 @_against("Invalidate", "probed[n] # NoProbe")
 def an_invalidation_without_a_probe(trace: TraceBuilder) -> None:
     """The Ship has used up the probe."""
-    ship, _ = trace.archive(trace.write(A))
+    ship, _ = trace.ship_and_confirm(trace.write(A))
     probe = trace.probe("n1", trace.write(B), ship)
     trace.ship("n1", probe)
     trace.invalidate("n1", probe)
@@ -211,7 +211,7 @@ def an_invalidation_without_a_probe(trace: TraceBuilder) -> None:
 
 @_against("Invalidate", "Shows(probed[n]) < archived[n]")
 def an_invalidation_of_what_is_there(trace: TraceBuilder) -> None:
-    ship, _ = trace.archive(trace.write(A))
+    ship, _ = trace.ship_and_confirm(trace.write(A))
     trace.invalidate("n1", trace.probe("n1", trace.read("n1"), ship))
 
 
@@ -220,7 +220,7 @@ def an_invalidation_of_what_is_there(trace: TraceBuilder) -> None:
 
 @_against("Evict", "archived[n] >= generation")
 def a_disk_without_what_is_not_archived(trace: TraceBuilder) -> None:
-    trace.archive(trace.write(A))
+    trace.ship_and_confirm(trace.write(A))
     trace.write(B)
     trace.evict("n1")
 
@@ -233,13 +233,13 @@ def a_disk_without_what_is_not_finalized(trace: TraceBuilder) -> None:
 
 @_against("Evict", "~isUploading")
 def a_disk_without_what_an_upload_needs(trace: TraceBuilder) -> None:
-    trace.archive(trace.write(A))
+    trace.ship_and_confirm(trace.write(A))
     trace.evict("n1", is_uploading=True)
 
 
 @_against("ReplayEvict", "Current(head[Evict_node(e)]).id = NullVersion")
 def a_disk_without_a_version_that_has_a_name(trace: TraceBuilder) -> None:
-    trace.archive(trace.write(A, versioned=True))
+    trace.ship_and_confirm(trace.write(A, versioned=True))
     trace.evict("n1")
 
 
@@ -262,15 +262,15 @@ def forgotten_what_is_not_shipped(trace: TraceBuilder) -> None:
 
 @_against("ForgetRecord", "archived[n] > 0 => archived[n] >= generation")
 def forgotten_when_the_object_is_there(trace: TraceBuilder) -> None:
-    trace.archive(trace.write(A))
+    trace.ship_and_confirm(trace.write(A))
     trace.write(None)
     trace.collect("n1")
 
 
 @_against("ForgetRecord", "archived[n] > 0 => (generation = 0 \\/ finalized[n])")
 def forgotten_before_it_is_finalized(trace: TraceBuilder) -> None:
-    ship, _ = trace.archive(trace.write(A))
-    trace.archive(trace.write(None), ship)
+    ship, _ = trace.ship_and_confirm(trace.write(A))
+    trace.ship_and_confirm(trace.write(None), ship)
     trace.collect("n1")
 
 

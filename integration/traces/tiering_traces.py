@@ -1,4 +1,4 @@
-"""Small hand-written traces of what nodes do with the archive: valid ones, for tests to take apart.
+"""Small hand-written traces of what nodes do with the origin: valid ones, for tests to take apart.
 
 A `TraceBuilder` builds the behaviour of one path, event by event. It fills in what an event must record about the past,
 so that a test states only what matters to it. A test can override any field, and so write a false trace.
@@ -26,7 +26,7 @@ FOREIGN: Final = "c" * 32
 
 @dataclass(slots=True)
 class Node:
-    """What one node has on its disk, and its last probe of the archive."""
+    """What one node has on its disk, and its last probe of the origin."""
 
     promised: Any = None
     accepted: Any = None
@@ -209,10 +209,10 @@ class TraceBuilder:
             finalized=at.finalized,
         )
 
-    # -- the archive ---------------------------------------------------------------------------------------------------
+    # -- the origin ---------------------------------------------------------------------------------------------------
 
     def probe(self, node: str, head: TraceEntry, found: TraceEntry | str | None = None, **instead: Any) -> TraceEntry:
-        """Look up the newest head, as this read or acknowledgement has it, in the archive. It finds what a Ship wrote,
+        """Look up the newest head, as this read or acknowledgement has it, in the origin. It finds what a Ship wrote,
         an object from outside with this etag, or nothing.
         """
         fields = {"accepted": self._chosen, "generation": self._head["generation"], "deleted": self._head["deleted"]}
@@ -277,7 +277,7 @@ class TraceBuilder:
         fields = {"generation": acknowledge.fields["generation"], **instead}
         return self.add(acknowledge.node, "Respond", acknowledge, known, **fields)
 
-    def archive(
+    def ship_and_confirm(
         self, head: TraceEntry, found: TraceEntry | str | None = None, node: str = "n1"
     ) -> tuple[TraceEntry, TraceEntry]:
         """Probe, ship, get the response, and record it; return the Ship and the Confirm."""
@@ -298,14 +298,14 @@ def group() -> dict[str, Any]:
 
 
 def tiering_traces() -> list[TraceBuilder]:
-    """What may happen to a path that is archived."""
+    """What may happen to a path that is shipped."""
     return [script(TraceBuilder(script.__name__.replace("_", " "))) for script in _VALID]
 
 
 def written_confirmed_and_evicted(trace: TraceBuilder) -> TraceBuilder:
     """The first generation is finalized at once, the second after a while; one node learns of it late."""
     first = trace.write(A)
-    ship, confirm = trace.archive(first)
+    ship, confirm = trace.ship_and_confirm(first)
     shipped = confirm.causes[0]
     trace.respond(first, shipped)
     trace.confirm("n2", confirm)
@@ -313,7 +313,7 @@ def written_confirmed_and_evicted(trace: TraceBuilder) -> TraceBuilder:
     for node in NODES:
         trace.evict(node)
     second = trace.write(B)
-    ship, confirm = trace.archive(second, ship)
+    ship, confirm = trace.ship_and_confirm(second, ship)
     trace.respond(second, confirm.causes[0])
     trace.confirm("n2", confirm)
     trace.evict("n2", has_returned=False)
@@ -328,9 +328,9 @@ def written_confirmed_and_evicted(trace: TraceBuilder) -> TraceBuilder:
 
 
 def deleted_in_the_end(trace: TraceBuilder) -> TraceBuilder:
-    ship, _ = trace.archive(trace.write(A))
+    ship, _ = trace.ship_and_confirm(trace.write(A))
     deleted = trace.write(None)
-    _, confirm = trace.archive(deleted, ship)
+    _, confirm = trace.ship_and_confirm(deleted, ship)
     trace.respond(deleted, confirm.causes[0])
     finalize = trace.finalize("n1", trace.probe("n1", trace.read("n1")))
     trace.confirm("n3", finalize)
@@ -340,8 +340,8 @@ def deleted_in_the_end(trace: TraceBuilder) -> TraceBuilder:
 
 def deleted_and_forgotten(trace: TraceBuilder) -> TraceBuilder:
     """Each node forgets once it knows that the deletion is permanent; a later write begins a new record."""
-    ship, _ = trace.archive(trace.write(A))
-    _, confirm = trace.archive(trace.write(None), ship)
+    ship, _ = trace.ship_and_confirm(trace.write(A))
+    _, confirm = trace.ship_and_confirm(trace.write(None), ship)
     trace.confirm("n2", confirm)
     finalize = trace.finalize("n1", trace.probe("n1", trace.read("n1")))
     trace.collect("n1")
@@ -349,7 +349,7 @@ def deleted_and_forgotten(trace: TraceBuilder) -> TraceBuilder:
     trace.confirm("n3", finalize)
     trace.collect("n3")
     trace.collect("n2")
-    ship, confirm = trace.archive(trace.write(A))
+    ship, confirm = trace.ship_and_confirm(trace.write(A))
     for node in ("n2", "n3"):
         trace.confirm(node, confirm)
     trace.finalize("n1", trace.probe("n1", trace.read("n1"), ship))
@@ -358,7 +358,7 @@ def deleted_and_forgotten(trace: TraceBuilder) -> TraceBuilder:
     return trace
 
 
-def deleted_and_forgotten_where_there_is_no_archive(trace: TraceBuilder) -> TraceBuilder:
+def deleted_and_forgotten_where_there_is_no_origin(trace: TraceBuilder) -> TraceBuilder:
     trace.write(A)
     trace.write(None)
     for node in NODES:
@@ -380,10 +380,10 @@ def response_lost(trace: TraceBuilder) -> TraceBuilder:
 
 def same_bytes_again(trace: TraceBuilder) -> TraceBuilder:
     """A, B, A: the late request for B takes effect. Nothing was evicted, so the last A is shipped again."""
-    first, _ = trace.archive(trace.write(A))
+    first, _ = trace.ship_and_confirm(trace.write(A))
     second = trace.write(B)
     late = trace.request("n2", trace.read("n2"), first)
-    third, confirm = trace.archive(trace.write(A), first)
+    third, confirm = trace.ship_and_confirm(trace.write(A), first)
     trace.confirm("n3", confirm)
     probe = trace.probe("n1", trace.read("n1"), late)
     trace.invalidate("n1", probe)
@@ -400,7 +400,7 @@ def taken_away_from_outside(trace: TraceBuilder) -> TraceBuilder:
     """A finalized object is deleted from outside, and is shipped again. One that was looked up is replaced."""
     trace.admit(FOREIGN)
     first = trace.write(A)
-    trace.archive(first, FOREIGN)
+    trace.ship_and_confirm(first, FOREIGN)
     probe = trace.probe("n1", trace.read("n1"))
     trace.invalidate("n1", probe)
     ship = trace.ship("n1", probe)
@@ -414,7 +414,7 @@ def taken_away_from_outside(trace: TraceBuilder) -> TraceBuilder:
 
 
 def another_writer_replaces_what_is_deleted(trace: TraceBuilder) -> TraceBuilder:
-    ship, _ = trace.archive(trace.write(A))
+    ship, _ = trace.ship_and_confirm(trace.write(A))
     deleted = trace.write(None)
     trace.admit(FOREIGN)
     probe = trace.probe("n1", deleted, FOREIGN)
@@ -438,7 +438,7 @@ _VALID: Final = (
     written_confirmed_and_evicted,
     deleted_in_the_end,
     deleted_and_forgotten,
-    deleted_and_forgotten_where_there_is_no_archive,
+    deleted_and_forgotten_where_there_is_no_origin,
     response_lost,
     same_bytes_again,
     taken_away_from_outside,

@@ -226,7 +226,7 @@ def lose_a_disk(week: Week) -> None:
 @step(may_fail_requests=True)
 def lose_the_uplink(week: Week) -> None:
     """Nothing reaches the cloud. Writes to the buckets with write-through fail meanwhile."""
-    with week.incident("AmberioArchiveDown") as incident:
+    with week.incident("AmberioShippingDown") as incident:
         week.uplink.cut()
         runbook = incident.runbook()
         runbook.check()

@@ -1,6 +1,6 @@
 ------------------------------ MODULE Catalog ------------------------------
 (***************************************************************************)
-(* How the Iceberg catalog commits (impl/services/catalog/store.py).       *)
+(* How the catalog commits (impl/components/lakehouse/catalog/store.py).   *)
 (*                                                                         *)
 (* Each table is a register with compare-and-set, as module Register       *)
 (* provides.  A commit to one table is one conditional write.  A commit to *)

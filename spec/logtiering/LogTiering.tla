@@ -1,12 +1,12 @@
 ----------------------------- MODULE LogTiering -----------------------------
 (***************************************************************************)
 (* An ordered log decides; nodes apply it to a hot tier; one of them ships *)
-(* it to an archive, after which the log is trimmed and the nodes purge.   *)
+(* it to an origin, after which the log is trimmed and the nodes purge.    *)
 (*                                                                         *)
 (*      trimmed, purged  <=  HWM  <=  LWM  <=  Len(log)                    *)
 (*                                                                         *)
 (* An entry is the new value of one key, and is known by its sequence      *)
-(* number; so is the version that it makes.  The archive holds immutable   *)
+(* number; so is the version that it makes.  The origin holds immutable    *)
 (* runs, each with the entries of a range, and one manifest, which is      *)
 (* replaced by conditional writes and names the runs that count.           *)
 (*                                                                         *)
@@ -21,7 +21,8 @@
 (*  - Parts of bodies.  They are entries, too; that a head's parts outlive *)
 (*    an expiry is left to the restore drill and the simulation.           *)
 (*                                                                         *)
-(* LogTieringMC.tla states the promises.  The code is impl/logtier, and    *)
+(* LogTieringMC.tla states the promises.                                   *)
+(* The code is impl/components/logtier, and                                *)
 (* manifest.toml replays its events with these actions.                    *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, TLC
@@ -32,8 +33,8 @@ VARIABLES
     log,        \* every entry that was appended; only those above `trimmed' can be fetched
     trimmed,
     lwm,        \* the low-water mark: entries up to it may be shipped
-    stored,     \* the runs in the archive
-    manifests,  \* every manifest that has landed; the archive has the last
+    stored,     \* the runs in the origin
+    manifests,  \* every manifest that has landed; the origin has the last
     sent,       \* conditional writes of the manifest
     shipper,    \* [term -> what its holder has in memory]
     node,       \* [Node -> its hot tier, and the version of the manifest that it knows]
@@ -41,9 +42,9 @@ VARIABLES
     request     \* [id of a read in progress -> the log's end when it began]
 
 logVars == <<log, trimmed, lwm>>
-archiveVars == <<stored, manifests, sent, shipper>>
+originVars == <<stored, manifests, sent, shipper>>
 clientVars == <<acked, request>>
-vars == <<logVars, archiveVars, node, clientVars>>
+vars == <<logVars, originVars, node, clientVars>>
 
 Max(S) == IF S = {} THEN 0 ELSE CHOOSE x \in S : \A y \in S : y <= x
 Range(s) == {s[i] : i \in DOMAIN s}
@@ -88,19 +89,19 @@ MayAppend(k, readAt, knownAbove) ==
     \/ /\ readAt \in knownAbove..Len(log)
        /\ \A s \in (Max({readAt, knownAbove}) + 1)..Len(log) : log[s] # k
 
-Appended(k) == log' = Append(log, k) /\ UNCHANGED <<trimmed, lwm, archiveVars, node, clientVars>>
+Appended(k) == log' = Append(log, k) /\ UNCHANGED <<trimmed, lwm, originVars, node, clientVars>>
 
 AppendEntry(k, readAt) == MayAppend(k, readAt, trimmed) /\ Appended(k)
 
 Release(s) ==
     /\ s <= Len(log)
     /\ lwm' = Max({lwm, s})
-    /\ UNCHANGED <<log, trimmed, archiveVars, node, clientVars>>
+    /\ UNCHANGED <<log, trimmed, originVars, node, clientVars>>
 
 Trim(n, s) ==
     /\ s <= Hwm(Known(n))   \* whatever the nodes have applied
     /\ trimmed' = Max({trimmed, s})
-    /\ UNCHANGED <<log, lwm, archiveVars, node, clientVars>>
+    /\ UNCHANGED <<log, lwm, originVars, node, clientVars>>
 
 (* The log hands out no term twice, even after a restart.                  *)
 Elect(n, t) ==
@@ -125,7 +126,7 @@ Fence(t, v) ==
     /\ ManifestAt(v).term <= t
     /\ Send(t, ManifestAt(v))
 
-(* The archive takes a write only on the version that its sender had read. *)
+(* The origin takes a write only on the version that its sender had read.  *)
 Manifest(m) ==
     /\ m \in sent
     /\ m.version = Len(manifests) + 1
@@ -190,7 +191,7 @@ Collect(t, term, number) ==
 -----------------------------------------------------------------------------
 (* A node.                                                                 *)
 
-Becomes(n, state) == node' = [node EXCEPT ![n] = state] /\ UNCHANGED <<logVars, archiveVars, clientVars>>
+Becomes(n, state) == node' = [node EXCEPT ![n] = state] /\ UNCHANGED <<logVars, originVars, clientVars>>
 
 (* The answer of a fetch may be late, so the entry may be trimmed by now.  *)
 Apply(n, s) ==
@@ -233,17 +234,17 @@ Rehydrate(n, s) ==
 -----------------------------------------------------------------------------
 (* Clients.                                                                *)
 
-Acknowledge(s) == acked' = Max({acked, s}) /\ UNCHANGED <<logVars, archiveVars, node, request>>
+Acknowledge(s) == acked' = Max({acked, s}) /\ UNCHANGED <<logVars, originVars, node, request>>
 
 (* The node asks for the log's end.  A trace may have an acknowledgement   *)
 (* before its entry, which it logs only once a node applies it.            *)
 Begin(o) ==
     /\ request' = (o :> Max({acked, Len(log)})) @@ request
-    /\ UNCHANGED <<logVars, archiveVars, node, acked>>
+    /\ UNCHANGED <<logVars, originVars, node, acked>>
 
 GiveUp(o) ==
     /\ request' = [other \in DOMAIN request \ {o} |-> request[other]]
-    /\ UNCHANGED <<logVars, archiveVars, node, acked>>
+    /\ UNCHANGED <<logVars, originVars, node, acked>>
 
 (* The present of request o is sequence number s.                          *)
 Respond(o, s) ==

@@ -1,6 +1,7 @@
 ------------------------------ MODULE Recovery ------------------------------
 (***************************************************************************)
-(* ARIES, as impl/storage/log/pager.py has it: transactions change pages   *)
+(* The code is impl/components/logtier/hot/pager.py.                       *)
+(* It follows ARIES: transactions change pages                             *)
 (* in a buffer pool that steals and does not force, behind a write-ahead   *)
 (* log with fuzzy checkpoints.  A crash may come at any time, also during  *)
 (* a recovery, and keeps any part of the WAL that was not forced.          *)

@@ -10,7 +10,7 @@
 (* It must not forget its promise, below which nothing is accepted, nor    *)
 (* how far the generations went.  Otherwise, an old request would bring    *)
 (* back what was deleted, and a new object's generations would start again *)
-(* at 1, where conditions, version ids and the archive would mistake them  *)
+(* at 1, where conditions, version ids and the origin would mistake them   *)
 (* for old ones.  Keeping both for each path would take as much space as   *)
 (* the tombstones, so a node keeps only the highest of each in the slot    *)
 (* (`Floor`).                                                              *)

@@ -2,7 +2,7 @@
 (***************************************************************************)
 (* Replays what a cluster really did to its paths: one behaviour for each, *)
 (* one step for each event.  A path has a register (RegisterTrace) and, in *)
-(* separate variables, an object in the archive (TieringTrace).  Here are  *)
+(* separate variables, an object in the origin (TieringTrace).  Here are   *)
 (* the events that concern both.                                           *)
 (*                                                                         *)
 (* Every parameter comes from the event, so a state has at most one        *)
@@ -89,7 +89,7 @@ ReplayRecall(e) ==
     /\ Recall(Recall_node(e), Recall_released(e), Recall_waited_ms(e) >= GrantMs)
 
 -----------------------------------------------------------------------------
-(* Only events that look at archive records need them.  TLC traverses the whole state *)
+(* Only events that look at origin records need them.  TLC traverses the whole state  *)
 (* for each event, so whatever a trace never mentions is left out of its states.      *)
 (* A piece of a run does not show what later pieces will mention.                     *)
 RegisterKinds ==

@@ -26,7 +26,7 @@
 (* differ only in replies that will never be looked at again, by the same  *)
 (* three rules.                                                            *)
 (*                                                                         *)
-(* What nodes do with the archive is in separate variables, which each     *)
+(* What nodes do with the origin is in separate variables, which each      *)
 (* node changes only for itself, and in facts that only grow.  So it       *)
 (* commutes with all of this (TieringTrace).  The two meet only at Collect *)
 (* and Restart, and there on one node.                                     *)

@@ -115,7 +115,7 @@ Stage(generation) ==
     /\ UNCHANGED <<probed, shipping, knows, archived, finalized, recorded, admitted>>
 
 (* Send the head that was read: only over something older, and on condition that the     *)
-(* archive still holds what was seen.  A probe is good for one request: after that, only *)
+(* origin still holds what was seen.  A probe is good for one request: after that, only  *)
 (* another probe can show whether it arrived.  And it must be sent soon after the head   *)
 (* was read; otherwise, the request may be alive when others rely on its being dead      *)
 (* (Finalize).                                                                           *)

@@ -19,7 +19,7 @@
 (*  - Other collectors.  An object that is condemned may be deleted at any *)
 (*    later time, so earlier collections overlap with this one.            *)
 (*                                                                         *)
-(* The code is collector.py and operations.py in impl/services/volumes.    *)
+(* The code is collector.py and operations.py in impl/components/volumes.  *)
 (***************************************************************************)
 EXTENDS Integers
 

@@ -20,7 +20,7 @@
 (*  - The objects that hold maps and contents, and their deletion: see     *)
 (*    Sharing.tla.                                                         *)
 (*                                                                         *)
-(* VolumeMC.tla states the promises.  The code is impl/services/volumes,   *)
+(* VolumeMC.tla states the promises.  The code is impl/components/volumes, *)
 (* and manifest.toml replays its events with these actions.                *)
 (***************************************************************************)
 EXTENDS Integers, Sequences, TLC

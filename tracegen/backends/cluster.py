@@ -27,7 +27,7 @@ from tracegen.backends.proxy import HOST
 from tracegen.clients.http import HttpConnection
 from tracegen.core.calling import call, together
 from tracegen.core.cluster import (
-    ControlledArchive,
+    ControlledOrigin,
     ExistingObject,
     Link,
     NodeState,
@@ -88,7 +88,7 @@ class RealCluster(PluginCluster):
         self._owner = _owner(system)
         self._cleanup = AsyncExitStack()
         self._network = ProxyNetwork(self._names, self._identify, system.probe_path)
-        self._archive: ControlledArchive | None = None
+        self._origin: ControlledOrigin | None = None
         self._runners: dict[str, NodeRunner] = {}
         self._locks = defaultdict[str, asyncio.Lock](asyncio.Lock)
         """Overlapping faults must not start or end a node at the same time."""
@@ -112,8 +112,8 @@ class RealCluster(PluginCluster):
         return None
 
     @property
-    def archive(self) -> ControlledArchive | None:
-        return self._archive
+    def origin(self) -> ControlledOrigin | None:
+        return self._origin
 
     @property
     def upgrades(self) -> Upgrades:
@@ -130,7 +130,7 @@ class RealCluster(PluginCluster):
         await self._network.open(addresses, self.gateway, same_ports=system.same_ports)
         nodes = await together(self._provide(name, addresses) for name in self._names)
         system.cluster = {node.name: node for node in nodes}
-        self._archive = await self._cleanup.enter_async_context(system.running_archive(self, existing))
+        self._origin = await self._cleanup.enter_async_context(system.running_origin(self, existing))
         for names in [(name,) for name in self.members] if system.starts_in_order else [self.members]:
             await together(map(self.start_node, names))
         await call(system.set_up)

@@ -1,4 +1,4 @@
-"""The interface between a run and its cluster, which every backend implements, and the S3 archive behind it.
+"""The interface between a run and its cluster, which every backend implements, and the S3 origin behind it.
 
 Nodes are named by id. Methods that wait take no time-out: each backend bounds its own waits and raises HarnessError,
 with the node's last log lines if there are any.
@@ -84,7 +84,7 @@ Outage = Literal["refuses", "silent"]
 
 @dataclass
 class RouteFaults:
-    """The current faults on one node's route to the archive. Shares are probabilities, drawn for each request.
+    """The current faults on one node's route to the origin. Shares are probabilities, drawn for each request.
 
     - `outage`: no request arrives, and responses to earlier requests are lost.
     - `slow_s`, `slow_jitter_s`: each request is delayed by `slow_s`, plus up to `slow_jitter_s`. With
@@ -116,15 +116,15 @@ class RouteFaults:
 
 
 @dataclass
-class ArchiveRoute:
-    """One node's route to the archive, which the harness controls. `done` counts the effects of faults, by name."""
+class OriginRoute:
+    """One node's route to the origin, which the harness controls. `done` counts the effects of faults, by name."""
 
     faults: RouteFaults = field(default_factory=RouteFaults)
     done: Counter[str] = field(default_factory=Counter)
 
 
-class ArchiveEntry(msgspec.Struct, frozen=True):
-    """An object in the archive. `generation` comes from its metadata; None if there is no number."""
+class OriginEntry(msgspec.Struct, frozen=True):
+    """An object in the origin. `generation` comes from its metadata; None if there is no number."""
 
     size_bytes: int
     sha256: str
@@ -133,15 +133,15 @@ class ArchiveEntry(msgspec.Struct, frozen=True):
 
 
 class ExistingObject(msgspec.Struct, frozen=True):
-    """An object that somebody else wrote into the archive before the cluster used it."""
+    """An object that somebody else wrote into the origin before the cluster used it."""
 
     key: str
     body: bytes
     content_type: str
 
 
-class ArchiveChange(msgspec.Struct, frozen=True):
-    """A line of archive.ndjson, in order of arrival: a write that created, replaced or deleted an object, or failed to.
+class OriginChange(msgspec.Struct, frozen=True):
+    """A line of origin.ndjson, in order of arrival: a write that created, replaced or deleted an object, or failed to.
 
     Objects from before the cluster have no line.
 
@@ -169,15 +169,15 @@ class ArchiveChange(msgspec.Struct, frozen=True):
         return self.etag is not None
 
 
-class ControlledArchive(Protocol):
-    """The archive of one run."""
+class ControlledOrigin(Protocol):
+    """The origin of one run."""
 
     @property
     def late(self) -> int:
         """The number of requests that are held back and will still arrive."""
         ...
 
-    def route(self, node: str) -> ArchiveRoute: ...
+    def route(self, node: str) -> OriginRoute: ...
 
     def end_hanging_requests(self, node: str) -> None:
         """A fault is over: break the connections on which the node waits for a response that will never come."""
@@ -186,18 +186,18 @@ class ControlledArchive(Protocol):
         """Send a small list request, as the node would."""
         ...
 
-    async def contents(self) -> dict[str, ArchiveEntry]:
+    async def contents(self) -> dict[str, OriginEntry]:
         """All objects by key, as any S3 client can read them."""
         ...
 
-    def changes(self) -> Sequence[ArchiveChange]:
+    def changes(self) -> Sequence[OriginChange]:
         """All writes that have arrived so far, including refused ones."""
         ...
 
 
 @runtime_checkable
-class ArchiveWithOtherWriters(Protocol):
-    """An archive in which the harness can write behind the nodes' backs."""
+class OriginWithOtherWriters(Protocol):
+    """An origin in which the harness can write behind the nodes' backs."""
 
     def write_foreign(self, share: float) -> int:
         """Put another writer's object under this share of the keys that were ever written; returns how many."""
@@ -237,12 +237,12 @@ class Cluster(Protocol):
     def nodes(self) -> tuple[str, ...]: ...
 
     @property
-    def archive(self) -> ControlledArchive | None:
-        """The archive behind the cluster, if there is one that the harness can break and inspect."""
+    def origin(self) -> ControlledOrigin | None:
+        """The origin behind the cluster, if there is one that the harness can break and inspect."""
         ...
 
     async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
-        """Start all nodes, and wait until they are ready. `existing` are in the archive before."""
+        """Start all nodes, and wait until they are ready. `existing` are in the origin before."""
 
     async def stop(self) -> list[str]:
         """Stop everything, gracefully if possible. Returns one line for each node that did not exit cleanly."""

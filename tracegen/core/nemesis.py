@@ -66,9 +66,9 @@ class FaultSpec:
     overtake_share: float = _between(0.0, 1.0, default=0.1)
     alter_share: float = _between(0.0, 1.0, default=0.0)
     share: float = _between(0.01, 1.0, default=0.5)
-    """The share of requests to the archive that are hit, or of keys that it refuses."""
+    """The share of requests to the origin that are hit, or of keys that it refuses."""
     late_s: float = _between(0.05, 60.0, default=2.0)
-    """How long after it was sent a late request to the archive may arrive."""
+    """How long after it was sent a late request to the origin may arrive."""
     slows: str = _one_of("all", "syncs")
     """The operations that take longer on a slow disk."""
     table: str = _one_of("registers", "registers_root", "events", "log")
@@ -97,7 +97,7 @@ class Capability(enum.Enum):
     VERSIONS = "a cluster whose upgrade can be finalized"
     CLOCK = "wall clocks that can be set"
     MEMORY = "memory limits"
-    ARCHIVE = "proxies in front of an S3 archive"
+    ORIGIN = "proxies in front of an S3 origin"
     SIMULATION = "control of single calls and frames"
 
 

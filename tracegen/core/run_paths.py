@@ -60,14 +60,14 @@ class RunPaths:
         return self.root / "log_sizes.json"
 
     @property
-    def archive(self) -> Path:
-        """The archive, if it is a directory on this machine."""
-        return self.root / "archive"
+    def origin(self) -> Path:
+        """The origin, if it is a directory on this machine."""
+        return self.root / "origin"
 
     @property
-    def archive_changes(self) -> Path:
-        """The history of an S3 archive's objects, in order (`tracegen/core/cluster.py`)."""
-        return self.root / "archive.ndjson"
+    def origin_changes(self) -> Path:
+        """The history of an S3 origin's objects, in order (`tracegen/core/cluster.py`)."""
+        return self.root / "origin.ndjson"
 
     @property
     def cache_trace(self) -> Path:

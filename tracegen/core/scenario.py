@@ -82,8 +82,8 @@ class Scenario:
         return False
 
     @property
-    def archive_lifetime_s(self) -> float | None:
-        """How long a request to the system's S3 archive stays valid; None if there is no such archive."""
+    def origin_lifetime_s(self) -> float | None:
+        """How long a request to the system's S3 origin stays valid; None if there is no such origin."""
         return None
 
     def workload_needs(self) -> Mapping[str, Capability] | None:

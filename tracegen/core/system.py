@@ -17,7 +17,7 @@ from typing import Any, Final, NamedTuple, Protocol
 from checker.history import Operation
 from checker.progress import Notify
 from tracegen.core.calling import call
-from tracegen.core.cluster import Cluster, ControlledArchive, ExistingObject, PluginCluster, Upgrades
+from tracegen.core.cluster import Cluster, ControlledOrigin, ExistingObject, PluginCluster, Upgrades
 from tracegen.core.control import Control
 from tracegen.core.errors import HarnessError
 from tracegen.core.reading import TableReader
@@ -333,10 +333,10 @@ class System:
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
         """Called before a cluster is made. It may set the attributes above, or build an image."""
 
-    def running_archive(
+    def running_origin(
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
-    ) -> AbstractAsyncContextManager[ControlledArchive | None]:
-        """The S3 archive behind its nodes, if any, with these objects. It outlives the nodes."""
+    ) -> AbstractAsyncContextManager[ControlledOrigin | None]:
+        """The S3 origin behind its nodes, if any, with these objects. It outlives the nodes."""
         return nullcontext()
 
     def upgrades(self, cluster: Cluster) -> Upgrades:

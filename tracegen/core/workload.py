@@ -57,7 +57,7 @@ class Workload:
     """
 
     def existing(self) -> Sequence[ExistingObject]:
-        """The objects that the archive must hold before the cluster starts."""
+        """The objects that the origin must hold before the cluster starts."""
         return ()
 
     async def set_up(self) -> None:

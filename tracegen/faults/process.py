@@ -157,7 +157,7 @@ class MemoryLimit(Nemesis[WithMemory]):
 
 
 class Glitches(Nemesis[WithWaitPoints]):
-    """Single calls of a node are late or fail: to other nodes, to its disks and to the archive.
+    """Single calls of a node are late or fail: to other nodes, to its disks and to the origin.
 
     Each place in the code is hit once in `period_s`, for up to `delay_ms`, so rare calls are hit as often as others.
     """

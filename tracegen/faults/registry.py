@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 from tracegen.core.nemesis import GLOB_REMEDY, NODES_FOR, SYMBOLIC_TARGETS, Capability, FaultSpec, Nemesis, is_data_glob
 from tracegen.core.reading import TableReader
 from tracegen.core.scenario import DURATION_S_MAX, Scenario
-from tracegen.faults import archive, clock, disk, files, membership, network, process, upgrade
+from tracegen.faults import clock, disk, files, membership, network, origin, process, upgrade
 
 _ALL: Final[tuple[type[Nemesis[Any]], ...]] = (
     *network.NEMESES,
@@ -17,10 +17,10 @@ _ALL: Final[tuple[type[Nemesis[Any]], ...]] = (
     *membership.NEMESES,
     *upgrade.NEMESES,
     *clock.NEMESES,
-    *archive.NEMESES,
+    *origin.NEMESES,
 )
 NEMESES: Final = {each.name: each for each in _ALL}
-ARCHIVE_NEMESES: Final = tuple(each.name for each in _ALL if each.needs is Capability.ARCHIVE)
+ORIGIN_NEMESES: Final = tuple(each.name for each in _ALL if each.needs is Capability.ORIGIN)
 OF_LINKS: Final = tuple(each.name for each in _ALL if each.breaks_links)
 FOR_PLUGINS: Final = tuple(each.name for each in _ALL if each.needs in (Capability.FILES, Capability.MEMBERSHIP))
 """Those that act through a plug-in's attributes and methods. Amberio's scenarios have more specific means."""
@@ -39,7 +39,7 @@ class Preset(NamedTuple):
 
 
 _SPECIAL: Final = (
-    Capability.ARCHIVE,
+    Capability.ORIGIN,
     Capability.SIMULATION,
     Capability.MEMORY,
     Capability.RELEASES,
@@ -96,7 +96,7 @@ def read_fault(reader: TableReader, scenario: Scenario, own: Collection[str] = (
 
 def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, str]]:
     """Why a fault does not fit a scenario: the key, what is wrong with it, and the remedy."""
-    nodes, lifetime_s, named = scenario.nodes, scenario.archive_lifetime_s, spec.target.split("+")
+    nodes, lifetime_s, named = scenario.nodes, scenario.origin_lifetime_s, spec.target.split("+")
     if spec.target not in SYMBOLIC_TARGETS and (not set(named) <= set(nodes) or len(set(named)) < len(named)):
         allowed = ", ".join((*SYMBOLIC_TARGETS, *nodes))
         yield "target", f"is {spec.target!r}", f"use one of {allowed}, or several nodes as n1+n2"
@@ -109,10 +109,10 @@ def errors_in(spec: FaultSpec, scenario: Scenario) -> Iterator[tuple[str, str, s
         yield "target", "is 'all'", f"only {able} can hit all; name a node or use random"
     if spec.drop_share + spec.double_share + spec.overtake_share + spec.alter_share > 1:
         yield "drop_share", "is too much", "the shares of the frames of a mangled link add up to 1 at most"
-    if spec.nemesis in ARCHIVE_NEMESES and lifetime_s is None:
-        yield "nemesis", f"is {spec.nemesis}", 'it breaks the connection to an S3 archive: set [archive] kind = "s3"'
+    if spec.nemesis in ORIGIN_NEMESES and lifetime_s is None:
+        yield "nemesis", f"is {spec.nemesis}", 'it breaks the connection to an S3 origin: set [origin] kind = "s3"'
     if "late_s" in declaration(spec.nemesis).parameters and lifetime_s is not None and spec.late_s >= lifetime_s:
-        remedy = f"archive.request_lifetime_s is {lifetime_s:g}, and the archive refuses what is older: use less"
+        remedy = f"origin.request_lifetime_s is {lifetime_s:g}, and the origin refuses what is older: use less"
         yield "late_s", f"is {spec.late_s:g}", remedy
     if spec.times > 1 and spec.every_s < spec.for_s + 2 * spec.jitter_s:
         yield "every_s", f"is {spec.every_s:g}", "injections would overlap: use for_s + 2 jitter_s or more"

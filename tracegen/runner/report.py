@@ -27,7 +27,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     `load_from_us` is when the clients began, on the run's clock. `stages` are in seconds of real time. `stopped` has
     the nodes that were asked to stop at the end, and did so without a problem. `clients` has the number of each
     client's last operation. `unchecked` is what the final checks had to leave out. `manifest` is the one by which
-    the checker checks the run; for `final_readers` and `archive`, see its `RunFile`. `crashes` are the nodes
+    the checker checks the run; for `final_readers` and `origin`, see its `RunFile`. `crashes` are the nodes
     that ended by themselves, which is a problem only if the system `exits_cleanly`. `injected` has the faults that took
     effect on real nodes, as entries of `[[faults]]` with their actual times and targets.
     """
@@ -56,7 +56,7 @@ class RunReport(msgspec.Struct, frozen=True, kw_only=True):
     stopped: tuple[str, ...] = ()
     clients: dict[str, int] = {}
     final_readers: tuple[str, ...] = ()
-    archive: dict[str, Any] | None = None
+    origin: dict[str, Any] | None = None
     replication: dict[str, int] = {}
     mutants: tuple[str, ...] = ()
     system: str = ""
@@ -133,10 +133,10 @@ def describe_run(report: RunReport) -> list[str]:
         summary_line("scenario", f"{report.scenario}, seed {report.seed}: {report.description}"),
         summary_line("nodes", " ".join(report.nodes) + copies.format_map(report.replication)),
     ]
-    if report.archive is not None:
-        modes = " and ".join(sorted({mode.replace("_", "-") for mode in report.archive["modes"].values()} - {"none"}))
+    if report.origin is not None:
+        modes = " and ".join(sorted({mode.replace("_", "-") for mode in report.origin["modes"].values()} - {"none"}))
         lines.append(
-            summary_line("archive", f"{modes} to {'a simulated S3' if report.backend == 'sim' else 'S3 (moto)'}")
+            summary_line("origin", f"{modes} to {'a simulated S3' if report.backend == 'sim' else 'S3 (moto)'}")
         )
     if "links" in report.versions:
         lines.append(summary_line("links", report.versions["links"]))

@@ -31,13 +31,13 @@ UNREACHABLE: Final[dict[Branch, str]] = {
 }
 """Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""
 
-OF_THE_ARCHIVE: Final = frozenset(
+OF_THE_ORIGIN: Final = frozenset(
     ("Probe", "Admit", "Stage", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond")
 )
-"""The actions of Tiering.tla, which only runs with an archive have."""
+"""The actions of Tiering.tla, which only runs with an origin have."""
 
-WITH_AN_ARCHIVE: Final = frozenset({("Collect", "was_finalized=true")})
-"""Branches of other actions that only runs with an archive have."""
+WITH_AN_ORIGIN: Final = frozenset({("Collect", "was_finalized=true")})
+"""Branches of other actions that only runs with an origin have."""
 
 
 def branches_of(tuples: Iterable[Reached]) -> frozenset[Branch]:

@@ -205,8 +205,8 @@ SURVEYED: Final = {
 }
 """How many seeds of each target a survey has."""
 SURVEYED_ON_PROCESSES: Final = (
-    *("archive-in-a-directory", "archive-large-objects", "archive-lost-responses", "archive-refuses-keys"),
-    "archive-taken-over",
+    *("origin-in-a-directory", "origin-large-objects", "origin-lost-responses", "origin-refuses-keys"),
+    "origin-taken-over",
 )
 """Scenarios for what the simulator replaces: boto3, and the real environment."""
 

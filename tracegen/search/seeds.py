@@ -128,9 +128,9 @@ class SeedSearch:
             )
             for chunk in chunks
         )
-        for results, archive in cluster.each(calls):
+        for results, origin in cluster.each(calls):
             here = [replace(each, kept=each.kept and str(_vacated(self.runs / each.case))) for each in results]
-            with zipfile.ZipFile(io.BytesIO(archive)) as packed:
+            with zipfile.ZipFile(io.BytesIO(origin)) as packed:
                 packed.extractall(self.runs)
             yield from here
 
@@ -145,13 +145,13 @@ def _run_chunk(chunk: Chunk, runs: Path, mutants: Sequence[str]) -> list[RunResu
 
 def _run_packed(chunk: Chunk, mutants: Sequence[str]) -> tuple[list[RunResult], bytes]:
     """Runs on a worker's machine. The kept runs come back as a ZIP archive."""
-    archive = io.BytesIO()
+    origin = io.BytesIO()
     with tempfile.TemporaryDirectory(prefix="amberio-kept-", dir=IN_MEMORY) as runs:
         results = _run_chunk(chunk, Path(runs), mutants)
-        with zipfile.ZipFile(archive, "w", zipfile.ZIP_DEFLATED) as packed:
+        with zipfile.ZipFile(origin, "w", zipfile.ZIP_DEFLATED) as packed:
             for path in sorted(Path(runs).rglob("*")):
                 packed.write(path, path.relative_to(runs))
-    return results, archive.getvalue()
+    return results, origin.getvalue()
 
 
 def _vacated(directory: Path) -> Path:

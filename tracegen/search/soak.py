@@ -21,7 +21,7 @@ from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.core.system import System
-from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES, OF_LINKS, errors_in
+from tracegen.faults.registry import LOSES_COPIES, OF_LINKS, ORIGIN_NEMESES, errors_in
 from tracegen.runner.backends import can_do, default_backend
 from tracegen.runner.checking import check
 from tracegen.runner.run import record, suite_of
@@ -167,7 +167,7 @@ def may_join(fault: FaultSpec, base: Scenario) -> bool:
 
 
 def are_compatible(one: FaultSpec, other: FaultSpec) -> bool:
-    """Faults of the same sort (nodes, links, or one kind at the archive) must not overlap in time.
+    """Faults of the same sort (nodes, links, or one kind at the origin) must not overlap in time.
 
     Two must not both destroy copies.
     """
@@ -180,7 +180,7 @@ def are_compatible(one: FaultSpec, other: FaultSpec) -> bool:
 
 
 def _sort(fault: FaultSpec) -> str:
-    if fault.nemesis in ARCHIVE_NEMESES:
+    if fault.nemesis in ORIGIN_NEMESES:
         return fault.nemesis
     return "links" if fault.nemesis in OF_LINKS else "nodes"
 

@@ -29,6 +29,6 @@ The modules: generations.py collects what is known, makers.py decides which writ
 inequality, and preconditions.py, versions.py and lists.py check what follows from it. clients.py checks each client by
 itself, rewrites.py finds what nodes wrote by themselves, served.py compares the responses with the nodes' traces,
 requests.py what nodes did for each request with its outcome, contents.py what reads returned with what was proposed,
-scans.py what replicas answered to lists with what they had accepted, and archive.py what arrived at the archive with
+scans.py what replicas answered to lists with what they had accepted, and origin.py what arrived at the origin with
 what nodes sent. index.py knows the registers of single versions.
 """

@@ -1,7 +1,7 @@
-"""Objects that were in the archive before the run. The history has each as a put at its start, which no node answered.
+"""Objects that were in the origin before the run. The history has each as a put at its start, which no node answered.
 
 Such an object gets a generation only when a node looks it up: the first one, or one above those forgotten in its slot.
-It gets none if a client overwrites it while the archive is unreachable.
+It gets none if a client overwrites it while the origin is unreachable.
 """
 
 from collections import defaultdict
@@ -59,7 +59,7 @@ def check(operations: Sequence[ObjectOperation]) -> Iterator[Anomaly]:
     for each in operations:
         found_nothing = each.outcome == "ok" and (each.generation == 0 or each.condition == "absent")
         if found_nothing and (each.return_us or 0) < until_us.get(each.path, 0):
-            yield Anomaly("existing", f"{each.id} found nothing, but the archive had the object", key=each.path)
+            yield Anomaly("existing", f"{each.id} found nothing, but the origin had the object", key=each.path)
 
 
 def is_existing(operation: ObjectOperation) -> bool:

@@ -10,11 +10,11 @@ from typing import Final
 from msgspec import field
 
 from checker.history.amberio import (
-    archive,
     clients,
     existing,
     lists,
     makers,
+    origin,
     pages,
     preconditions,
     requests,
@@ -22,11 +22,11 @@ from checker.history.amberio import (
     served,
     versions,
 )
-from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.forgetting import NOTHING, Forgotten, forgotten, understood
 from checker.history.amberio.generations import PathHistory
 from checker.history.amberio.operations import ObjectOperation, read_operations
 from checker.history.amberio.order import GenerationOrder
+from checker.history.amberio.origin import OriginKeys
 from checker.history.amberio.rewrites import rewrites
 from checker.history.amberio.traced import ResponseEvents, TracedResponses
 from checker.history.blocks import Guarantee
@@ -46,13 +46,13 @@ class ClusterRunFile(RunFile, frozen=True):
     """What else run.json says of a run of Amberio.
 
     `clients` has the number of each client's last operation. `final_readers` are the clients that read when all faults
-    were healed, each request until it succeeded. With `archive`, the run has a record of the writes that arrived there.
+    were healed, each request until it succeeded. With `origin`, the run has a record of the writes that arrived there.
     """
 
     replication: dict[str, int] = field(default_factory=dict)
     clients: dict[str, int] = field(default_factory=dict)
     final_readers: list[str] = field(default_factory=list)
-    archive: ArchiveKeys | None = None
+    origin: OriginKeys | None = None
 
 
 class Generations(Model):
@@ -74,10 +74,10 @@ class Generations(Model):
         problems += _unread(about, operations)
         problems += unstopped(about, run.traces)
         notes = list(limitations(operations, responses))
-        if about.archive is not None:
-            problems += archive.check(run.directory, about.archive)
+        if about.origin is not None:
+            problems += origin.check(run.directory, about.origin)
         elif "Ship" in {run.traces.kinds[number] for number in set(run.traces.kind)}:
-            notes.append("run.json names no record of the archive, so what nodes sent there was not checked")
+            notes.append("run.json names no record of the origin, so what nodes sent there was not checked")
         history = Check(
             HISTORY,
             find_anomalies(run.directory, responses, operations),
@@ -117,7 +117,7 @@ def find_anomalies(
     anomalies += scanned + served.check(traced, numbered, responses)
     return [
         *anomalies,
-        *requests.check(traced, operations, responses, about.archive),
+        *requests.check(traced, operations, responses, about.origin),
         *_check_replication(traced, about),
     ]
 

@@ -6,8 +6,8 @@ what only the node knows.
 
 from collections.abc import Iterator, Sequence
 
-from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.operations import ObjectOperation
+from checker.history.amberio.origin import OriginKeys
 from checker.history.amberio.traced import DECIDED, OPERATIONS, ResponseEvents, TracedEvent, TracedResponses, unserved
 from checker.verdict import Anomaly
 
@@ -16,7 +16,7 @@ def check(
     served: TracedResponses,
     operations: Sequence[ObjectOperation],
     responses: ResponseEvents,
-    archive: ArchiveKeys | None,
+    origin: OriginKeys | None,
 ) -> Iterator[Anomaly]:
     """The requests that no client sent, and the writes that had a different effect from what their clients saw."""
     sent = {each.request: each for each in operations if each.request}
@@ -29,7 +29,7 @@ def check(
         elif operation and operation.is_write:
             own = [event for _, event in events if event.path == operation.path]
             yield from _check_effects(served, operation, own, responses)
-            if archive and responses.archived and archive.mode_of(operation.path) == "write_through":
+            if origin and responses.archived and origin.mode_of(operation.path) == "write_through":
                 yield from _check_archived(operation, [each for each in own if each.event == responses.archived])
 
 
@@ -60,4 +60,4 @@ def _check_archived(write: ObjectOperation, confirmed: Sequence[TracedEvent]) ->
     """Not for uploads: a completion that is sent again ships without this event."""
     is_due = write.outcome == "ok" and write.kind in ("put", "copy") and not write.parts
     if is_due and not any(each.generation >= (write.generation or 0) for each in confirmed):
-        yield unserved(write, "it was written through, but no node waited for the archive")
+        yield unserved(write, "it was written through, but no node waited for the origin")

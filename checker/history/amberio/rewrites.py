@@ -1,6 +1,6 @@
 """Writes that nodes make by themselves, and of which no client knows.
 
-The archive holds one version of each path. So before a path gets a version of its own, a node writes the null version
+The origin holds one version of each path. So before a path gets a version of its own, a node writes the null version
 again, unchanged, to have its body on the disks. It does the same before it changes the tags of an imported object.
 Each such write makes a generation, as changing the tags of an object does.
 """

@@ -1,20 +1,20 @@
-"""Runs whose archive got something other than their traces say."""
+"""Runs whose origin got something other than their traces say."""
 
 import msgspec
 
-from checker.history.amberio.archive import ArchiveEvent, Arrival
 from checker.history.amberio.model import ClusterRunFile
-from checker.tests.amberio.test_archive import ALL, FIRST, KEYS, SECOND, THIRD, delete, invalidation, put
+from checker.history.amberio.origin import Arrival, OriginEvent
+from checker.tests.amberio.test_origin import ALL, FIRST, KEYS, SECOND, THIRD, delete, invalidation, put
 from checker.tests.rules.records import Records
 
 
-def arrived(arrivals: list[Arrival], *events: ArchiveEvent) -> Records:
-    return Records([], msgspec.to_builtins([*ALL, *events]), run=ClusterRunFile(archive=KEYS), arrivals=arrivals)
+def arrived(arrivals: list[Arrival], *events: OriginEvent) -> Records:
+    return Records([], msgspec.to_builtins([*ALL, *events]), run=ClusterRunFile(origin=KEYS), arrivals=arrivals)
 
 
 ONE, TWO, FOUR = put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")
-SHIPPED = ArchiveEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
-STAGE = ArchiveEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k", generation=1)
+SHIPPED = OriginEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
+STAGE = OriginEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k", generation=1)
 
 THEIRS = Arrival(ONE.key, None, "e1", is_foreign=True)
 

@@ -4,10 +4,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from checker.history.amberio.archive import ArchiveKeys
 from checker.history.amberio.index import register_of
 from checker.history.amberio.model import ClusterRunFile
 from checker.history.amberio.operations import ListedVersion, ObjectOperation
+from checker.history.amberio.origin import OriginKeys
 from checker.tests.amberio.register_histories import PATH, etag_of
 from checker.tests.amberio.test_history import delete, get, operation, put
 from checker.tests.amberio.test_scans import accept, scan_response
@@ -66,7 +66,7 @@ NULL_READ = get("r", 40, 50, 2, "w1", node="n1", of_version=0, version=0)
 TAG = operation("t", 20, 30, kind="tag", write_id="t", generation=2, node="n1")
 FAILED_BY_S3 = replace(GIVEN_UP, is_id_traced=False, size_bytes=9, request="f")
 NAMED = replace(W1, is_id_traced=False, request="w")
-THROUGH = ClusterRunFile(archive=ArchiveKeys("", "", {"": "write_back", "a/": "write_through"}))
+THROUGH = ClusterRunFile(origin=OriginKeys("", "", {"": "write_back", "a/": "write_through"}))
 ARCHIVED = {"event": "Respond", "path": PATH, "generation": 1}
 NEWER = accept(2, PATH) | {"deleted": True, "versions": []}
 FAILED_READ = operation("r", 20, 30, kind="get", outcome="failed", status=500, node="n1")

@@ -9,9 +9,9 @@ from typing import Any
 import msgspec
 
 from checker import history
-from checker.history.amberio.archive import RECORD, Arrival
 from checker.history.amberio.model import ClusterRunFile
 from checker.history.amberio.operations import ObjectOperation
+from checker.history.amberio.origin import RECORD, Arrival
 from checker.tests.amberio.test_history import REGISTER
 from checker.tests.support import write_operations
 from checker.trace.load import TraceFile, Traces
@@ -23,7 +23,7 @@ RunChecker = Callable[[], list[str]]
 
 @dataclass(frozen=True)
 class Records:
-    """A history, the trace of n1, the traces of other nodes, run.json, and what arrived at the archive."""
+    """A history, the trace of n1, the traces of other nodes, run.json, and what arrived at the origin."""
 
     operations: Sequence[ObjectOperation]
     trace: Sequence[Line] = ()

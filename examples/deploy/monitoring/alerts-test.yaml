@@ -143,10 +143,10 @@ tests:
 
   - interval: 1m
     input_series:
-      - {series: 'amberio_archive_up', values: 1x59 0x60}
+      - {series: 'amberio_shipping_up', values: 1x59 0x60}
     promql_expr_test:
       - *quiet
-      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioArchiveDown"}', value: 1}]}
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioShippingDown"}', value: 1}]}
 
   - interval: 1m
     input_series:
@@ -168,14 +168,14 @@ tests:
       - {series: 'amberio_unshipped_oldest_seconds', values: 200x59 400x60}
     promql_expr_test:
       - *quiet
-      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioArchiveLagging"}', value: 1}]}
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioOriginLagging"}', value: 1}]}
 
   - interval: 1m
     input_series:
       - {series: 'amberio_quarantined', values: 0x59 2x60}
     promql_expr_test:
       - *quiet
-      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioArchiveRefusesObjects"}', value: 1}]}
+      - {expr: *firing, eval_time: 2h, exp_samples: [{labels: '{alertname="AmberioOriginRefusesObjects"}', value: 1}]}
 
   - interval: 1m
     input_series:

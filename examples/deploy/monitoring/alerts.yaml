@@ -185,14 +185,14 @@ groups:
           description: Bring all other replicas back, or write the objects again.
           runbook_url: docs/operate/runbooks.md#amberiodatanotrecovered
 
-      - alert: AmberioArchiveDown
-        expr: amberio_archive_up == 0
+      - alert: AmberioShippingDown
+        expr: amberio_shipping_up == 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} does not reach the archive."
+          summary: "{{ $labels.instance }} does not reach the origin."
           description: Its /_/api/v1/archive has the error. Write-through fails, and write-back falls behind.
-          runbook_url: docs/operate/runbooks.md#amberioarchivedown
+          runbook_url: docs/operate/runbooks.md#amberioshippingdown
 
       - alert: AmberioOriginUnreachable
         # the gauge is about the last request, which may be long ago
@@ -213,23 +213,23 @@ groups:
           description: The nodes' logs have the error. At s3.rules.backlog_max, writes to the bucket are refused.
           runbook_url: docs/operate/runbooks.md#amberiotargetlagging
 
-      - alert: AmberioArchiveLagging
+      - alert: AmberioOriginLagging
         expr: amberio_unshipped_oldest_seconds > 300
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Writes on {{ $labels.instance }} wait more than 5 minutes for the archive."
+          summary: "Writes on {{ $labels.instance }} wait more than 5 minutes for the origin."
           description: At archive.lag_s_max, writes are refused. Check the bandwidth and archive.ship_concurrency.
-          runbook_url: docs/operate/runbooks.md#amberioarchivelagging
+          runbook_url: docs/operate/runbooks.md#amberiooriginlagging
 
-      - alert: AmberioArchiveRefusesObjects
+      - alert: AmberioOriginRefusesObjects
         expr: amberio_quarantined > 0
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has objects that are not in the archive."
+          summary: "{{ $labels.instance }} has objects that are not in the origin."
           description: Its /_/api/v1/archive names them, with the reason.
-          runbook_url: docs/operate/runbooks.md#amberioarchiverefusesobjects
+          runbook_url: docs/operate/runbooks.md#amberiooriginrefusesobjects
 
       - alert: AmberioRecoveryWouldFail
         expr: max(amberio_recovery_problems) > 0
@@ -277,7 +277,7 @@ groups:
         expr: amberio_storage_restore_drill_problems > 0
         labels: {severity: critical}
         annotations:
-          summary: "The restore drill of {{ $labels.instance }} has found the log's archive incomplete."
+          summary: "The restore drill of {{ $labels.instance }} has found the log's origin incomplete."
           description: amberio log drill names what is missing or corrupt.
           runbook_url: docs/operate/runbooks.md#amberiolognotrestorable
 

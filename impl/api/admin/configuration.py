@@ -4,7 +4,7 @@ Each register is read and written on its own, so a backup is not an atomic snaps
 is for root keys only: anyone who may restore identities may become any of them.
 
 A restore fails closed. All settings of a bucket are one register, so its grants never apply without its restrictions.
-It never opens a bucket that `init_scan` has found, as the archive does not say whose its objects are.
+It never opens a bucket that `init_scan` has found, as the origin does not say whose its objects are.
 """
 
 from contextlib import suppress
@@ -26,7 +26,7 @@ from impl.keys.master import key_ids_in
 from impl.origin.definition import KEYS_START, Origin
 from impl.origin.interface import TieredNode
 from impl.protocol.operations import Condition
-from impl.services.buckets.origins import Attachments, require_unused
+from impl.services.buckets.origins import Attachments
 from impl.services.buckets.service import write_bucket
 from impl.services.registers import live_head, walk, whole_body
 from impl.services.rules import bucket as buckets
@@ -91,7 +91,7 @@ class ConfigurationAdmin:
         registers = params.backup.registers
         for bucket in (_bucket_in(path, saved) for path, saved in registers.items() if path.startswith(BUCKETS_START)):
             if bucket.origin and await live_head(self._node, BUCKETS_START + bucket.name) is None:
-                await require_unused(self._node, bucket.origin, bucket.name)
+                await self._attachments.require_unused(bucket.origin, bucket.name)
         buckets_last = sorted(registers, key=lambda path: path.startswith(BUCKETS_START))
         return {path: await self._restore(path, params) for path in buckets_last}
 

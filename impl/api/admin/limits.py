@@ -5,7 +5,7 @@ missed this does so when it serves a key and its copy is older than REFRESH_S.
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from math import inf
 from typing import Annotated, Final
@@ -24,6 +24,7 @@ from impl.base.environment import Clock
 from impl.base.errors import AmberioError, Conflict, NeverWritten, RateLimited, TooLarge
 from impl.base.model import CONTROL_START, INLINE_BODY_BYTES_MAX, Head
 from impl.base.s3_errors import InvalidAccessKeyId
+from impl.base.signals import Signal
 from impl.node.interface import ObjectNode
 from impl.protocol.operations import Condition
 from impl.services.admin.rate_limits import RateLimit, RateLimiter
@@ -41,7 +42,7 @@ class NewRateLimit(RateLimit, frozen=True, kw_only=True):
 
 
 class LimitsAdmin(Job):
-    """Keeps this node's limiter up to date, and applies it. `on_change` is called when the limits have changed."""
+    """Keeps this node's limiter up to date, and applies it. `changed` is emitted when the limits have changed."""
 
     def __init__(self, node: ObjectNode, directory: Directory, relay: Relay, clock: Clock) -> None:
         self._node = node
@@ -49,7 +50,7 @@ class LimitsAdmin(Job):
         self._relay = relay
         self._clock = clock
         self.limiter = RateLimiter()
-        self.on_change: Callable[[], None] = lambda: None
+        self.changed: Signal[[]] = Signal()
         self._due_s = -inf
         self._reading = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
@@ -78,7 +79,7 @@ class LimitsAdmin(Job):
             limits = _limits_in(await self._node.head(REGISTER))
             if limits != self.limiter.limits:
                 self.limiter.replace(limits, self._clock.monotonic_s())
-                self.on_change()
+                self.changed.emit()
             return limits
 
     @endpoint("PUT", "/limits/{subject}", "PutRateLimit")

@@ -8,7 +8,7 @@ import msgspec
 
 from impl.api.admin.endpoints import endpoint
 from impl.api.admin.relay import OfNode
-from impl.api.admin.reports import ArchiveLag, DiskReport, Figures, Healing, NodeReport, Verified
+from impl.api.admin.reports import DiskReport, Figures, Healing, NodeReport, ShippingLag, Verified
 from impl.api.internal.membership import Drainable
 from impl.base import metrics
 from impl.base.background import Job
@@ -91,10 +91,10 @@ class NodesAdmin(Job):
 
     @endpoint("GET", "/nodes/{node}", "GetNode")
     async def report(self, params: OfNode) -> NodeReport:
-        """A node's report: its disks, traffic, archive lag and problems."""
+        """A node's report: its disks, traffic, origin lag and problems."""
         figures = self._process.figures()
         disks = self._disks(figures)
-        lag = msgspec.convert(self._node.lag(), ArchiveLag | None, from_attributes=True)
+        lag = msgspec.convert(self._node.lag(), ShippingLag | None, from_attributes=True)
         problems = (self._node.not_ready(), self._node.no_quorum(), *figures.problems(disks, lag))
         return NodeReport(
             incarnation=self._node.incarnation,
@@ -105,7 +105,7 @@ class NodesAdmin(Job):
             memory_bytes=figures.total(metrics.RESIDENT_BYTES),
             disks=disks,
             traffic=figures.traffic(),
-            archive=lag,
+            origin=lag,
             healing=self._healing,
             rebalancing=self._rebalancer.progress(),
             slots_out=self._rebalancer.slots_out(),

@@ -1,16 +1,23 @@
-"""The origins of buckets, and what the cluster caches of them (docs/operate/cache.md)."""
+"""The section of the admin API for origins of all modes, and for what the cluster caches of them."""
 
-import re
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Annotated, Final, Literal
+from urllib.parse import quote
 
 import msgspec
 from msgspec import Meta
 from msgspec.structs import asdict, replace
 
 from impl.api.admin.endpoints import endpoint
+from impl.api.http import arguments
 from impl.api.http.exchange import Request
-from impl.base.errors import InvalidArgument
-from impl.origin.definition import AccessKey, Detachment, Location, Origin, OriginMode, origin_of
+from impl.base.errors import InvalidArgument, NeverWritten
+from impl.base.model import version_path
+from impl.node.versions.reading import versions_of
+from impl.origin.definition import ALL_BUCKETS, AccessKey, Detachment, Location, Origin, origin_of
+from impl.origin.interface import Lag, ShippingOperations
+from impl.origin.options import OriginOptions, edited
 from impl.origin.pages.calls import Key, NodeReport
 from impl.origin.service import CacheService
 from impl.services.buckets import warming
@@ -21,42 +28,16 @@ from impl.services.registers import walk
 from impl.services.rules.bucket import START
 
 PINS_BYTES_MAX: Final = 8192
-_URL: Final = re.compile(r"s3://([A-Za-z0-9][\w.-]{1,254})(?:/([^\x00-\x1f]{0,512}))?", re.ASCII)
-_ENDPOINT: Final = re.compile(
-    r"https?://([\w-]{1,63}(\.[\w-]{1,63})*|\[[0-9a-fA-F:]+\])(:(?P<port>[0-9]{1,5}))?(/[\w.-]+)*/?", re.ASCII
-)
-_Token = Annotated[str, Meta(pattern=r"^[!-~]+\Z", max_length=8192)]
-_Rate = Annotated[int, Meta(ge=0, le=2**50)]
-RATE_MIN: Final = 64 * 1024
+REFUSED_MAX: Final = 100
+"""How many of the refused paths are listed at a time, from the one `after`; `quarantined` counts them all."""
+
+Decision = Literal["retry", "drop", "keep-ours", "take-theirs"]
 
 
 class OfBucket(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """A bucket of this cluster."""
 
     bucket: str
-
-
-class OriginSettings(OfBucket, frozen=True):
-    """The settings of an origin; those that are left out keep their values, or get their defaults.
-
-    `url` is `s3://BUCKET[/PREFIX]`, at AWS unless there is an `endpoint_url`. Give an access key, or `credentials`.
-    """
-
-    url: str | None = None
-    endpoint_url: str | None = None
-    region: Annotated[str, Meta(pattern=r"^[A-Za-z0-9_-]{1,63}\Z")] | None = None
-    addressing: Literal["auto", "path", "virtual"] | None = None
-    credentials: Literal["environment", "anonymous"] | None = None
-    access_key_id: _Token | None = None
-    secret_access_key: Annotated[str, Meta(min_length=1, max_length=1024)] | None = None
-    session_token: _Token | None = None
-    mode: OriginMode | None = None
-    accepts_ignored_conditions: bool | None = None
-    is_read_only: bool | None = None
-    ttl_s: Annotated[float, Meta(ge=0, le=10**10)] | None = None
-    serves_stale: bool | None = None
-    upload_bytes_per_s: _Rate | None = None
-    download_bytes_per_s: _Rate | None = None
 
 
 class Detaching(OfBucket, frozen=True):
@@ -145,10 +126,72 @@ class Dropped(msgspec.Struct, frozen=True):
     silent: dict[str, str]
 
 
+class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """An object, as `bucket/key`."""
+
+    path: str
+
+
+class Resolving(OfPath, frozen=True):
+    """`retry` ships a quarantined path now, and `drop` gives up on its current version. The others end a conflict."""
+
+    decision: Decision
+
+
+class ShippingQuery(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The list of refused paths begins after the path `after`."""
+
+    after: str = ""
+
+
+class ShippedResponse(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The generation of a path after the operation, and its key at the origin if it was shipped on demand."""
+
+    path: str
+    generation: int
+    target: str = ""
+
+
+class RestoredResponse(msgspec.Struct, frozen=True):
+    """`may_be_evicted`: eviction is on, so the body may leave the disks again at any time."""
+
+    path: str
+    size_bytes: int
+    may_be_evicted: bool
+
+
+class RefusedItem(msgspec.Struct, frozen=True):
+    """A path that the origin refuses while it accepts others. `is_dropped`: an operator chose not to ship it.
+
+    `is_conflict`: someone else has changed the object there.
+    """
+
+    path: str
+    reason: str
+    since_ms: int
+    is_dropped: bool
+    is_conflict: bool
+
+
+class ShippingStatus(Lag, frozen=True):
+    """A node's backlog for all exclusive origins, and the next of its quarantined paths."""
+
+    refused: list[RefusedItem]
+
+
 class OriginsAdmin:
     """The operations on origins and the cache."""
 
-    def __init__(self, buckets: Buckets, attachments: Attachments, caches: CacheService, transfers: Transfers) -> None:
+    def __init__(
+        self,
+        buckets: Buckets,
+        attachments: Attachments,
+        caches: CacheService,
+        transfers: Transfers,
+        shipping: ShippingOperations,
+    ) -> None:
+        self._shipping = shipping
+        self._default = caches.cache.origins.default
         self._transfers = transfers
         self._node = buckets.node
         self._attachments = attachments
@@ -156,25 +199,26 @@ class OriginsAdmin:
 
     @endpoint("GET", "/origins", "ListOrigins")
     async def all(self) -> list[Attachment]:
-        """The buckets that have an origin."""
-        return [
+        """The buckets that have an origin. The default origin comes first, with the bucket `*`."""
+        default = [Attachment(ALL_BUCKETS, self._default)] if self._default else []
+        return default + [
             Attachment(path.removeprefix(START), origin)
             async for path, head in walk(self._node, START)
             if (origin := origin_of(head))
         ]
 
     @endpoint("PUT", "/buckets/{bucket}/origin", "AttachOrigin")
-    async def attach(self, params: OriginSettings, request: Request) -> Attachment:
+    async def attach(self, params: OriginOptions, request: Request) -> Attachment:
         """Test an origin, and attach a bucket to it. A missing bucket is created for the caller's account."""
         if params.url is None:
-            raise InvalidArgument("url is missing; give the origin as s3://BUCKET or s3://BUCKET/PREFIX")
+            raise InvalidArgument("url is missing; give the origin as s3://BUCKET, s3://BUCKET/PREFIX or file:///DIR")
         credentials = _credentials_in(params) or "environment"
-        wanted = edited(Origin("", Location(""), is_read_only=credentials == "anonymous"), params)
+        wanted = edited(Origin("", Location(), is_read_only=credentials == "anonymous"), params)
         origin = await self._attachments.attach(params.bucket, wanted, credentials, request.identity.owner)
         return Attachment(params.bucket, origin)
 
     @endpoint("POST", "/buckets/{bucket}/origin", "ChangeOrigin")
-    async def change(self, params: OriginSettings) -> Attachment:
+    async def change(self, params: OriginOptions) -> Attachment:
         """Change some settings of a bucket's origin."""
         origin = await self._attachments.change(params.bucket, lambda old: edited(old, params), _credentials_in(params))
         return Attachment(params.bucket, origin)
@@ -188,14 +232,14 @@ class OriginsAdmin:
     @endpoint("POST", "/buckets/{bucket}/origin/flush", "FlushOrigin")
     async def flush(self, params: Flushing) -> Flushed:
         """Ship the next changes that the origin lacks. Repeat it with `next_cursor` until that is null."""
-        await self._attachments.get(params.bucket)
-        step = await self._transfers.transferrer.step(params.bucket, params.cursor, is_flush=True)
+        name, _ = await self._origin_of(params.bucket)
+        step = await self._transfers.transferrer.step(name, params.cursor, is_flush=True)
         return Flushed(step.objects, step.size_bytes, step.failed, step.next_after)
 
     @endpoint("GET", "/buckets/{bucket}/cache", "GetCacheStatus")
     async def status(self, params: StatusQuery) -> CacheStatus:
         """A bucket's origin, what is cached of it, and what that has saved."""
-        _, origin = await self._attachments.get(params.bucket)
+        name, origin = await self._origin_of(params.bucket)
         nodes, silent = await self._caches.reports(params.bucket, origin.id, probes=params.probe)
         traffic = [report.traffic for report in nodes.values()]
         reads, read_bytes = sum(each.reads for each in traffic), sum(each.read_bytes for each in traffic)
@@ -212,7 +256,7 @@ class OriginsAdmin:
             byte_hit_ratio=1 - sum(each.missed_bytes for each in traffic) / read_bytes if read_bytes else None,
             nodes=dict(sorted(nodes.items())),
             silent=silent,
-            transfer=await self._transfers.progress(params.bucket),
+            transfer=await self._transfers.progress(name),
         )
 
     @endpoint("POST", "/buckets/{bucket}/cache/warm", "WarmCache")
@@ -253,41 +297,76 @@ class OriginsAdmin:
         """Have the next read of each key below a prefix ask the origin."""
         return await self._drop(params, with_pages=False)
 
+    @endpoint("GET", "/origins/shipping", "GetShippingStatus")
+    async def shipping(self, params: ShippingQuery) -> ShippingStatus:
+        """What waits on this node for all exclusive origins, and the paths that they refuse."""
+        named = await self._shipping.refusals.named(params.after, REFUSED_MAX)
+        refused = [RefusedItem(path, why.reason, why.since_ms, why.is_dropped, why.is_conflict) for path, why in named]
+        return ShippingStatus(**asdict(self._shipping.lag()), refused=refused)
+
+    @endpoint("POST", "/origins/ship", "ShipToOrigin")
+    async def ship(self, params: OfPath) -> ShippedResponse:
+        """Ship all versions of an object now, whatever its mode, and read the current one back."""
+        if self._node.is_logged(path := _checked_path(params)):
+            raise InvalidArgument(f"{path[:200]!r} is shipped with its log; see `amberio log status`")
+        shipped = await self._ship(path)
+        await self._shipping.verify(path, shipped.generation)
+        return shipped
+
+    @endpoint("POST", "/origins/restore", "RestoreFromOrigin")
+    async def restore(self, params: OfPath) -> RestoredResponse:
+        """Bring the bodies of all versions of an object back from its origin to the disks of its replicas."""
+        path, cold = _checked_path(params), self._node.cold_tier
+        is_marked = await self._for_older_versions(path, self._node.restore)
+        size_bytes = 0 if is_marked else await self._node.restore(path)
+        return RestoredResponse(path, size_bytes, cold is not None and cold.evicts)
+
+    @endpoint("POST", "/origins/quarantine", "ResolveQuarantine")
+    async def resolve(self, params: Resolving) -> ShippedResponse:
+        """Decide what becomes of an object that its origin refuses, or that someone else has changed there."""
+        path, conflicts = _checked_path(params), self._shipping.conflicts
+        if params.decision == "retry":
+            return await self._ship(path)
+        decide = {
+            "drop": self._shipping.refusals.drop,
+            "keep-ours": conflicts.keep_ours,
+            "take-theirs": conflicts.take_theirs,
+        }
+        return ShippedResponse(path, await decide[params.decision](path))
+
+    async def _origin_of(self, bucket: str) -> tuple[str, Origin]:
+        """Return the name under which transfers know an origin, and the origin. `bucket` may be ALL_BUCKETS."""
+        if bucket == ALL_BUCKETS and self._default is not None:
+            return "", self._default
+        return bucket, (await self._attachments.get(bucket))[1]
+
+    async def _ship(self, path: str) -> ShippedResponse:
+        generation, target = await self._shipping.ship_now(path)
+        await self._for_older_versions(path, self._shipping.ship_now)
+        return ShippedResponse(path, generation, target)
+
+    async def _for_older_versions(self, path: str, work: Callable[[str], Awaitable[object]]) -> bool:
+        """Call `work` for their registers. Returns whether the current version is a delete marker."""
+        if (head := await self._node.head(path)) is None:
+            return False
+        async for version in versions_of(self._node, path, head):
+            if version.is_indexed and version.id != head.version and not self._node.is_logged(path):
+                with suppress(NeverWritten):  # it was removed meanwhile
+                    await work(version_path(path, version.id))
+        return head.marker
+
     async def _drop(self, params: OfPrefix, *, with_pages: bool) -> Dropped:
         _, origin = await self._attachments.get(params.bucket)
         return Dropped(*await self._caches.drop(Key(params.bucket, origin.id, params.prefix), with_pages=with_pages))
 
 
-def _credentials_in(params: OriginSettings) -> NewCredentials | None:
+def _checked_path(params: OfPath) -> str:
+    return arguments.raw_path(quote(params.path, safe=""))
+
+
+def _credentials_in(params: OriginOptions) -> NewCredentials | None:
     if params.access_key_id and params.secret_access_key and params.credentials is None:
         return AccessKey(params.access_key_id, params.secret_access_key, params.session_token)
     if params.access_key_id or params.secret_access_key or params.session_token:
         raise InvalidArgument("give access_key_id with secret_access_key, or credentials, or neither")
     return params.credentials
-
-
-def edited(origin: Origin, params: OriginSettings) -> Origin:
-    """The origin with the settings that are given, other than credentials. Raises InvalidArgument."""
-    given = {name: value for name, value in asdict(params).items() if value is not None}
-    for name in ("upload_bytes_per_s", "download_bytes_per_s"):
-        if 0 < given.get(name, 0) < RATE_MIN:
-            raise InvalidArgument(f"{name} is {given[name]}; use at least {RATE_MIN}, or 0 for no limit")
-    own = {name: given[name] for name in Origin.__struct_fields__ if name in given and name != "credentials"}
-    return replace(origin, location=_edited_location(origin.location, params), **own)
-
-
-def _edited_location(location: Location, params: OriginSettings) -> Location:
-    if params.url is not None:
-        found = _URL.fullmatch(params.url)
-        prefix = ((found and found[2]) or "").removesuffix("/")
-        if found is None or (prefix and not {"", ".", ".."}.isdisjoint(prefix.split("/"))):
-            raise InvalidArgument(f"url is {params.url[:200]!r}; use s3://BUCKET or s3://BUCKET/PREFIX")
-        location = replace(location, bucket=found[1], prefix=prefix and f"{prefix}/")
-    if (url := params.endpoint_url) is not None:
-        found = _ENDPOINT.fullmatch(url)
-        if url and (found is None or int(found["port"] or 0) > 65535):
-            raise InvalidArgument(f'endpoint_url is {url[:200]!r}; use a URL such as https://host:9000, or "" for AWS')
-        location = replace(location, endpoint_url=url.rstrip("/") or None)
-    return replace(
-        location, region=params.region or location.region, addressing=params.addressing or location.addressing
-    )

@@ -43,8 +43,8 @@ class Traffic(msgspec.Struct):
     sent_bytes: int = 0
 
 
-class ArchiveLag(msgspec.Struct, frozen=True):
-    """What waits for the archive, and for how long. The archive refuses `quarantined` objects."""
+class ShippingLag(msgspec.Struct, frozen=True):
+    """What waits for the origin, and for how long. The origin refuses `quarantined` objects."""
 
     pending: int
     pending_bytes: int
@@ -88,7 +88,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True):
     memory_bytes: int
     disks: list[DiskReport]
     traffic: Traffic
-    archive: ArchiveLag | None
+    origin: ShippingLag | None = msgspec.field(name="archive")  # nodes of the previous release read this, too
     healing: Healing
     rebalancing: Rebalancing | None = None
     slots_out: list[int] = []
@@ -202,7 +202,7 @@ class Figures:
             sent_bytes=int(sum(count for _, count in self._of_clients(metrics.HTTP_SENT_BYTES, "_total"))),
         )
 
-    def problems(self, disks: Sequence[DiskReport], lag: ArchiveLag | None) -> Iterator[str]:
+    def problems(self, disks: Sequence[DiskReport], lag: ShippingLag | None) -> Iterator[str]:
         """What is wrong with the node's data."""
         yield from (f"disk {disk.disk} ({disk.path}): {disk.status}" for disk in disks if disk.status != "healthy")
         if lost := self.total(metrics.REGISTERS_LOST):
@@ -212,7 +212,7 @@ class Figures:
         elif self.total(metrics.STRIPES_UNCHECKED):
             yield "a node or a disk went up or down, and the stripes are not checked yet"
         if lag is not None and lag.trouble is not None:
-            yield f"the archive cannot be used: {lag.trouble}"
+            yield f"the origin cannot be used: {lag.trouble}"
 
     def _of_clients(self, family: metrics.Family, suffix: str) -> Iterator[tuple[str, float]]:
         for sample in self._samples.get(family.name, ()):

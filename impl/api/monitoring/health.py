@@ -86,7 +86,7 @@ class HealthApi(Collector):
 
 
 def checks_of(node: TieredNode) -> Checks:
-    """The checks of a running node. Anybody may see them, so they name no path, and not the archive."""
+    """The checks of a running node. Anybody may see them, so they name no path, and not the origin."""
 
     def peers() -> str:
         return ", ".join(f"{each.node_id} is {each.status}" for each in node.members() if each.status != "healthy")
@@ -94,16 +94,16 @@ def checks_of(node: TieredNode) -> Checks:
     def disks() -> str:
         return ", ".join(f"disk {disk}: {status}" for disk, status in node.disks().items() if status != "healthy")
 
-    def archive() -> str:
+    def origin() -> str:
         lag = node.lag()
-        return "" if lag is None or lag.trouble is None else "the archive cannot be used"
+        return "" if lag is None or lag.trouble is None else "the origin cannot be used"
 
     return {
         "serving": (node.not_ready, "unhealthy"),
         "quorum": (node.no_quorum, "unhealthy"),
         "peers": (peers, "degraded"),
         "disks": (disks, "degraded"),
-        "archive": (archive, "degraded"),
+        "origin": (origin, "degraded"),
     }
 
 

@@ -93,7 +93,7 @@ class DiskItem(msgspec.Struct, frozen=True):
 
 
 class HealthResponse(msgspec.Struct, frozen=True, omit_defaults=True):
-    """`status` is "ok", or "degraded" if disks of the node have failed or are full, or if its archive is `away`.
+    """`status` is "ok", or "degraded" if disks of the node have failed or are full, or if its origin is `away`.
 
     `disks` is present only if the node has several, or if one is not healthy.
     """

@@ -18,9 +18,11 @@ from impl.api.http.exchange import HeaderPairs
 from impl.api.s3 import policy_parameters, versions
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import acls, control, metadata
+from impl.api.s3.wire.error_responses import describe
 from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, check_tags, tags_of_header
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import SMALL_BYTES_MAX, CreateBucketConfiguration, Tagging, TagResourceRequest
+from impl.base.errors import AmberioError
 from impl.base.s3_errors import (
     AccessDenied,
     InvalidArgument,
@@ -28,7 +30,6 @@ from impl.base.s3_errors import (
     InvalidRequest,
     NoSuchKey,
     NoSuchVersion,
-    S3Error,
 )
 from impl.services.objects.versions import Found, Original, find_version
 from impl.services.rules.bucket import Bucket, object_path
@@ -198,9 +199,9 @@ def _may_all(call: S3Call) -> bool:
     return call.backend.settings.anonymous or call.verified.identity.root
 
 
-def masked(call: S3Call, error: S3Error) -> S3Error:
+def masked(call: S3Call, error: AmberioError) -> AmberioError:
     """The error to send instead: without the right to list, a missing object must look like a forbidden one."""
-    if error.code in (NoSuchKey.code, NoSuchVersion.code):
+    if describe(error).code in (NoSuchKey.code, NoSuchVersion.code):
         try:
             if call.source is not None:
                 call.source.require_to_see_absence(copy_source(call.headers["x-amz-copy-source"]).key)

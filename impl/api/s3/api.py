@@ -30,7 +30,7 @@ from impl.api.s3.website import Websites
 from impl.api.s3.wire import control, forms, lock_headers
 from impl.api.s3.wire.error_responses import describe, error_xml
 from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
-from impl.base.errors import AmberioError, DiskFailed
+from impl.base.errors import AmberioError, DiskFailed, OriginError
 from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.base.s3_errors import AccessDenied, S3Error
 from impl.config.apis import S3Settings
@@ -195,7 +195,7 @@ class S3Api:
         is_shared = request.bucket is not None and request.bucket.is_shared and row.name in dispatch.HANDLERS
         try:
             served = await (dispatch.serve(row.name, call) if is_shared else row.serve(call))
-        except S3Error as error:
+        except (S3Error, OriginError) as error:
             raise masked(call, error) from None
         return Response(served.status, served.headers + charge, served.body, served.length) if charge else served
 

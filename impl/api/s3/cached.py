@@ -7,9 +7,9 @@ from impl.api.http.conditions import http_date_s
 from impl.api.s3 import versions
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import metadata
-from impl.base.errors import KeyTooLong
+from impl.base.errors import KeyTooLong, NegativeResponse
 from impl.base.model import Attributes, Head
-from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3, OriginRefusal
+from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin, has_dot_segment, is_reserved
@@ -76,8 +76,8 @@ async def tags_of(shared: SharedBucket, key: str, query: Mapping[str, str]) -> t
     """The tags of an object, from the origin; none if that has no tags, or does not show them to the cache."""
     try:
         _, document = await shared.call(OriginRequest("GET", key, {"tagging": "", **query}))
-    except OriginRefusal as refusal:
-        if refusal.status not in (403, 501):
+    except NegativeResponse as refusal:
+        if refusal.reply.status not in (403, 501):
             raise
         return ()
     return tuple(Tag(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in parse(document).iter("Tag"))

@@ -85,10 +85,10 @@ class NodeDouble:
     async def await_versions(self, prefix: str) -> None:
         return None
 
-    async def archived_envelope(self, path: str) -> str:
+    async def envelope_at_origin(self, path: str) -> str:
         return ""
 
-    async def rearchive(self, path: str) -> int:
+    async def ship_again(self, path: str) -> int:
         return self.heads[path].generation
 
     async def await_log_shipped(self) -> None:
@@ -223,7 +223,7 @@ class NodeDouble:
         """Nothing is evicted."""
 
     async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
-        """There is no archive."""
+        """There is no origin."""
 
     async def amend(
         self,

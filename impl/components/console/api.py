@@ -1,5 +1,6 @@
 """Serves the console's pages and files, to anybody: they say nothing about the cluster but its region."""
 
+import json
 from functools import cache
 from importlib import resources
 from pathlib import Path
@@ -11,6 +12,7 @@ from impl.api.http.exchange import Operation, Request, Response
 from impl.api.http.routes import Route
 from impl.base.environment import Clock, Random
 from impl.base.errors import NoSuchRoute
+from impl.origin.options import OPTIONS, default_of
 
 if TYPE_CHECKING:
     import jinja2
@@ -88,7 +90,10 @@ def _templates() -> "jinja2.Environment":
     import jinja2
 
     loader = jinja2.FileSystemLoader(_HERE / "templates")
-    return jinja2.Environment(loader=loader, autoescape=True, undefined=jinja2.StrictUndefined, auto_reload=False)
+    templates = jinja2.Environment(loader=loader, autoescape=True, undefined=jinja2.StrictUndefined, auto_reload=False)
+    options = [{"name": name, "preset": default_of(name), **vars(option)} for name, option in OPTIONS.items()]
+    templates.globals["origin_options"] = json.dumps(options)
+    return templates
 
 
 @cache

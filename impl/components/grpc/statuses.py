@@ -22,7 +22,7 @@ BY_STATUS: Final = {
     409: StatusCode.ABORTED,
     412: StatusCode.FAILED_PRECONDITION,
     416: StatusCode.OUT_OF_RANGE,
-    424: StatusCode.UNKNOWN,  # written, but the archive refuses it
+    424: StatusCode.UNKNOWN,  # written, but the origin refuses it
     501: StatusCode.UNIMPLEMENTED,
     503: StatusCode.UNAVAILABLE,
     507: StatusCode.RESOURCE_EXHAUSTED,

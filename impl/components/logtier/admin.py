@@ -68,7 +68,7 @@ class LogAdmin:
 
     @endpoint("GET", "/log", "GetLogStatus")
     async def status(self) -> LogStatus:
-        """The watermarks of the log and its archive, and this node's position."""
+        """The watermarks of the log and its origin, and this node's position."""
         return await self._log().status()
 
     @endpoint("POST", "/log/release", "ReleaseLog")
@@ -79,7 +79,7 @@ class LogAdmin:
 
     @endpoint("POST", "/log/drill", "RunRestoreDrill")
     async def drill(self) -> DrillReport:
-        """Read all of the log's archive, and prove that it and the log together lack nothing."""
+        """Read all of the log's origin, and prove that it and the log together lack nothing."""
         return await self._log().drill.run(is_full=True)
 
     @endpoint("POST", "/log/forget", "ForgetLog")

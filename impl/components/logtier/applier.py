@@ -1,7 +1,7 @@
 """Keeps a node's hot tier in step with the log.
 
 The hot tier is a cache that happens to be durable. Whatever goes wrong with it, be it corruption, a full disk, or a log
-that was trimmed while the node was down, it is erased and begins again after what the archive has (spec: LoseDisk and
+that was trimmed while the node was down, it is erased and begins again after what the origin has (spec: LoseDisk and
 Rehydrate).
 """
 
@@ -197,7 +197,7 @@ class Applier:
         elif state.applied > marks.last or fetched.previous != state.token:
             raise LogGap(f"the log has lost entry {state.applied}, which this node has applied")
         elif marks.last < hwm:
-            raise LogGap(f"the log ends at {marks.last}, but the archive at {hwm}")
+            raise LogGap(f"the log ends at {marks.last}, but the origin at {hwm}")
         elif fetched.entries:
             await self._hot.run(lambda engine: self._apply(engine, state.applied, fetched))
         elif not marks.last and self._claim is not None:
@@ -207,7 +207,7 @@ class Applier:
     async def _rehydrate(self, trimmed: int) -> None:
         manifest = self._cold.manifest if self._cold.manifest.hwm >= trimmed else (await self._cold.refresh())[0]
         if manifest.hwm < trimmed:
-            raise LogGap(f"the log was trimmed up to {trimmed}, but the archive ends at {manifest.hwm}")
+            raise LogGap(f"the log was trimmed up to {trimmed}, but the origin ends at {manifest.hwm}")
         await self._hot.begin_at(manifest.hwm, manifest.token)
 
     def _apply(self, engine: HotEngine, after: int, fetched: FetchedEntries) -> None:

@@ -6,7 +6,7 @@ from typing import Annotated
 
 import typer
 
-from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.environment import RealClock, RealRandom
 from impl.cli.declarations import AsJson, command, group
 from impl.cli.http import CommandError
 from impl.cli.output import print_for_people, print_json, size, table
@@ -17,7 +17,7 @@ from impl.components.logtier.cold.reader import ColdTier
 from impl.components.logtier.settings import LogSettings
 from impl.config.settings import Settings
 from impl.host.progress import progress
-from impl.origin.bucket.opening import open_archive
+from impl.origin.connector import open_default_origin
 from impl.tracing.tracer import SharedTrace
 
 app = group("The log-authoritative tier.")
@@ -26,14 +26,14 @@ restore_bucket_app = group()
 
 @command(app, "log status")
 def status(session: Session) -> None:
-    """Show the positions of the log, the archive and the node."""
+    """Show the positions of the log, the origin and the node."""
     found = session.admin("GET", "/log")
     rows = (
         ("log", found["trimmed"] + 1, found["last"], size(found["log_bytes"])),
         (f"hot tier of {found['node_id']}", found["purged"] + 1, found["applied"], size(found["hot_bytes"])),
-        ("archive", max(found["floor"], 1), found["hwm"], size(found["archive_bytes"])),
+        ("origin", max(found["floor"], 1), found["hwm"], size(found["origin_bytes"])),
     )
-    summary = "term {term}, low watermark {lwm}, {runs} runs in the archive; {node_id} is a {role}".format(**found)
+    summary = "term {term}, low watermark {lwm}, {runs} runs in the origin; {node_id} is a {role}".format(**found)
     shown = [(where, *((first, last) if first <= last else (None, None)), held) for where, first, last, held in rows]
     session.show(found, table(("where", "from", "to", "size"), shown), summary)
 
@@ -47,8 +47,8 @@ def release(session: Session, seq: Annotated[int, typer.Argument(min=0, help="A 
 
 @command(app, "log drill")
 def drill(session: Session) -> None:
-    """Read all of the log's archive, and prove that it can be restored from. Exits with 1 if it cannot."""
-    with progress("reading the archive"):
+    """Read all of the log's origin, and prove that it can be restored from. Exits with 1 if it cannot."""
+    with progress("reading the origin"):
         found = session.admin("POST", "/log/drill")
     verdict = "NOT RESTORABLE" if found["problems"] else "restorable from {floor} to {last}".format(**found)
     session.show(found, *found["problems"], f"{verdict}; read {size(found['read_bytes'])} in {found['runs']} runs")
@@ -61,7 +61,7 @@ def rehydrate(
     bucket: Annotated[str, typer.Argument(help="A logged bucket.")],
     prefix: Annotated[str, typer.Option(help="Only the keys that begin with this.")] = "",
 ) -> None:
-    """Take objects back from the archive into the hot tier of the node at the endpoint."""
+    """Take objects back from the origin into the hot tier of the node at the endpoint."""
     objects, size_bytes, after = 0, 0, None
     with progress(f"reading {bucket}"):
         while True:
@@ -80,16 +80,16 @@ def forget(session: Session, name: Annotated[str, typer.Argument(help="Its log.n
 
 @command(app, "log reseed --conf config.yaml")
 def reseed(context: typer.Context, config: Config, as_json: AsJson = False) -> None:
-    """Let an empty log continue from the archive, after a loss or a move. WHAT WAS NOT SHIPPED IS GIVEN UP."""
+    """Let an empty log continue from the origin, after a loss or a move. WHAT WAS NOT SHIPPED IS GIVEN UP."""
     settings = load_settings(context, config)
     if settings.of(LogSettings).backend == "none":
         raise CommandError(f"{config}: log.backend is none; give the configuration of the nodes that had a log")
-    with progress("reading the archive"):
+    with progress("reading the origin"):
         hwm, seq = asyncio.run(_reseed(settings))
     if as_json:
         print_json({"hwm": hwm, "seq": seq})
     else:
-        print_for_people(f"the archive had the entries up to {hwm}; the log continues after {seq}")
+        print_for_people(f"the origin had the entries up to {hwm}; the log continues after {seq}")
 
 
 @command(
@@ -136,7 +136,6 @@ async def _reseed(settings: Settings) -> tuple[int, int]:
     async with AsyncExitStack() as closing:
         ordered = opening.open_log(settings, closing.enter_context(ExitStack()), clock)
         closing.push_async_callback(ordered.close)
-        archive = await open_archive(settings.archive, True, clock, random, RealDisk())
-        closing.push_async_callback(archive.close)
-        cold = ColdTier(archive, settings.archive.key_prefix + settings.of(LogSettings).prefix, SharedTrace())
+        origin_bucket, prefix = await closing.enter_async_context(open_default_origin(settings))
+        cold = ColdTier(origin_bucket, prefix + settings.of(LogSettings).prefix, SharedTrace())
         return await recovery.reseed(ordered, cold, f"reseed.{random.token()[:8]}", clock.now_ms())

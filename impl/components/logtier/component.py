@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final, cast
 import msgspec
 
 from impl.api.admin.examination import Finding
-from impl.base.environment import RealClock, RealRandom
 from impl.components.interface import Component, Host, RunningComponent
 from impl.components.logtier.admin import LogAdmin
 from impl.components.logtier.settings import LogSettings
@@ -16,13 +15,15 @@ from impl.config.cluster import DiskSettings
 from impl.config.settings import Settings
 from impl.node.context import NodeContext
 from impl.origin.access import OriginAccess
+from impl.origin.bucket.interface import OriginBucket
 
 if TYPE_CHECKING:
     from impl.components.logtier.service import LogService
     from impl.components.logtier.tier import LogEnvironment
 
-OpenLogTier = Callable[[Settings, str, ExitStack], Awaitable["LogEnvironment"]]
-"""Opens the log, the origin and the files of a node's log tier, and adds their locks to the stack."""
+OpenLogTier = Callable[[Settings, str, ExitStack, OriginBucket, str], Awaitable["LogEnvironment"]]
+"""Opens the log and the files of a node's log tier, and adds their locks to the stack. The last two arguments are the
+default origin and the prefix of its keys."""
 
 
 class LogTierComponent(Component):
@@ -45,9 +46,10 @@ class LogTierComponent(Component):
             return None
         from impl.components.logtier.service import LogService
 
-        around = await self._open_tier(_on_first_disk(context), node_id, context.locks)
-        assert default is not None and default.fence is not None, "a log needs a default origin"
-        around = replace(around, archive=around.archive.guarded(default.fence.guard))
+        assert default is not None, "a log needs a default origin"
+        unguarded = default.fence.origin_bucket  # `Claim` does not wait for the fence
+        around = await self._open_tier(_on_first_disk(context), node_id, context.locks, unguarded, default.prefix)
+        around = replace(around, origin_bucket=default.origin_bucket)
         return LogService(
             node_id, own, around, context.settings.limits.object_bytes_max, context.liveness.clocks.quorum_time
         )
@@ -65,10 +67,12 @@ class LogTierComponent(Component):
             yield LOG.bounded(backend, check_log(settings))
 
 
-async def _open_log_tier(settings: Settings, node_id: str, locks: ExitStack) -> "LogEnvironment":
+async def _open_log_tier(
+    settings: Settings, node_id: str, locks: ExitStack, origin_bucket: OriginBucket, prefix: str
+) -> "LogEnvironment":
     from impl.components.logtier.opening import open_tier
 
-    return await open_tier(settings, node_id, locks, RealClock(), RealRandom())
+    return await open_tier(settings, node_id, locks, origin_bucket, prefix)
 
 
 def _on_first_disk(context: NodeContext) -> Settings:

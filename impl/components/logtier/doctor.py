@@ -6,13 +6,13 @@ from typing import Final
 
 from impl.api.admin.examination import Finding
 from impl.api.admin.findings import Check
-from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.environment import RealClock
 from impl.base.errors import AmberioError
 from impl.components.logtier.cold.reader import ColdTier
 from impl.components.logtier.opening import open_log
 from impl.components.logtier.settings import LogSettings
 from impl.config.settings import Settings
-from impl.origin.bucket.opening import open_archive
+from impl.origin.connector import open_default_origin
 from impl.tracing.tracer import SharedTrace
 
 LOG: Final = Check("log")
@@ -31,24 +31,19 @@ async def check_log(settings: Settings) -> list[Finding]:
     except AmberioError as error:
         return list(LOG.of_error(error, "start it, or check the section log"))
     if marks.last < hwm:
-        text = f"the log in {own.backend} ends at {marks.last}, but the archive at {hwm}"
+        text = f"the log in {own.backend} ends at {marks.last}, but the origin at {hwm}"
         return [LOG("error", text, "check that all nodes have the same log; if it is lost, see amberio log reseed")]
     text = f"{own.backend} answers, and holds {marks.size_bytes} of {own.bytes_max} bytes"
     if marks.size_bytes >= own.bytes_max:
-        return [LOG("error", text, "find out why the archive lags (amberio log status), or raise log.bytes_max")]
+        return [LOG("error", text, "find out why the origin lags (amberio log status), or raise log.bytes_max")]
     return [LOG("ok", text)]
 
 
 async def _last_shipped(settings: Settings) -> int:
-    """The last entry of the log in the archive; 0 if that cannot be read, which has a finding of its own."""
+    """The last entry of the log in the origin; 0 if that cannot be read, which has a finding of its own."""
     own = settings.of(LogSettings)
     try:
-        archive = await open_archive(settings.archive, True, RealClock(), RealRandom(), RealDisk())
-        try:
-            cold = ColdTier(archive, settings.archive.key_prefix + own.prefix, SharedTrace())
-            async with asyncio.timeout(own.timeout_s):
-                return (await cold.refresh())[0].hwm
-        finally:
-            await archive.close()
+        async with open_default_origin(settings) as (origin_bucket, prefix), asyncio.timeout(own.timeout_s):
+            return (await ColdTier(origin_bucket, prefix + own.prefix, SharedTrace()).refresh())[0].hwm
     except (AmberioError, TimeoutError):
         return 0

@@ -11,11 +11,11 @@ class LogUnavailable(NotReady):
 
 
 class LogGap(NotReady):
-    """The log, the archive and this node do not form one history without a gap; nothing was done."""
+    """The log, the origin and this node do not form one history without a gap; nothing was done."""
 
     code = "LogGap"
     remedy = (
-        "Restore what was lost, or continue from the archive "
+        "Restore what was lost, or continue from the origin "
         "([log tier](../operate/log-tier.md#when-something-is-lost))."
     )
 

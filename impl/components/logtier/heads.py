@@ -38,7 +38,7 @@ def parts_named(row: LogRow) -> Iterator[str]:
 
 
 def stays_hot(key: str) -> bool:
-    """Is it a bucket's own register? Every request reads that, also while the archive is down."""
+    """Is it a bucket's own register? Every request reads that, also while the origin is down."""
     return key.startswith(BUCKETS_START)
 
 

@@ -4,7 +4,7 @@ import msgspec
 
 
 class LogStatus(msgspec.Struct, frozen=True):
-    """The watermarks of log and archive, and one node's position. Reads are possible from `floor` to `last`."""
+    """The watermarks of log and origin, and one node's position. Reads are possible from `floor` to `last`."""
 
     node_id: str
     role: str
@@ -18,7 +18,7 @@ class LogStatus(msgspec.Struct, frozen=True):
     purged: int
     log_bytes: int
     hot_bytes: int
-    archive_bytes: int
+    origin_bytes: int
     runs: int
 
 

@@ -1,6 +1,6 @@
 """Objects in the tier. A change is decided by the same function as in a register, and its result is the log entry.
 
-The parts of a body go through the log, too, before the head that names them: the log and the archive have everything.
+The parts of a body go through the log, too, before the head that names them: the log and the origin have everything.
 """
 
 import asyncio
@@ -145,7 +145,7 @@ class LogObjects:
         """The bytes of a part that a head names. Raises ChecksumMismatch."""
         row = await self.tier.read(heads.key_of(part), await self.tier.at_least(self.tier.cold.manifest.floor))
         if row is None or await asyncio.to_thread(_sha256, row.value) != part.digest:
-            raise ChecksumMismatch(f"part {part.digest} is missing from the log and its archive, or is not intact")
+            raise ChecksumMismatch(f"part {part.digest} is missing from the log and its origin, or is not intact")
         return row.value
 
     async def heads(self, prefix: str, after: str | None, at: int, page: int) -> AsyncGenerator[tuple[str, Head], None]:
@@ -224,7 +224,7 @@ class LogObjects:
     async def _with_body(self, path: str, version: Version, at: int) -> Version:
         if version.is_indexed:
             if (register := await self.head(version_path(path, version.id), at)) is None:
-                raise ChecksumMismatch(f"version {version.id} of {path!r} is missing from the log and its archive")
+                raise ChecksumMismatch(f"version {version.id} of {path!r} is missing from the log and its origin")
             body = None if version.marker else register.body
             version = replace(version, body=body, parts=register.parts, is_indexed=False)
         for part in version.parts:  # again, or they might expire together with the old head

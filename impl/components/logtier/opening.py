@@ -4,7 +4,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from impl.base.environment import Clock, Random, RealDisk
+from impl.base.environment import Clock, RealClock, RealRandom
 from impl.base.errors import ConfigError
 from impl.components.logtier.claim import Claim
 from impl.components.logtier.hot.files import RealFiles
@@ -13,7 +13,7 @@ from impl.components.logtier.log.interface import OrderedLog
 from impl.components.logtier.settings import LogSettings
 from impl.components.logtier.tier import LogEnvironment
 from impl.config.settings import Settings
-from impl.origin.bucket.opening import open_archive
+from impl.origin.bucket.interface import OriginBucket
 from impl.storage.layout import HOT
 from impl.tracing.tracer import open_shared_trace
 
@@ -47,15 +47,15 @@ def _open_files(directory: Path, locks: ExitStack, clock: Clock) -> FileLog:
     return FileLog(files, clock)
 
 
-async def open_tier(settings: Settings, node_id: str, locks: ExitStack, clock: Clock, random: Random) -> LogEnvironment:
+async def open_tier(
+    settings: Settings, node_id: str, locks: ExitStack, origin_bucket: OriginBucket, key_prefix: str
+) -> LogEnvironment:
     """What the tier of a node runs on. Raises ConfigError."""
-    own = settings.of(LogSettings)
+    own, clock, random = settings.of(LogSettings), RealClock(), RealRandom()
     trace = open_shared_trace("log", own.trace_file, node_id, locks)
     files = RealFiles(settings.node(node_id).disks[0].path / HOT, is_data_only=own.wal.sync != "fsync")
     ordered = open_log(settings, locks, clock)
-    # the node's write-back scheduler begins a new archive; to us, an empty directory is one that is not mounted
-    archive = await open_archive(settings.archive, True, clock, random, RealDisk())
-    prefix, claim = settings.archive.key_prefix + own.prefix, None
+    prefix, claim = key_prefix + own.prefix, None
     if own.backend == "etcd":
-        claim = Claim(cast("EtcdLog", ordered).identity, archive, prefix)
-    return LogEnvironment(ordered, archive, prefix, files, clock, random, trace, claim=claim)
+        claim = Claim(cast("EtcdLog", ordered).identity, origin_bucket, prefix)
+    return LogEnvironment(ordered, origin_bucket, prefix, files, clock, random, trace, claim=claim)

@@ -1,7 +1,7 @@
 """Disaster recovery of the log tier.
 
-The restore drill reads the archive as a restore would, and proves that it and the log together lack nothing. `reseed`
-continues from the archive with an empty log, after the log was lost; what was never shipped is lost with it.
+The restore drill reads the origin as a restore would, and proves that it and the log together lack nothing. `reseed`
+continues from the origin with an empty log, after the log was lost; what was never shipped is lost with it.
 """
 
 from collections.abc import AsyncIterator
@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import ArchiveCorrupted, NotInArchive, NotReady
+from impl.base.errors import NotAtOrigin, NotReady, OriginCorrupted
 from impl.components.logtier import heads
 from impl.components.logtier.cold.manifest import LogManifest, SortedRun, breaks
 from impl.components.logtier.cold.reader import ATTEMPTS_MAX, ColdTier
@@ -34,9 +34,9 @@ class RestoreDrill:
         """The parts that each run has, and those that it needs from earlier ones."""
 
     async def run(self, is_full: bool = False) -> DrillReport:
-        """One drill; if it `is_full`, every byte of the archive and the log is read.
+        """One drill; if it `is_full`, every byte of the origin and the log is read.
 
-        Raises what log and archive raise if they are down.
+        Raises what log and origin raise if they are down.
         """
         try:
             return await self._run(is_full)
@@ -49,7 +49,7 @@ class RestoreDrill:
 
     async def _run(self, is_full: bool) -> DrillReport:
         tier, around = self._tier, self._tier.around
-        cold = ColdTier(around.archive, around.prefix, SharedTrace())  # nothing from a cache counts
+        cold = ColdTier(around.origin_bucket, around.prefix, SharedTrace())  # nothing from a cache counts
         if is_full:
             self._proved.clear()
         for _ in range(ATTEMPTS_MAX):
@@ -63,12 +63,12 @@ class RestoreDrill:
             fetched = await around.log.fetch(manifest.hwm, 0)
             marks, hwm = fetched.marks, manifest.hwm
             checks = {
-                f"the log was trimmed up to {trimmed}, but the archive ends at {hwm}": trimmed > hwm,
-                f"this node has purged up to {purged}, but the archive ends at {hwm}": purged > hwm,
-                f"the archive's manifest went back from version {known}": manifest.version < known,
-                f"the archive ends at {hwm}, above the log's low-water mark {marks.lwm}": hwm > marks.lwm,
+                f"the log was trimmed up to {trimmed}, but the origin ends at {hwm}": trimmed > hwm,
+                f"this node has purged up to {purged}, but the origin ends at {hwm}": purged > hwm,
+                f"the origin's manifest went back from version {known}": manifest.version < known,
+                f"the origin ends at {hwm}, above the log's low-water mark {marks.lwm}": hwm > marks.lwm,
                 f"the log ends at {marks.last}, but this node has applied {applied}": applied > marks.last,
-                f"the log and the archive differ at entry {hwm}": (
+                f"the log and the origin differ at entry {hwm}": (
                     marks.trimmed <= hwm <= marks.last and fetched.previous != manifest.token
                 ),
             }
@@ -77,7 +77,7 @@ class RestoreDrill:
                 problems += await self._problems_of_log(hwm, marks.last)
             tier.meter.drilled(len(problems), around.clock.now_ms() / 1000)
             return DrillReport(manifest.floor, hwm, marks.last, len(manifest.runs), cold.read_bytes, problems)
-        raise NotReady("the archive is compacted faster than the drill can read it; try again")
+        raise NotReady("the origin is compacted faster than the drill can read it; try again")
 
     async def _problems_of_log(self, after: int, last: int) -> list[str]:
         """Read the entries that only the log has. Those that are trimmed meanwhile have been shipped."""
@@ -95,11 +95,11 @@ class RestoreDrill:
         problems, parts = [], set[str]()
         for run in manifest.runs:
             try:
-                if (size_bytes := (await cold.archive.head(cold.prefix + run.name)).size_bytes) != run.size_bytes:
-                    raise ArchiveCorrupted(f"it has {size_bytes} bytes instead of {run.size_bytes}")
+                if (size_bytes := (await cold.origin_bucket.head(cold.prefix + run.name)).size_bytes) != run.size_bytes:
+                    raise OriginCorrupted(f"it has {size_bytes} bytes instead of {run.size_bytes}")
                 if run not in self._proved:
                     self._proved[run] = await _read(cold, run, is_whole=run.last > manifest.floor)
-            except (NotInArchive, ArchiveCorrupted) as error:
+            except (NotAtOrigin, OriginCorrupted) as error:
                 problems.append(f"{run.name}: {error}")
                 continue
             has, needs = self._proved[run]
@@ -110,14 +110,14 @@ class RestoreDrill:
 
 
 async def _read(cold: ColdTier, run: SortedRun, is_whole: bool) -> tuple[set[str], set[str]]:
-    """The parts that a run has and needs. Raises ArchiveCorrupted unless it has each entry once, if it `is_whole`."""
+    """The parts that a run has and needs. Raises OriginCorrupted unless it has each entry once, if it `is_whole`."""
     has, needs, seen, before = set[str](), set[str](), set[int](), ("", 0)
     index = await cold.index(run)
     async for row in cold.rows(run):
         if (row.key, row.seq) <= before or row.seq in seen or not run.first <= row.seq <= run.last:
-            raise ArchiveCorrupted(f"entry {row.seq} is out of place")
+            raise OriginCorrupted(f"entry {row.seq} is out of place")
         if index.block_of(row.key, row.seq) is None:
-            raise ArchiveCorrupted(f"its index lacks entry {row.seq}")
+            raise OriginCorrupted(f"its index lacks entry {row.seq}")
         before = (row.key, row.seq)
         seen.add(row.seq)
         needs.update(heads.parts_named(row))
@@ -125,14 +125,14 @@ async def _read(cold: ColdTier, run: SortedRun, is_whole: bool) -> tuple[set[str
             has.add(row.key)
     expected = run.last - run.first + 1 - run.skipped if is_whole else run.rows
     if len(seen) != expected:
-        raise ArchiveCorrupted(f"it has {len(seen)} entries instead of {expected}")
+        raise OriginCorrupted(f"it has {len(seen)} entries instead of {expected}")
     return has, needs - has
 
 
 async def reseed(ordered: OrderedLog, cold: ColdTier, owner: str, now_ms: int) -> tuple[int, int]:
-    """Returns the last entry that the archive had, and the number after which the log continues.
+    """Returns the last entry that the origin had, and the number after which the log continues.
 
-    It may be repeated if it fails. Raises LogGap unless the log is empty and the archive has a manifest. One
+    It may be repeated if it fails. Raises LogGap unless the log is empty and the origin has a manifest. One
     without entries has a term, too, below which no node could ship.
     """
 
@@ -141,7 +141,7 @@ async def reseed(ordered: OrderedLog, cold: ColdTier, owner: str, now_ms: int) -
 
     found, _ = await cold.refresh()
     if (last := (await ordered.fetch(0, 0)).marks.last) or not found.term:
-        raise LogGap(f"the log ends at {last} and the archive at {found.hwm}; only an empty log follows an archive")
+        raise LogGap(f"the log ends at {last} and the origin at {found.hwm}; only an empty log follows an origin")
     writer = ColdWriter(cold, found.term + 1, owner, 1, SharedTrace())
     hwm = (await writer.fenced()).hwm
     seq = (hwm // ERA + 2) * ERA  # not the next one, which the lost entries may have crossed

@@ -32,7 +32,7 @@ log = structlog.get_logger(__name__)
 
 
 class LogService(ExternalLog):
-    """The log tier of one node. Closing it closes the log and the archive, too."""
+    """The log tier of one node. Closing it closes the log, too."""
 
     def __init__(
         self,
@@ -97,11 +97,11 @@ class LogService(ExternalLog):
 
     @property
     def lag_s(self) -> float:
-        """For how long this node has had an entry that the archive lacks."""
+        """For how long this node has had an entry that the origin lacks."""
         return self.tier.around.clock.monotonic_s() - self._applied_at[0][1] if self._applied_at else 0.0
 
     async def status(self) -> LogStatus:
-        """Asks the log and the archive."""
+        """Asks the log and the origin."""
         tier = self.tier
         manifest, _ = await tier.cold.refresh()
         marks, state = (await tier.around.log.fetch(0, 0)).marks, tier.hot.state
@@ -118,24 +118,23 @@ class LogService(ExternalLog):
             purged=state.purged,
             log_bytes=marks.size_bytes,
             hot_bytes=state.size_bytes,
-            archive_bytes=sum(run.size_bytes for run in manifest.runs),
+            origin_bytes=sum(run.size_bytes for run in manifest.runs),
             runs=len(manifest.runs),
         )
 
     async def await_shipped(self) -> None:
-        """Wait until the archive has all entries so far. Raises NotReady after SHIPPED_TIMEOUT_S."""
+        """Wait until the origin has all entries so far. Raises NotReady after SHIPPED_TIMEOUT_S."""
         last, clock = await self.tier.now(), self.tier.around.clock
         end_s = clock.monotonic_s() + SHIPPED_TIMEOUT_S
         while (hwm := (await self.tier.cold.refresh())[0].hwm) < last:
             if clock.monotonic_s() > end_s:
-                raise NotReady(f"the archive has the log up to {hwm}, not yet to {last}; see `amberio log status`")
+                raise NotReady(f"the origin has the log up to {hwm}, not yet to {last}; see `amberio log status`")
             await clock.sleep(POLL_S)
 
     async def close(self) -> None:
         await super().close()
         await self.tier.close()
         await self.tier.around.log.close()
-        await self.tier.around.archive.close()
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of the tier."""
@@ -145,7 +144,7 @@ class LogService(ExternalLog):
         yield metrics.LOG_CURRENT_SEQ.of(state.applied)
         yield metrics.LOG_TERM.of(self.shipper.writer.term if self.shipper.writer else 0)
         yield metrics.LOG_APPENDS.by({(each,): meter.appends[each] for each in ("appended", "conflict", "full")})
-        yield metrics.LOG_READS.by({("hot",): meter.hot_reads, ("archive",): meter.cold_reads})
+        yield metrics.LOG_READS.by({("hot",): meter.hot_reads, ("origin",): meter.cold_reads})
         yield metrics.LOG_LAG_BYTES.of(self._lag_bytes)
         yield metrics.LOG_LAG_SECONDS.of(self.lag_s)
         yield metrics.LOG_SHIPPED_SEGMENTS.of(meter.shipped_segments)

@@ -78,11 +78,11 @@ class LogSettings(ComponentSection, frozen=True):
     password: str = ""
     """For `redis`: the password, ideally as `${NAME}`."""
     name: Annotated[str, Match("-*[A-Za-z0-9][A-Za-z0-9-]*", "use letters, digits and '-'"), Agreed()] = "amberio-log"
-    """The log's keys begin with `/NAME/log/` in etcd and `{NAME}:` in Redis; its archive's, with `_NAME/`."""
+    """The log's keys begin with `/NAME/log/` in etcd and `{NAME}:` in Redis; its origin's, with `_NAME/`."""
     timeout_s: Seconds = 5.0
     """The timeout of a request to the log."""
     bytes_max: _Size = GIB
-    """Once the log holds this much, because the archive lags, writes get 503 SlowDown."""
+    """Once the log holds this much, because the origin lags, writes get 503 SlowDown."""
     followers: tuple[str, ...] = ()
     """Nodes that never ship, and that serve S3 reads without consulting the log."""
     follower_lag_s: Seconds = 5.0
@@ -106,7 +106,7 @@ class LogSettings(ComponentSection, frozen=True):
     drill_every_s: Seconds = 3600.0
     """The interval between restore drills."""
     hot_bytes: _Size = 256 * MIB
-    """How much archived data a node also keeps on its disk."""
+    """How much shipped data a node also keeps on its disk."""
     pool_bytes: _Size = 64 * MIB
     """How much of that it keeps in memory."""
     etcd: LogEtcdSettings = LogEtcdSettings()
@@ -133,7 +133,7 @@ class LogSettings(ComponentSection, frozen=True):
             return
         nodes = [node.node_id for node in settings.nodes]
         if settings.archive.kind == "none":
-            source.error("backend", self.backend, "the log is shipped to an archive; give archive.archive_type")
+            source.error("backend", self.backend, "the log is shipped to an origin; give archive.archive_type")
         if self.why_not_shared(len(nodes)):
             source.error("backend", self.backend, f"{len(nodes)} nodes cannot share files; use etcd or redis")
         if unknown := sorted(set(self.followers) - set(nodes)):
@@ -166,7 +166,7 @@ class LogSettings(ComponentSection, frozen=True):
 
     @property
     def prefix(self) -> str:
-        """Where the tier is in the archive, after `archive.key_prefix`. No bucket has such a name."""
+        """Where the tier is in the origin, after `archive.key_prefix`. No bucket has such a name."""
         return f"_{self.name}/"
 
     def why_not_shared(self, members: int) -> str | None:
@@ -185,7 +185,7 @@ class LogSettings(ComponentSection, frozen=True):
         elif path.startswith(SYSTEM_START):
             return False
         elif path.startswith(self.prefix):
-            return True  # as a register, it would be archived over the log's own objects
+            return True  # as a register, it would be shipped over the log's own objects
         return EVERY_BUCKET in self.buckets or path.partition("/")[0] in self.buckets
 
 

@@ -1,4 +1,4 @@
-"""The work of the node that holds the term: it ships the log to the archive, trims it, and compacts the archive."""
+"""The work of the node that holds the term: it ships the log to the origin, trims it, and compacts the origin."""
 
 import asyncio
 from collections import deque
@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, NotInArchive
+from impl.base.errors import AmberioError, NotAtOrigin
 from impl.components.logtier import heads
 from impl.components.logtier.cold import compaction
 from impl.components.logtier.cold.manifest import LogManifest, SortedRun
@@ -90,7 +90,7 @@ class LogShipper:
             raise LogGap(f"the manifest ends at {manifest.hwm}, before {shipped}; no run is deleted meanwhile")
         try:
             await tier.cold.load_indexes(manifest.runs)
-        except NotInArchive as error:
+        except NotAtOrigin as error:
             raise LogGap(f"the manifest names a run that is missing ({error}); no run is deleted meanwhile") from None
 
     async def _ship_some(self, writer: ColdWriter) -> bool:
@@ -154,7 +154,7 @@ class LogShipper:
         is_short = marks.size_bytes > self._settings.bytes_max // 2
         seq = max((seq for due_s, seq in self._to_trim if is_short or due_s <= now_s), default=0)
         if seq > marks.trimmed:
-            await self._tier.cold.refresh()  # raises LogGap if the archive has lost its manifest since the shipment
+            await self._tier.cold.refresh()  # raises LogGap if the origin has lost its manifest since the shipment
             self._around.trace.emit("Trim", seq=seq)
             self._tier.applier.marks = await self._around.log.trim(seq)
         while self._to_trim and self._to_trim[0][1] <= seq:
@@ -199,5 +199,5 @@ class LogShipper:
 
 def _extended(manifest: LogManifest, runs: Sequence[SortedRun], token: int) -> LogManifest:
     if runs[0].first != manifest.hwm + 1:
-        raise LogGap(f"{runs[0].name} does not continue the archive, which ends at {manifest.hwm}")
+        raise LogGap(f"{runs[0].name} does not continue the origin, which ends at {manifest.hwm}")
     return replace(manifest, runs=(*manifest.runs, *runs), token=token)

@@ -26,7 +26,7 @@ from impl.components.logtier.hot.files import LogFiles
 from impl.components.logtier.hot.pager import PageLayout
 from impl.components.logtier.log.interface import BLIND, CONFLICT, FULL, STRIPES, AppendRequest, OrderedLog
 from impl.components.logtier.settings import LogSettings
-from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.interface import OriginBucket
 from impl.tracing.tracer import SharedTrace
 
 ATTEMPTS_MAX: Final = 32
@@ -52,10 +52,10 @@ class LogSizes:
 
 @dataclass(frozen=True)
 class LogEnvironment:
-    """What a tier is made of. `files` are those of the hot tier, and `prefix` is its place in the archive."""
+    """What a tier is made of. `files` are those of the hot tier, and `prefix` is its place in the origin."""
 
     log: OrderedLog
-    archive: Archive
+    origin_bucket: OriginBucket
     prefix: str
     files: LogFiles
     clock: Clock
@@ -74,7 +74,7 @@ class Scanned(msgspec.Struct, frozen=True):
 
 
 class LogTier:
-    """One node's part of the tier. Methods raise NotReady, and what the archive raises where that must be read."""
+    """One node's part of the tier. Methods raise NotReady, and what the origin raises where that must be read."""
 
     def __init__(self, settings: LogSettings, around: LogEnvironment) -> None:
         sizes, wal = around.sizes, settings.wal
@@ -90,7 +90,7 @@ class LogTier:
         self.around = around
         self.meter = LogMeter()
         self.hot = HotTier(around.files, layout, around.clock, self.meter, around.trace)
-        self.cold = ColdTier(around.archive, around.prefix, around.trace, sizes.cache_bytes)
+        self.cold = ColdTier(around.origin_bucket, around.prefix, around.trace, sizes.cache_bytes)
         self.applier = Applier(around.log, self.hot, self.cold, around.clock, self.meter, around.trace, around.claim)
         self._appender = Appender(around.log, settings.bytes_max)
         self._key_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
@@ -144,7 +144,7 @@ class LogTier:
         return (await self._scan(prefix, after, at, limit))[0]
 
     async def rehydrate(self, prefix: str, after: str, limit: int) -> Scanned:
-        """As `scan` of the present, and keep what came from the archive in the hot tier."""
+        """As `scan` of the present, and keep what came from the origin in the hot tier."""
         page, purged = await self._scan(prefix, after, await self.now(), limit)
         await self._keep(page.rows, purged)
         return page
@@ -184,9 +184,9 @@ class LogTier:
         await self.around.log.wait(self.hot.state.applied, min(WAIT_S, self.settings.follower_lag_s / 2))
 
     async def purge(self) -> None:
-        """Shrink the hot tier to its budget, as far as the archive has its entries.
+        """Shrink the hot tier to its budget, as far as the origin has its entries.
 
-        The indexes of the runs are read first, so that new keys can be written while the archive is down.
+        The indexes of the runs are read first, so that new keys can be written while the origin is down.
         """
 
         def shrink(engine: HotEngine) -> None:

@@ -21,6 +21,7 @@ from impl.config.apis import S3Settings
 from impl.config.cluster import RegistrySettings
 from impl.config.limits import Limits
 from impl.config.settings import Settings
+from impl.config.tiers import mode_by_rules
 from impl.protocol.placement import Site
 from impl.server.config_file import load
 from impl.storage import engines
@@ -66,17 +67,20 @@ def replicated(nodes: int = 3, **replication: object) -> dict[str, Any]:
 
 
 def bucket(**s3: object) -> dict[str, Any]:
-    """An archive whose bucket is described so."""
+    """An origin whose bucket is described so."""
     return tree(1, archive={"archive_type": "s3", "s3": {"bucket": "b", **s3}})
 
 
-def test_of_the_rules_for_an_archive_the_longest_prefix_counts(tmp_path: Path) -> None:
+def test_of_the_rules_for_an_origin_the_longest_prefix_counts(tmp_path: Path) -> None:
     rules = [{"prefix": "logs/", "mode": "write_back"}, {"prefix": "logs/tmp/", "mode": "none"}]
     settings = read(
         tmp_path, tree(1, archive={"archive_type": "directory", "directory": {"path": "a"}, "rules": rules})
     )
-    modes = [settings.archive.mode_of(path) for path in ("photos/a", "logs/a", "logs/tmp/a", "/b/photos")]
-    assert modes == ["write_through", "write_back", "none", "none"]
+    modes = [
+        mode_by_rules(settings.archive.rules, path, settings.archive.mode)
+        for path in ("photos/a", "logs/a", "logs/tmp/a")
+    ]
+    assert modes == ["write_through", "write_back", "none"]
 
 
 def redis(**section: object) -> dict[str, Any]:
@@ -204,7 +208,7 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (replicated(3, factor="three"), "replication.factor is 'three': use a whole number from 1 to 16"),
         (replicated(3, factor=True), "replication.factor is True: use a whole number"),
         (replicated(3, total_slots=0), "replication.total_slots is 0: use a whole number from 1 to 65536"),
-        (tree(1, archive={"mode": "write_back"}), "archive.archive_type is none: a mode needs an archive; use s3 or"),
+        (tree(1, archive={"mode": "write_back"}), "archive.archive_type is none: a mode needs an origin; use s3 or"),
         (tree(1, archive={"archive_type": "s3"}), "archive.s3.bucket is missing: give a text"),
         (tree(1, archive={"archive_type": "directory"}), "archive.directory.path is missing: give a path"),
         (bucket(endpoint="http://127.0.0.1:1"), "endpoint is http://127.0.0.1:1: this sends data in the clear; use"),

@@ -512,7 +512,7 @@ def _failed(operation: _Operation) -> AmberioError:
     if isinstance(change, Write) and operation.sent_at_generation is not None:
         return OutcomeUnknown(
             f"no write quorum confirmed the {change.operation} of {path!r} in time; it may or may not have happened: "
-            "retry with the same x-amberio-write-id to find out"
+            "repeat the request (in the native API, with the same x-amberio-write-id)"
         )
     if operation.full_disks:
         return DiskFull(f"the disks of {operation.full_disks} replicas of {path!r} are full; nothing was written")

@@ -16,6 +16,7 @@ from impl.base.background import Job
 from impl.base.environment import Clock
 from impl.base.errors import AmberioError
 from impl.base.model import Head
+from impl.base.signals import Signal
 from impl.config.limits import AdvancedSettings
 from impl.node.coordinator.reader import ChosenHead
 from impl.protocol.messages import LEASE_S
@@ -36,12 +37,12 @@ class _Lease(msgspec.Struct):
 
 
 class ReadLeases(Job):
-    """The leases that this node holds. `on_release` is called before it confirms that it has given one up."""
+    """The leases that this node holds. `released` is emitted before it confirms that it has given one up."""
 
     def __init__(self, clock: Clock, advanced: AdvancedSettings) -> None:
         self._advanced = advanced
         self._clock = clock
-        self.on_release: Callable[[], None] = lambda: None
+        self.released: Signal[[]] = Signal()
         self._held: OrderedDict[str, _Lease] = OrderedDict()
         # reads in progress that may still become leases, each with its path
         self._asking: dict[object, str] = {}
@@ -71,7 +72,7 @@ class ReadLeases(Job):
 
     def release(self, path: str) -> None:
         """Give up the lease of a path, and any grant that is still on its way (spec: Release)."""
-        self.on_release()
+        self.released.emit()
         self._held.pop(path, None)
         self._asking = {read: asked for read, asked in self._asking.items() if asked != path}
 

@@ -160,10 +160,7 @@ class DiskOperations(Job):
                 raise DiskConflict(f"{path} is disk {other.number} of {self._node_id} already; {remedy}")
             if _overlap(path, other.path):
                 raise DiskConflict(f"{path} and disk {other.number}, {other.path}, are nested; give a separate one")
-        settings = self._context.settings
-        reserved = {"archive.directory.path": settings.archive.directory}
-        reserved |= settings.external_log.directories if settings.external_log else {}
-        for setting, directory in reserved.items():
+        for setting, directory in self._context.settings.external_directories.items():
             if directory is not None and _overlap(path, directory):
                 raise DiskConflict(f"{path} overlaps with {setting}, which is {directory}; give a separate directory")
         disk = self._context.environment.disk_at(path)

@@ -84,8 +84,9 @@ class Rebalancer(Job):
             self._probing,
         )
         loop = asyncio.get_running_loop()
-        self._directories.on_change = partial(loop.call_soon_threadsafe, self.follow_disks)
-        self._store.disks.on_failed = self._on_database_failed
+        self._follow_soon = partial(loop.call_soon_threadsafe, self.follow_disks)
+        self._directories.changed.subscribe(self._follow_soon)
+        self._store.disks.disk_failed.subscribe(self._on_database_failed)
         context.version.follow(lambda _: self._due.set())
         context.epochs.follow(lambda _: self._due.set())
 
@@ -109,7 +110,7 @@ class Rebalancer(Job):
         self.tasks[0].start()
 
     async def close(self) -> None:
-        self._directories.on_change = lambda: None
+        self._directories.changed.unsubscribe(self._follow_soon)
         await super().close()
         await self._rows.close()
 

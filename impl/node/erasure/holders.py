@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Final, TypeVar, cast
+from typing import Any, Final, TypeVar, cast
 
 import msgspec
 
@@ -22,23 +22,21 @@ WALK_S: Final = 600.0
 """How long a replica may take to go through all of its registers."""
 Result = TypeVar("Result")
 
+Respond = Callable[[Any], Awaitable[object]]
 Seen = dict[Copy, str]
 """Copies of a stripe's shards, each with the trace event in which its holder reported it."""
 
 
 class Holders:
-    """Sends calls to holders; `respond` handles those to this node."""
+    """Sends calls about shards to any node. `own` holds the shards of this one."""
 
-    def __init__(
-        self, context: NodeContext, own: ShardHolder, respond: Callable[[ShardCall], Awaitable[object]]
-    ) -> None:
+    def __init__(self, context: NodeContext, own: ShardHolder) -> None:
         self.own = own
         self._topology = context.topology
         self._node_id = context.topology.node_id
         self._peers = context.peers
         self._liveness = context.liveness
         self._timing = context.timing
-        self._respond = respond
 
     @property
     def nodes(self) -> list[str]:
@@ -71,10 +69,13 @@ class Holders:
             self._peers.distrust(node, str(error))
             raise PeerError(f"{node} has the shard {copy[1]}, but it was corrupted in transit") from error
 
-    async def ask(self, node: str, call: ShardCall, result: type[Result]) -> Result:
-        """Raises AmberioError."""
+    async def ask(self, node: str, call: ShardCall, result: type[Result], locally: Respond | None = None) -> Result:
+        """Return a node's response to a call. Raises AmberioError.
+
+        `locally` responds if the node is this one. It is needed for the calls that a `ShardHolder` cannot answer.
+        """
         if node == self._node_id:
-            return cast(Result, await self._respond(call))
+            return cast(Result, await (locally or self.respond)(call))
         is_brief = isinstance(call, FindShards) and not call.verifies
         timeout_s = WALK_S if isinstance(call, calls.DenyStripes) else self._timing.part_s
         response = await self._peers.call_about_shards(
@@ -85,11 +86,24 @@ class Holders:
         except msgspec.DecodeError as error:
             raise PeerError(f"{node} sent an invalid response: {error}; check its version") from None
 
-    async def ask_all(self, nodes: Iterable[str], call: ShardCall, result: type[Result]) -> dict[str, Result]:
+    async def ask_all(
+        self, nodes: Iterable[str], call: ShardCall, result: type[Result], locally: Respond | None = None
+    ) -> dict[str, Result]:
         """The responses of those nodes that are up, and give one."""
         up = [node for node in dict.fromkeys(nodes) if self.is_up(node)]
-        responses = await asyncio.gather(*(or_error(self.ask(node, call, result)) for node in up))
+        responses = await asyncio.gather(*(or_error(self.ask(node, call, result, locally)) for node in up))
         return {node: each for node, each in zip(up, responses, strict=True) if not isinstance(each, AmberioError)}
+
+    async def respond(self, call: ShardCall) -> object:
+        """Return this node's response to a call about the shards that it holds. Raises AmberioError."""
+        match call:
+            case calls.FindShards(asks, verifies):
+                return await self.own.find(asks, verifies=verifies)
+            case calls.LocateShards(slot, stripe):
+                return await self.own.disks_of(slot, stripe)
+            case calls.ListShards(slots):
+                return await self.own.readable(slots)
+        raise AssertionError(f"a holder cannot answer {call}")
 
     async def survey(self, slot: int, stripe: PartRef, *, verifies: bool = False) -> dict[str, tuple[int, ...]]:
         """The shards of a stripe on each node that answers."""

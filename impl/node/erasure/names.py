@@ -22,7 +22,7 @@ from impl.node.erasure.holder import causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen, or_error
 from impl.node.erasure.homes import Homes
 from impl.node.erasure.stripes import Stripes
-from impl.node.parts.uploads import Source
+from impl.node.interface import Source
 from impl.protocol import stripe_events as events
 from impl.protocol.striping import is_decodable, stripes_of
 

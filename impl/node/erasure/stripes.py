@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from functools import partial
 
-from impl.base.errors import AmberioError, ArchiveCorrupted, ArchiveError, ChecksumMismatch, NoQuorum, NotInArchive
+from impl.base.errors import AmberioError, ChecksumMismatch, NoQuorum, NotAtOrigin, OriginCorrupted, OriginError
 from impl.base.model import PartRef
 from impl.bodies import codec, shard
 from impl.bodies.shard import Shard
@@ -67,8 +67,8 @@ class Stripes:
                 raise
             try:
                 content = await source(stripe)
-            except ArchiveError as too:
-                kind = type(error) if isinstance(too, NotInArchive | ArchiveCorrupted) else NoQuorum
+            except OriginError as too:
+                kind = type(error) if isinstance(too, NotAtOrigin | OriginCorrupted) else NoQuorum
                 raise kind(f"{error}; the origin: {too}") from too
         with suppress(NoQuorum):
             await self.store(slot, stripe, [content])

@@ -132,7 +132,7 @@ class GarbageCollector(Job):
         self._store = context.store
         self._parts = context.parts
         self._lister = lister
-        self._evicts = context.settings.archive.is_cache
+        self._evicts = context.settings.shipping.is_cache
         self._uploads = uploads
         self._clock = context.clock
         self.schedule = CollectionSchedule(context, grace_s)

@@ -18,7 +18,7 @@ from impl.node.erasure.calls import DenyStripes, FindShards, FoundShards, Retire
 from impl.node.erasure.holder import GcMark, Key, StripeTotals, causes, shape, traced
 from impl.node.erasure.holders import Holders, Seen
 from impl.node.erasure.homes import Homes
-from impl.node.erasure.names import Named
+from impl.node.erasure.names import Named, StripePinning
 from impl.node.maintenance.garbage_collector import heads_of_uploads, uploaded
 from impl.protocol import stripe_events as events
 from impl.protocol.garbage import named_by_uploads
@@ -30,7 +30,8 @@ Denials = dict[str, str]
 class Garbage:
     """Finds out which stripes nothing names."""
 
-    def __init__(self, context: NodeContext, holders: Holders, lister: Lister) -> None:
+    def __init__(self, context: NodeContext, holders: Holders, names: StripePinning, lister: Lister) -> None:
+        self._names = names
         self._clock = context.clock
         self._holders = holders
         self._lister = lister
@@ -59,6 +60,9 @@ class Garbage:
                     unnamed -= {(slot, ref) for slot, ref in unnamed if ref in refs and own in ("", str(slot))}
         return [named for named in stripes if named not in unnamed]
 
+    async def _deny(self, call: DenyStripes) -> object:
+        return await self._names.deny(call.asks, call.epoch)
+
     async def _denials(self, asks: Sequence[StripeQuery]) -> list[Denials | None]:
         """None for a stripe that some replica has not denied."""
         membership = self._epochs.current
@@ -67,7 +71,8 @@ class Garbage:
         async def ask_replica(node: str) -> None:
             own = [at for at, ask in enumerate(asks) if node in membership.groups[ask.slot].nodes]
             call = DenyStripes([asks[at] for at in own], membership.epoch)
-            for response in (await self._holders.ask_all([node] if own else [], call, list[str | None])).values():
+            responses = await self._holders.ask_all([node] if own else [], call, list[str | None], self._deny)
+            for response in responses.values():
                 for at, event in zip(own, response, strict=True):
                     if event is not None:
                         denials[at][node] = event

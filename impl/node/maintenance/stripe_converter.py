@@ -28,6 +28,26 @@ REGISTER_BYTES: Final = 512
 log = structlog.get_logger(__name__)
 
 
+class ConversionHints:
+    """The paths whose new heads need converting. Those beyond `hints_max` are left to the converter's next pass."""
+
+    def __init__(self, context: NodeContext, homes: Homes) -> None:
+        self._advanced = context.settings.advanced
+        self._locate = context.topology.locate
+        self._homes = homes
+        self._paths: dict[str, None] = {}
+
+    def add(self, path: str, head: Head) -> None:
+        """Note a head that this replica has accepted, if it has parts that are not in its path's code."""
+        if len(self._paths) < self._advanced.hints_max and _others(self._homes, path, self._locate(path)[0], head):
+            self._paths[path] = None
+
+    def take(self) -> list[str]:
+        """Return the paths, and forget them."""
+        paths, self._paths = self._paths, {}
+        return list(paths)
+
+
 class Converter:
     """Converts the bodies of the slots whose first live replica this node is."""
 
@@ -40,6 +60,7 @@ class Converter:
         homes: Homes,
         totals: StripeTotals,
         *,
+        hints: ConversionHints,
         pace: RepairPacer,
         grace_s: Callable[[], float],
     ) -> None:
@@ -55,16 +76,11 @@ class Converter:
         self._pace = pace
         self._liveness = context.liveness
         self._grace_s = grace_s
-        self._hints: dict[str, None] = {}
-
-    def hint(self, path: str, head: Head) -> None:
-        """This replica has accepted a head, which a pass may have missed. What exceeds `hints_max` waits for one."""
-        if len(self._hints) < self._advanced.hints_max and self._others(path, self._topology.locate(path)[0], head):
-            self._hints[path] = None
+        self._hints = hints
 
     async def follow_hints(self) -> None:
-        """Convert the bodies of those heads. Raises AmberioError."""
-        hints, self._hints = self._hints, {}
+        """Convert the bodies of the heads that were hinted at. Raises AmberioError."""
+        hints = self._hints.take()
         for path in hints if self._epochs.current.is_stable else ():
             await self._try(
                 path,
@@ -84,16 +100,9 @@ class Converter:
             await self._pace.spend(REGISTER_BYTES * (1 + len(page.registers)))
         return is_done
 
-    def _others(self, path: str, slot: int, head: Head | None) -> list[PartRef]:
-        """The parts of a head that are not in its path's code."""
-        if head is None or path.startswith(UPLOAD_PARTS_START):
-            return []
-        code = self._homes.code_of(path, slot)
-        return list({ref.digest: ref for each in head.versions for ref in each.parts if ref.code != code}.values())
-
     async def _try(self, path: str, slot: int, head: Head | None) -> bool:
         """False if it fails. While a node is down nothing is tried, as its return triggers a pass."""
-        others, group = self._others(path, slot, head), self._topology.groups[slot]
+        others, group = _others(self._homes, path, slot, head), self._topology.groups[slot]
         if not others or self._liveness.first_live(group.nodes) != self._topology.node_id:
             return True
         code = self._homes.code_of(path, slot)
@@ -128,3 +137,11 @@ class Converter:
             await self._coordinator.run(path, Recode(tuple(recoded)))
         self._totals.stripes["converted"] += len(recoded)
         return len(recoded) == len(refs)
+
+
+def _others(homes: Homes, path: str, slot: int, head: Head | None) -> list[PartRef]:
+    """The parts of a head that are not in its path's code."""
+    if head is None or path.startswith(UPLOAD_PARTS_START):
+        return []
+    code = homes.code_of(path, slot)
+    return list({ref.digest: ref for each in head.versions for ref in each.parts if ref.code != code}.values())

@@ -121,6 +121,7 @@ class Repairer:
         garbage: Garbage,
         totals: StripeTotals,
         *,
+        retire: Callable[[RetireShard], Awaitable[bool]],
         schedule: PassSchedule,
         pace: RepairPacer,
     ) -> None:
@@ -129,6 +130,7 @@ class Repairer:
         self._holders = holders
         self._homes = homes
         self._garbage = garbage
+        self._retire = retire
         self._totals = totals
         self._schedule = schedule
         self._pace = pace
@@ -224,7 +226,7 @@ class Repairer:
             if len(missing) < len(todo.missing):
                 return False
             calls = [(node, RetireShard(slot, stripe, index, todo.target)) for node, index in todo.surplus]
-            return all([await self._holders.ask(node, call, bool) for node, call in calls])
+            return all([await self._holders.ask(node, call, bool, self._retire) for node, call in calls])
         except AmberioError as error:
             log.warning("could not repair a stripe", slot=slot, digest=stripe.digest, reason=str(error))
             return False

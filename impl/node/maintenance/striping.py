@@ -4,7 +4,7 @@ The background tasks run only on a node that has a rule in `bodies`, or has ever
 drops its rules still gets its bodies back.
 """
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from functools import partial
 from typing import Final
 
@@ -14,7 +14,6 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import DigestMismatch, NotReady
-from impl.base.model import Head
 from impl.bodies import shard
 from impl.cluster import wire
 from impl.node.context import NodeContext
@@ -30,7 +29,7 @@ from impl.node.erasure.stripes import Stripes
 from impl.node.maintenance.garbage_collector import CollectionSchedule
 from impl.node.maintenance.scrubber import Scrubber
 from impl.node.maintenance.shard_collector import Garbage, ShardCollector
-from impl.node.maintenance.stripe_converter import Converter
+from impl.node.maintenance.stripe_converter import ConversionHints, Converter
 from impl.node.maintenance.stripe_repairer import PassSchedule, Repairer, RepairPacer
 from impl.node.parts.uploads import Uploads
 
@@ -62,14 +61,15 @@ class ShardScrubber(Scrubber):
 
 
 class StripeStore:
-    """What requests need in order to write, read and pin stripes. `respond` handles this node's calls to itself."""
+    """What requests need in order to write, read and pin stripes."""
 
-    def __init__(self, context: NodeContext, respond: Callable[[calls.ShardCall], Awaitable[object]]) -> None:
+    def __init__(self, context: NodeContext) -> None:
         self.totals = StripeTotals()
-        self.holders = Holders(context, ShardHolder(context, self.totals), respond)
+        self.holders = Holders(context, ShardHolder(context, self.totals))
         self.homes = Homes(context.epochs, context.settings.bodies, partial(_disks_if_alone, context))
         self.stripes = Stripes(context, self.holders, self.homes, self.totals)
         self.names = StripePinning(context, self.holders, self.homes, self.stripes)
+        self.hints = ConversionHints(context, self.homes)
 
 
 def _disks_if_alone(context: NodeContext) -> int:
@@ -106,13 +106,23 @@ class Striping(Job):
         )
         self._repairs, self._conversions = schedule(), schedule()
         garbage, pace = (
-            Garbage(context, holders, lister),
+            Garbage(context, holders, store.names, lister),
             RepairPacer(clock, context.settings.bodies.repair_bytes_per_s),
         )
         self._collector = ShardCollector(context, holders, garbage, homes, totals, grace_s=lambda: gc.grace_s)
-        self._repairer = Repairer(context, holders, homes, garbage, totals, schedule=self._repairs, pace=pace)
+        self._repairer = Repairer(
+            context, holders, homes, garbage, totals, retire=self._collector.retire, schedule=self._repairs, pace=pace
+        )
         self._converter = Converter(
-            context, coordinator, uploads, holders, homes, totals, pace=pace, grace_s=lambda: gc.grace_s
+            context,
+            coordinator,
+            uploads,
+            holders,
+            homes,
+            totals,
+            hints=store.hints,
+            pace=pace,
+            grace_s=lambda: gc.grace_s,
         )
         self.repair = self._repairer.repair
         soon = every(clock, min(POLL_S, every_s))
@@ -133,11 +143,6 @@ class Striping(Job):
         yield from self._totals.collect()
         yield metrics.STRIPES_UNCHECKED.of(self._is_started and self._may_repair() and self._repairs.is_behind)
 
-    def on_accepted(self, path: str, head: Head) -> None:
-        """This replica has accepted a head with parts, which may need converting."""
-        if self._is_started:
-            self._converter.hint(path, head)
-
     def in_use(self) -> dict[str, int]:
         """The resources that requests hold."""
         return {
@@ -150,7 +155,7 @@ class Striping(Job):
         if not self._is_started:
             return
         now = self._context.epochs.current
-        responses = await self.holders.ask_all(now.serving, calls.GetReport(), RepairReport)
+        responses = await self.holders.ask_all(now.serving, calls.GetReport(), RepairReport, self.respond)
         reports = [report for report in responses.values() if report.epoch == now.epoch]
         if len({slot for report in reports for slot in report.slots}) < len(now.groups):
             raise NotReady("moving and rebuilding shards")
@@ -185,12 +190,6 @@ class Striping(Job):
     async def respond(self, call: calls.ShardCall) -> object:
         """The response to a call of any node. Raises AmberioError."""
         match call:
-            case calls.FindShards(asks, verifies):
-                return await self._holder.find(asks, verifies=verifies)
-            case calls.LocateShards(slot, stripe):
-                return await self._holder.disks_of(slot, stripe)
-            case calls.ListShards(slots):
-                return await self._holder.readable(slots)
             case calls.DenyStripes(asks, epoch):
                 return await self._names.deny(asks, epoch)
             case calls.RetireShard():
@@ -198,6 +197,7 @@ class Striping(Job):
             case calls.GetReport():
                 self._start()
                 return self._repairer.report
+        return await self.holders.respond(call)
 
     def _start(self) -> None:
         """Without healing, shards are moved for a membership change, and nothing else is done."""

@@ -148,7 +148,7 @@ class TombstoneCollector(Job):
         if len(self._seen_s) < self._advanced.grace_timers_max:
             self._seen_s[path] = (register.accepted, since_s)
         # a register must outlast its requests (spec: NamesNoBytes of TieringMC.tla)
-        lifetime_s = self._context.settings.archive.request_lifetime_s if register.origin else 0.0
+        lifetime_s = self._context.settings.shipping.request_lifetime_s if register.origin else 0.0
         return now_s - since_s >= max(self._grace_s, lifetime_s)
 
     async def _collect(self, path: str, accepted: Ballot) -> bool:

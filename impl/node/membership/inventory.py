@@ -134,7 +134,7 @@ class Inventory:
         if path.startswith(UPLOAD_PARTS_START):
             slot = attribute(head.attributes, BODY_SLOT)
             return RowCopy(register.accepted, False, 0, (), uploaded=(int(slot), head.parts) if slot else None)
-        may_be_evicted = self._context.settings.archive.is_cache(register.origin) and may_evict(register)
+        may_be_evicted = self._context.settings.shipping.is_cache(register.origin) and may_evict(register)
         needed = versions[:-1] if may_be_evicted else versions
         stripes = (ref for ref in head.parts if may_be_evicted and ref.code is not None)  # shards are never evicted
         is_archived = head.is_imported or (not head.deleted and register.archived >= head.generation)

@@ -6,11 +6,11 @@ import msgspec
 
 from impl.base.model import SYSTEM_START, UPLOAD_PARTS_START, UPLOADS_START, VOLUMES_START, object_of
 
-DataKind = Literal["objects", "shards", "archive", "uploads", "volumes", "system", "log", "keys"]
+DataKind = Literal["objects", "shards", "origin", "uploads", "volumes", "system", "log", "keys"]
 KINDS: Final[dict[DataKind, str]] = {
     "objects": "heads, and the inline and replicated bodies of all versions",
     "shards": "erasure-coded bodies",
-    "archive": "copies in the origin, with evicted and imported bodies",
+    "origin": "copies in the origin, with evicted and imported bodies",
     "uploads": "unfinished multipart uploads, and their parts",
     "volumes": "journals, maps and extents of volumes",
     "system": "buckets, identities, catalogs, shares and outboxes",

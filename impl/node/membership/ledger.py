@@ -84,7 +84,7 @@ class StripeHealth(msgspec.Struct, frozen=True):
     survives: Survives
 
 
-class InArchive(msgspec.Struct, frozen=True):
+class OriginCopy(msgspec.Struct, frozen=True):
     """The origin's copy of an object, and the `reason` unless it is verified. `is_needed`: no node has the body."""
 
     state: Literal["verified", "damaged", "unchecked"]
@@ -103,7 +103,7 @@ class LedgerEntry(msgspec.Struct, frozen=True):
     verified: tuple[str, ...]
     missing: tuple[str, ...]
     shards: StripeHealth | None = None
-    archive: InArchive | None = None
+    origin: OriginCopy | None = None
     disks: DiskCopies | None = None
 
     @property
@@ -173,7 +173,7 @@ class Ledger:
         found = self.latest
         found.kinds = {kind: KindTotals() for kind in KINDS if kind not in ("log", "keys")}
         try:
-            await self._import_all(found.kinds["archive"])
+            await self._import_all(found.kinds["origin"])
             slots = range(len(self._epochs.current.groups))
             async for entries, _ in self.pages(slots, is_full=True, repairs=found.repairs):
                 for entry in entries:
@@ -255,7 +255,7 @@ class Ledger:
         ballots = {node: copy.accepted for node, copy in copies.items()}
         archived = max(copy.archived for copy in copies.values() if copy.accepted == newest.accepted)
         if archived or newest.is_imported:
-            entry = await self._with_archive(entry, archived, repairs)
+            entry = await self._with_origin(entry, archived, repairs)
         elif current := tuple(node for node in entry.missing if ballots.get(node) == newest.accepted):
             entry = await self._with_evicted_body(entry, current)
         if stripes := [ref for ref in dict.fromkeys(parts) if ref.code is not None]:
@@ -287,21 +287,21 @@ class Ledger:
             verified = await self._holding(group.nodes, slot, parts)
         return LedgerEntry(path, slot, verified, tuple(node for node in group.nodes if node not in verified))
 
-    async def _with_archive(self, entry: LedgerEntry, generation: int, repairs: bool) -> LedgerEntry:
+    async def _with_origin(self, entry: LedgerEntry, generation: int, repairs: bool) -> LedgerEntry:
         """Unless the origin's copy is verified, only replicas that hold the whole body count."""
-        archive = await self._in_archive(entry.path, generation)
+        origin = await self._at_origin(entry.path, generation)
         # the rows again: the path may have been written, or its parts evicted, since they were read
         responses = await self._calls.ask_all(entry.verified, CheckRows(only=(entry.path,)), RowCopies)
         copies = self._copies(entry.path, responses)
         whole: tuple[str, ...] = ()
         for node in (node for node, copy in copies.items() if not copy.is_imported):
             whole += await self._holding([node], entry.slot, copies[node].evictable)
-        if repairs and whole and archive is not None and archive.state == "damaged":
+        if repairs and whole and origin is not None and origin.state == "damaged":
             with suppress(AmberioError):  # it is reported as it was
-                archive = await self._in_archive(entry.path, await self._external.replace_copy(entry.path))
-        if archive is not None:
-            entry = replace(entry, archive=replace(archive, is_needed=not whole))
-            if archive.state == "verified":
+                origin = await self._at_origin(entry.path, await self._external.replace_copy(entry.path))
+        if origin is not None:
+            entry = replace(entry, origin=replace(origin, is_needed=not whole))
+            if origin.state == "verified":
                 return entry
         lacking = tuple(node for node in entry.verified if node not in whole)
         return replace(entry, verified=whole, missing=entry.missing + lacking)
@@ -315,22 +315,22 @@ class Ledger:
             if not await self._external.has_amended_body(entry.path):
                 return entry
         except AmberioError as error:
-            return replace(entry, archive=InArchive("unchecked", str(error), is_needed=not entry.verified))
+            return replace(entry, origin=OriginCopy("unchecked", str(error), is_needed=not entry.verified))
         return replace(
             entry,
             verified=entry.verified + without_body,
             missing=tuple(node for node in entry.missing if node not in without_body),
-            archive=InArchive("verified", is_needed=not entry.verified),
+            origin=OriginCopy("verified", is_needed=not entry.verified),
         )
 
-    async def _in_archive(self, path: str, generation: int) -> InArchive | None:
+    async def _at_origin(self, path: str, generation: int) -> OriginCopy | None:
         """None if the path has been changed meanwhile."""
         try:
             if not await self._external.verify(path, generation):
                 return None
         except AmberioError as error:
-            return InArchive("damaged" if isinstance(error, ChecksumMismatch) else "unchecked", str(error))
-        return InArchive("verified")
+            return OriginCopy("damaged" if isinstance(error, ChecksumMismatch) else "unchecked", str(error))
+        return OriginCopy("verified")
 
     async def _holding(self, nodes: Sequence[str], slot: int, parts: Sequence[PartRef]) -> tuple[str, ...]:
         is_whole, _ = await outcomes({node: self._has_parts(node, slot, parts) for node in nodes})
@@ -436,26 +436,24 @@ class Ledger:
         found.coded += entry.shards is not None
         if tally(found.kinds, entry, lacks_replicas=len(entry.verified) < found.factor):
             found.short += 1
-            found.lost += survives.nodes < 0 and (entry.archive is None or entry.archive.state == "damaged")
+            found.lost += survives.nodes < 0 and (entry.origin is None or entry.origin.state == "damaged")
             found.examples = sorted([*found.examples, entry], key=lambda each: self.survives(each).nodes)[:EXAMPLES_MAX]
 
 
 def tally(kinds: TotalsByKind, entry: LedgerEntry, *, lacks_replicas: bool) -> bool:
     """Count an entry under each of its kinds; returns whether it is damaged."""
-    archive = entry.archive
-    is_unknown = archive is not None and archive.state == "unchecked" and archive.is_needed
+    origin = entry.origin
+    is_unknown = origin is not None and origin.state == "unchecked" and origin.is_needed
     lacks_disks = entry.disks is not None and entry.disks.intact < entry.disks.wanted
     damage: dict[DataKind, bool] = {kind_of(entry.path): (lacks_replicas or lacks_disks) and not is_unknown}
     if entry.shards is not None:
         damage["shards"] = entry.lacks_shards
     for kind, is_damaged in damage.items():
         kinds.setdefault(kind, KindTotals()).add(is_damaged=is_damaged, is_unchecked=is_unknown)
-    if archive is not None:
-        damage["archive"], is_unchecked = archive.state == "damaged", archive.state == "unchecked"
-        note = f"{entry.path}: {archive.reason}" if is_unchecked else ""
-        kinds.setdefault("archive", KindTotals()).add(
-            is_damaged=damage["archive"], is_unchecked=is_unchecked, note=note
-        )
+    if origin is not None:
+        damage["origin"], is_unchecked = origin.state == "damaged", origin.state == "unchecked"
+        note = f"{entry.path}: {origin.reason}" if is_unchecked else ""
+        kinds.setdefault("origin", KindTotals()).add(is_damaged=damage["origin"], is_unchecked=is_unchecked, note=note)
     return any(damage.values())
 
 

@@ -10,7 +10,6 @@ slow client would keep all of that in memory.
 
 import asyncio
 import contextlib
-import hashlib
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from functools import partial
 from itertools import pairwise
@@ -19,19 +18,19 @@ from typing import Final, Protocol
 from impl.base.budget import TIMEOUT_S, Budget
 from impl.base.errors import (
     AmberioError,
-    ArchiveCorrupted,
-    ArchiveError,
     BodyCutShort,
     ChecksumMismatch,
     NeverWritten,
     NoQuorum,
-    NotInArchive,
+    NotAtOrigin,
+    OriginCorrupted,
+    OriginError,
     ReplacedMeanwhile,
     TooLarge,
 )
 from impl.base.model import INLINE_BODY_BYTES_MAX, Code, Head, PartRef, ReplicaSet, Stored
 from impl.node.context import NodeContext
-from impl.node.interface import BodySource, HashedSource
+from impl.node.interface import BodySource, HashedSource, Source, inline
 from impl.node.limits import USUAL_MEMORY, MemoryLimits
 from impl.node.parts.replication import PartReplicator
 from impl.node.parts.splitter import PartSplitter
@@ -40,8 +39,6 @@ from impl.storage.parts import sha256
 HEDGE_S: Final = 1.0
 """How long to wait for a part from one replica before the next one is asked, too."""
 
-Source = Callable[[PartRef], Awaitable[bytes]]
-"""Fetches a part that no replica has from elsewhere; its digest is verified already."""
 Fetched = bytes | dict[range, bytes]
 """Some bytes of a part: together, or as the pieces in which they will be sent."""
 MID_STREAM_WAIT_S: Final = 60.0
@@ -55,11 +52,6 @@ class StripeAccess(Protocol):
     async def try_to_store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes]) -> bool: ...
     async def store(self, slot: int, stripe: PartRef, chunks: Sequence[bytes], *, whole: bool = False) -> None: ...
     async def read(self, slot: int, stripe: PartRef, span: range, source: Source | None = None) -> bytes: ...
-
-
-def inline(body: bytes) -> Stored:
-    """A small body as it is stored in the head; its ETag is the first 128 bits of its SHA-256."""
-    return Stored(body, (), len(body), hashlib.sha256(body).hexdigest()[:32])
 
 
 async def unless_replaced(
@@ -308,8 +300,8 @@ class Uploads:
                 else:
                     await self._keep(slot, group, ref, [part])
                 return part
-            except ArchiveError as error:
-                is_lost = is_lost and isinstance(error, NotInArchive | ArchiveCorrupted)
+            except OriginError as error:
+                is_lost = is_lost and isinstance(error, NotAtOrigin | OriginCorrupted)
                 reasons.append(f"the origin: {error}")
         message = f"part {ref.digest} could not be fetched: {'; '.join(reasons)}"
         raise ChecksumMismatch(message) if is_lost else NoQuorum(message)

@@ -36,11 +36,11 @@ import structlog
 
 from impl.base.errors import (
     AmberioError,
-    ArchiveCorrupted,
     ChecksumMismatch,
     DiskFull,
-    NotInArchive,
+    NotAtOrigin,
     NotReady,
+    OriginCorrupted,
     RegisterLost,
 )
 from impl.base.model import (
@@ -55,7 +55,8 @@ from impl.base.model import (
 )
 from impl.node.context import NodeContext
 from impl.node.erasure.names import StripePinning
-from impl.node.parts.uploads import Source, Uploads
+from impl.node.interface import Source
+from impl.node.parts.uploads import Uploads
 from impl.node.replica.grants import Grants
 from impl.protocol.messages import LEASED
 from impl.protocol.origin_fields import inline_part
@@ -87,10 +88,10 @@ class PartPinning:
         stripes: StripePinning,
         grants: Grants,
         *,
-        in_archive: Callable[[str, Head], Source | None],
+        at_origin: Callable[[str, Head], Source | None],
         on_accepted: Callable[[str, Head], None],
     ) -> None:
-        """`in_archive` finds the origin's copy of a body. `on_accepted` gets each accepted head that has parts."""
+        """`at_origin` finds the origin's copy of a body. `on_accepted` gets each accepted head that has parts."""
         self._registers = context.store.registers
         self._parts = context.parts
         self._uploads = uploads
@@ -99,7 +100,7 @@ class PartPinning:
         self._topology = context.topology
         self._stripes = stripes
         self._grants = grants
-        self._in_archive = in_archive
+        self._at_origin = at_origin
         self._on_accepted = on_accepted
 
     def held(
@@ -183,7 +184,7 @@ class PartPinning:
         """
         if own is not None and (body := own.body) and head.parts == (inline_part(body),) and not head.older:
             return lambda _: asyncio.sleep(0, body)
-        sources = [source for each in (head, own) if each is not None and (source := self._in_archive(path, each))]
+        sources = [source for each in (head, own) if each is not None and (source := self._at_origin(path, each))]
         if len(sources) < 2:
             return next(iter(sources), None)
         of_head, of_own = sources
@@ -191,7 +192,7 @@ class PartPinning:
         async def either(ref: PartRef) -> bytes:
             try:
                 return await of_head(ref)
-            except (NotInArchive, ArchiveCorrupted):
+            except (NotAtOrigin, OriginCorrupted):
                 return await of_own(ref)
 
         return either
@@ -239,7 +240,7 @@ def _relied_on(own: Register, head: Head) -> set[str]:
 def _invalidated(own: Register, head: Head) -> list[PartRef]:
     """The parts that `head` takes over, and that may have been evicted before the origin's record was dropped.
 
-    Such a register (spec: Invalidate) looks like one that was never archived.
+    Such a register (spec: Invalidate) looks like one that was never shipped.
     """
     if own.head is None or own.archived or own.head.version != NULL_VERSION or _keeps_body(own.head, head):
         return []

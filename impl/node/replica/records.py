@@ -1,4 +1,4 @@
-"""Copies from other replicas what they have recorded about a path's archive copy (spec: Confirm, learned).
+"""Copies from other replicas what they have recorded about a path's origin copy (spec: Confirm, learned).
 
 The node that ships a head notifies the other replicas once. A replica that was down then, or got the head later, would
 count it as unshipped, and refuse writes because of a lag that does not exist. So each head that is taken over comes

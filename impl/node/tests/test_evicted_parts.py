@@ -8,9 +8,9 @@ import msgspec
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
-from impl.base.errors import ArchiveCorrupted, ChecksumMismatch, NotReady
+from impl.base.errors import ChecksumMismatch, NotReady, OriginCorrupted
 from impl.base.model import NO_BALLOT, NULL_VERSION, UNPROMISED, Ballot, Head, PartRef, Register, ReplicaSet
-from impl.node.parts.uploads import Source
+from impl.node.interface import Source
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.tests.rig import context_of, seen_by
 from impl.protocol.acceptor import on_accept
@@ -43,7 +43,7 @@ class Replica:
         itself = cast(Any, self)
         context = context_of(topology=seen_by("n1", GROUP), registers=self, parts=self)
         self._pinning = PartPinning(
-            context, itself, itself, itself, in_archive=world.source, on_accepted=lambda path, head: None
+            context, itself, itself, itself, at_origin=world.source, on_accepted=lambda path, head: None
         )
 
     async def read(self, path: str) -> Register:
@@ -86,14 +86,14 @@ class World:
         self.replicas = [Replica(self) for _ in GROUP.nodes]
         self.up = self.replicas
         self.chosen: Head | None = None
-        self.archive: tuple[PartRef, ...] = ()
+        self.origin: tuple[PartRef, ...] = ()
         self._round = 0
 
     def source(self, path: str, head: Head) -> Source | None:
         async def fetch(ref: PartRef) -> bytes:
             offset = offsets(head.parts).get(ref.digest)
-            if offset is None or offsets(self.archive).get(ref.digest) != offset:
-                raise ArchiveCorrupted("the origin has other bytes there")
+            if offset is None or offsets(self.origin).get(ref.digest) != offset:
+                raise OriginCorrupted("the origin has other bytes there")
             return b""
 
         return fetch if head.parts else None
@@ -137,7 +137,7 @@ class World:
         """Replace the body in the origin; these replicas learn of it, and that it will stay."""
         if self.chosen is None:
             return
-        self.archive = self.chosen.parts
+        self.origin = self.chosen.parts
         for number in telling:
             replica = self.replicas[number]
             confirmed = on_confirm(replica.register, PATH, self.chosen.generation, "learned", "", True)
@@ -147,10 +147,10 @@ class World:
         if self.chosen is None:
             return
         for version in self.chosen.versions:
-            in_archive = offsets(self.archive) if version.id == self.chosen.version else {}
+            at_origin = offsets(self.origin) if version.id == self.chosen.version else {}
             for digest, offset in offsets(version.parts).items():
                 copies = sum(digest in replica.here for replica in self.replicas)
-                is_safe = copies >= GROUP.write_quorum or in_archive.get(digest) == offset
+                is_safe = copies >= GROUP.write_quorum or at_origin.get(digest) == offset
                 assert is_safe, f"{digest} of version {version.id} is on {copies} disks, and not in the origin"
 
 

@@ -14,7 +14,8 @@ import msgspec
 from impl.base.environment import RealClock, RealDisk
 from impl.base.errors import ChecksumMismatch, DiskFull
 from impl.base.model import NO_BALLOT, Ballot, Head, PartRef, Register, ReplicaSet, Version
-from impl.node.parts.uploads import Source, Uploads
+from impl.node.interface import Source
+from impl.node.parts.uploads import Uploads
 from impl.node.replica.part_pinning import PartPinning
 from impl.node.replica.replica import Replica
 from impl.node.tests.rig import context_of
@@ -96,7 +97,7 @@ async def node(directory: Path) -> AsyncIterator[Node]:
         topology = Mock(locate=lambda path: (SLOT, GROUP), groups=[GROUP] * (SLOT + 1), is_foreign=lambda path: False)
         context = context_of(topology=topology, store=store, parts=parts, tracer=Remembering())
         pinning = PartPinning(
-            context, cast(Uploads, others), Mock(), Mock(), in_archive=lambda path, head: None, on_accepted=Mock()
+            context, cast(Uploads, others), Mock(), Mock(), at_origin=lambda path, head: None, on_accepted=Mock()
         )
         replica = Replica(context, pinning, Mock())
         yield Node(store, parts, others, replica)
@@ -159,7 +160,7 @@ def test_a_part_that_was_evicted_is_fetched_for_a_new_version_but_not_for_new_at
     asyncio.run(run())
 
 
-def test_an_evicted_part_is_fetched_even_if_the_archive_was_invalidated_since(tmp_path: Path) -> None:
+def test_an_evicted_part_is_fetched_even_if_the_origin_was_invalidated_since(tmp_path: Path) -> None:
     async def run() -> None:
         async with node(tmp_path) as one:
             await one.accept(1, ONE)

@@ -24,7 +24,7 @@ from impl.node.maintenance.garbage_collector import GarbageCollector
 from impl.node.maintenance.scrubber import Scrubber
 from impl.node.parts.uploads import Uploads
 from impl.node.tests.rig import context_of, seen_by
-from impl.origin.bucket.interface import ArchiveEntry
+from impl.origin.bucket.interface import OriginEntry
 from impl.origin.bucket.tests.rig import Clock
 from impl.origin.exclusive.eviction.confirmation import NOT_HELD, Confirmed
 from impl.origin.exclusive.eviction.parts import BACKOFF_S_MAX, PartEvictor
@@ -127,7 +127,7 @@ class Node:
         )
 
     async def confirm(self, heads: Mapping[str, Head], trusts_recent: bool) -> Confirmed:
-        return {path: NOT_HELD if path in self.not_archived else ArchiveEntry(path, 0, "", 0) for path in heads}
+        return {path: NOT_HELD if path in self.not_archived else OriginEntry(path, 0, "", 0) for path in heads}
 
     def file_of(self, path: str) -> Path:
         return self.layout.parts(slot_of(path, SLOTS)) / digest_of(path)
@@ -281,7 +281,7 @@ def unreadable(node: Node) -> float:
     return family.samples[0].value
 
 
-def test_an_archived_part_that_a_corrupt_row_may_name_is_not_evicted_and_all_others_are(tmp_path: Path) -> None:
+def test_an_shipped_part_that_a_corrupt_row_may_name_is_not_evicted_and_all_others_are(tmp_path: Path) -> None:
     async def scenario() -> None:
         corrupt, slot = PATHS[0], slot_of(PATHS[0], SLOTS)
         beside = next(path for path in map("q/{}".format, count()) if slot_of(path, SLOTS) == slot)
@@ -323,7 +323,7 @@ def test_a_part_that_is_named_again_while_it_is_collected_stays_whatever_the_evi
     asyncio.run(scenario())
 
 
-def test_bodies_that_the_archive_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(tmp_path: Path) -> None:
+def test_bodies_that_the_origin_turns_out_not_to_have_stay_and_do_not_hold_up_the_others(tmp_path: Path) -> None:
     async def scenario() -> None:
         async with running(tmp_path, advanced=AdvancedSettings(eviction_failures_max=1, job_page_rows=2)) as node:
             for path in PATHS:

@@ -86,7 +86,7 @@ def test_a_head_that_another_replica_has_recorded_as_shipped_is_no_lag(tmp_path:
     run(tmp_path, scenario)
 
 
-def test_what_the_archive_refuses_is_quarantined_where_it_is_taken_over(tmp_path: Path) -> None:
+def test_what_the_origin_refuses_is_quarantined_where_it_is_taken_over(tmp_path: Path) -> None:
     async def scenario(store: Store) -> None:
         take_over(store.registers, "p", SLOT, (REFUSED,))
         await until_nothing_waits(store)

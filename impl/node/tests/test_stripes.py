@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -77,7 +78,7 @@ class Cluster(Holders):
         self.fetched.append(found)
         return found
 
-    async def ask(self, node: str, call: ShardCall, result: Any) -> Any:
+    async def ask(self, node: str, call: ShardCall, result: Any, locally: object = None) -> Any:
         own = [one for (at, _), one in self.shards.items() if at == node]
         if not isinstance(call, FindShards):
             return ShardListing([(0, one.name) for one in own], [])
@@ -109,6 +110,7 @@ class Cluster(Holders):
             self.homes,
             due,
             self.totals,
+            retire=Mock(),
             schedule=schedule or schedule_on(RealClock()),
             pace=pace,
         )
@@ -138,7 +140,7 @@ def test_a_stripe_is_not_called_lost_while_a_node_has_not_answered() -> None:
         asyncio.run(cluster.stripes.read(0, stripe, range(4)))
 
 
-def test_what_is_read_from_the_archive_is_stored_again() -> None:
+def test_what_is_read_from_the_origin_is_stored_again() -> None:
     async def archived(stripe: PartRef) -> bytes:
         return b"body"
 

@@ -8,17 +8,17 @@ further lists fill the gaps. At a store that has S3's order, these add nothing.
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from impl.origin.bucket.interface import ArchiveEntry, ArchivePage
+from impl.origin.bucket.interface import OriginEntry, OriginPage
 from impl.origin.definition import has_dot_segment
 
 _AFTER_FOLDER: Final = "/\U0010ffff"
 
-ListObjects = Callable[[str, str | None, int], Awaitable[ArchivePage]]
+ListObjects = Callable[[str, str | None, int], Awaitable[OriginPage]]
 
 
-async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str, limit: int) -> ArchivePage:
+async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str, limit: int) -> OriginPage:
     """The next objects after a key, or after "" the first ones. Raises what `list_objects` does."""
-    found: dict[str, ArchiveEntry] = {}
+    found: dict[str, OriginEntry] = {}
     ends: list[str] = []
     scans = [(prefix, after)]
     if after.startswith(prefix) and after:  # the walk is past `a/` when it reaches `a.txt`
@@ -39,12 +39,12 @@ async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str,
             scans += [each for each in beside if each not in scans]
     keys = sorted(key for key in found if not ends or key <= min(ends))
     objects = tuple(found[key] for key in keys[:limit])
-    return ArchivePage(objects, objects[-1].key if ends or len(keys) > limit else None)
+    return OriginPage(objects, objects[-1].key if ends or len(keys) > limit else None)
 
 
-async def _page(list_objects: ListObjects, prefix: str, after: str, limit: int) -> ArchivePage:
+async def _page(list_objects: ListObjects, prefix: str, after: str, limit: int) -> OriginPage:
     """Asked for the prefix `a` after `a/1`, SeaweedFS stops at the end of that folder. So it gets a shorter prefix."""
     is_in_folder = after.startswith(f"{prefix}/") and not prefix.endswith("/")
     page = await list_objects(prefix[:-1] if is_in_folder else prefix, after or None, limit)
     objects = tuple(each for each in page.objects if each.key.startswith(prefix))
-    return page if objects == page.objects else ArchivePage(objects, None)
+    return page if objects == page.objects else OriginPage(objects, None)

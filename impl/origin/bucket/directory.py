@@ -1,87 +1,70 @@
-"""A directory as the archive, for machines without cloud storage. Several processes on one machine may share it.
+"""A directory as the origin, for machines without cloud storage. Several processes on one machine may share it.
 
 To `remote.py` it is a bucket, like S3. `tree.py` handles the files; its calls block, so they run on a thread pool.
 """
 
 import asyncio
+import errno
 import hashlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
-from pathlib import Path
 from typing import Final, TypeVar
 
-import structlog
-
-from impl.base.environment import Clock, Disk, Random, RealDisk
-from impl.base.errors import ArchiveUnavailable, NotInArchive
-from impl.origin.bucket.failures import of_directory
+from impl.base.environment import Clock
+from impl.base.errors import NotAtOrigin, ObjectRefused, OriginError, OriginRefused, OriginUnavailable
 from impl.origin.bucket.interface import (
-    ArchiveCondition,
-    ArchivedObject,
-    ArchivePage,
     ObjectLabel,
+    OriginCondition,
+    OriginObject,
+    OriginPage,
     UploadedPart,
 )
-from impl.origin.bucket.remote import RemoteArchive
-from impl.origin.bucket.retries import ArchiveLimits
-from impl.origin.bucket.tree import ArchiveTree, ObjectMetadata, PartFile
+from impl.origin.bucket.tree import DirectoryTree, ObjectMetadata, PartFile
+from impl.origin.client.link import OriginLink
 
 THREADS: Final = 4
+BY_ERRNO: Final[Mapping[int, type[OriginError]]] = {
+    **dict.fromkeys((errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL, errno.EFBIG, errno.EISDIR), ObjectRefused),
+    **dict.fromkeys((errno.ENOSPC, errno.EDQUOT, errno.EACCES, errno.EPERM, errno.EROFS, errno.ENOTDIR), OriginRefused),
+}
+"""Any other error may be transient, such as those of a network file system."""
 
-log = structlog.get_logger(__name__)
 T = TypeVar("T")
 
 
-async def open_directory(
-    root: Path,
-    clock: Clock,
-    random: Random,
-    limits: ArchiveLimits | None = None,
-    disk: Disk | None = None,
-    was_there: bool = False,
-) -> RemoteArchive:
-    """Open the archive in this directory, which must be empty or already an archive; otherwise raises ArchiveRefused.
-
-    A directory that is missing, full or broken is not an error here: every request tries it again.
-    """
-    threads = ThreadPoolExecutor(THREADS, "archive")
-    tree = ArchiveTree(root, disk or RealDisk(), random, was_there)
-    try:
-        await asyncio.get_running_loop().run_in_executor(threads, tree.open)
-    except (OSError, ArchiveUnavailable) as error:
-        log.warning("the archive cannot be opened yet", directory=str(root), reason=str(error))
-    except BaseException:
-        threads.shutdown(wait=False)
-        raise
-    return RemoteArchive(DirectoryBucket(tree, threads, clock), limits or ArchiveLimits(), clock, random)
-
-
 class DirectoryBucket:
-    """See `ArchiveBucket`. Multipart uploads do not survive the process."""
+    """See `BucketBackend`. Multipart uploads do not survive the process.
 
-    def __init__(self, tree: ArchiveTree, threads: ThreadPoolExecutor, clock: Clock) -> None:
+    Each request opens the directory if need be, so one that is missing or broken now is used once it is back.
+    """
+
+    def __init__(self, tree: DirectoryTree, link: OriginLink, clock: Clock) -> None:
         self._tree = tree
-        self._threads = threads
+        self._link = link
+        self._threads = ThreadPoolExecutor(THREADS, "origin")
         self._clock = clock
         self._uploads: dict[str, tuple[ObjectLabel, dict[int, PartFile]]] = {}
 
     async def put_object(
-        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
         await self._run(partial(self._put, key, body, sha256, label, condition), key)
+        self._link.traffic.sent_bytes += len(body)
         return sha256
 
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
-        return await self._run(partial(self._tree.read, key, start, stop, if_match), key)
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
+        about, piece = await self._run(partial(self._tree.read, key, start, stop, if_match), key)
+        self._link.traffic.fetched_bytes += len(piece)
+        return about, piece
 
-    async def head_object(self, key: str) -> ArchivedObject:
-        return (await self._run(partial(self._tree.about, key), key)).archived()
+    async def head_object(self, key: str) -> OriginObject:
+        return (await self._run(partial(self._tree.about, key), key)).described()
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
         await self._run(partial(self._tree.delete, key, if_match), key)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         return await self._run(partial(self._tree.page, prefix, after, limit), prefix)
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
@@ -95,6 +78,7 @@ class DirectoryBucket:
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         _, parts = self._of(upload)
         part = await self._run(partial(self._tree.keep, key, body, sha256), key)
+        self._link.traffic.sent_bytes += len(body)
         replaced = parts.get(number)
         parts[number] = part
         if replaced is not None:
@@ -102,7 +86,7 @@ class DirectoryBucket:
         return UploadedPart(number, part.token, sha256)
 
     async def complete_upload(
-        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: OriginCondition
     ) -> str:
         label, kept = self._of(upload)
         digests = hashlib.sha256("".join(part.sha256 for part in parts).encode()).hexdigest()
@@ -121,14 +105,14 @@ class DirectoryBucket:
 
     def _of(self, upload: str) -> tuple[ObjectLabel, dict[int, PartFile]]:
         if upload not in self._uploads:
-            raise NotInArchive(f"there is no upload {upload}")
+            raise NotAtOrigin(f"there is no upload {upload}")
         return self._uploads[upload]
 
     def _about(self, key: str, etag: str, label: ObjectLabel, parts: tuple[PartFile, ...]) -> ObjectMetadata:
         now_ms = self._clock.now_ms()
         return ObjectMetadata(key, etag, now_ms, label.content_type, dict(label.metadata), parts, dict(label.headers))
 
-    def _put(self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition) -> None:
+    def _put(self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition) -> None:
         part = self._tree.keep(key, body, sha256)
         try:
             self._tree.commit(self._about(key, sha256, label, (part,)), condition)
@@ -136,12 +120,19 @@ class DirectoryBucket:
             self._tree.drop(key, (part,))
             raise
 
-    async def _run(self, step: Callable[[], T], what: str) -> T:
-        return await asyncio.get_running_loop().run_in_executor(self._threads, self._step, step, what)
+    async def _run(self, step: partial[T], what: str) -> T:
+        with self._link.request(step.func.__name__.lstrip("_")):
+            running = asyncio.get_running_loop().run_in_executor(self._threads, self._step, step, what)
+            try:
+                return await running
+            finally:
+                if not running.cancelled():  # a mount that hangs does not respond
+                    self._link.breaker.answered()
 
     def _step(self, step: Callable[[], T], what: str) -> T:
         try:
             self._tree.reopen_if_lost()
             return step()
         except OSError as error:
-            raise of_directory(error, what) from error
+            kind = BY_ERRNO.get(error.errno or 0, OriginUnavailable)
+            raise kind(f"the origin's directory, {what}: {error.strerror}") from error

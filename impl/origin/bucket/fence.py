@@ -15,9 +15,9 @@ import structlog
 from msgspec.structs import replace
 
 from impl.base.environment import Clock
-from impl.base.errors import ArchiveChanged, ArchiveCorrupted, ArchiveError, ArchiveUnavailable, Fenced, NotInArchive
-from impl.origin.bucket.interface import Archive
-from impl.origin.bucket.requests import InDoubt
+from impl.base.errors import Fenced, NotAtOrigin, OriginChanged, OriginCorrupted, OriginError, OriginUnavailable
+from impl.origin.bucket.interface import OriginBucket
+from impl.origin.bucket.retries import InDoubt
 from impl.origin.definition import SITE_START
 
 FENCE_KEY: Final = SITE_START + "fence"
@@ -50,17 +50,17 @@ class FenceRecord(msgspec.Struct, frozen=True):
     lease_s: float
 
 
-async def read_fence(archive: Archive, prefix: str) -> tuple[FenceRecord, str] | tuple[None, None]:
-    """The fence below a prefix, and its etag. Raises ArchiveError."""
+async def read_fence(origin_bucket: OriginBucket, prefix: str) -> tuple[FenceRecord, str] | tuple[None, None]:
+    """The fence below a prefix, and its etag. Raises OriginError."""
     try:
-        fetched = await archive.get(prefix + FENCE_KEY, 0, FENCE_BYTES_MAX)
+        fetched = await origin_bucket.get(prefix + FENCE_KEY, 0, FENCE_BYTES_MAX)
         body = b"".join([chunk async for chunk in fetched.chunks])
         return msgspec.json.decode(body, type=FenceRecord), fetched.about.etag
-    except NotInArchive:
+    except NotAtOrigin:
         return None, None
-    except (msgspec.DecodeError, UnicodeError, ArchiveCorrupted) as error:
+    except (msgspec.DecodeError, UnicodeError, OriginCorrupted) as error:
         remedy = "make sure that no other site runs, and delete it"
-        raise ArchiveCorrupted(f"{prefix}{FENCE_KEY} is damaged ({error}); {remedy}") from None
+        raise OriginCorrupted(f"{prefix}{FENCE_KEY} is damaged ({error}); {remedy}") from None
 
 
 def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -> FenceRecord | None:
@@ -77,12 +77,12 @@ def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -
 class OriginFence:
     """One node's lease on the fence of one origin. Without `identify`, there is no fence, and all writes pass.
 
-    `archive` is not guarded. `refusal` is why this site may not write, as last read, or "".
+    `origin_bucket` is not guarded. `refusal` is why this site may not write, as last read, or "".
     """
 
     def __init__(
         self,
-        archive: Archive,
+        origin_bucket: OriginBucket,
         prefix: str,
         identify: Callable[[], Awaitable[SiteIdentity]] | None,
         clock: Clock,
@@ -92,7 +92,7 @@ class OriginFence:
         may_claim: bool = False,
     ) -> None:
         """`may_claim` a released origin: not for a node that may only have missed the detachment."""
-        self.archive = archive
+        self.origin_bucket = origin_bucket
         self._prefix = prefix
         self._identify = identify
         self._clock = clock
@@ -104,7 +104,7 @@ class OriginFence:
         self.refusal = ""
 
     async def hold(self) -> None:
-        """Return under a lease, after claiming or taking the origin if need be. Raises Fenced, ArchiveError."""
+        """Return under a lease, after claiming or taking the origin if need be. Raises Fenced, OriginError."""
         for _ in range(ATTEMPTS_MAX):
             if self._identify is None or self._is_fresh():
                 if self.refusal:
@@ -114,7 +114,7 @@ class OriginFence:
                 self._renewal = asyncio.ensure_future(self._renew(self._identify))
                 self._renewal.add_done_callback(lambda task: task.cancelled() or task.exception())
             await asyncio.shield(self._renewal)  # a takeover's wait outlasts the timeouts of requests
-        raise ArchiveUnavailable(f"{self._prefix}{FENCE_KEY} keeps changing, or takes longer to read than its lease")
+        raise OriginUnavailable(f"{self._prefix}{FENCE_KEY} keeps changing, or takes longer to read than its lease")
 
     async def check(self, *, renews: bool) -> None:
         """Raises Fenced if the origin is another site's. This only fails early, so it does not wait out an outage.
@@ -122,14 +122,14 @@ class OriginFence:
         Unless it `renews`, the fence is read only if it never was, or has refused.
         """
         if self._identify and not self._is_fresh() and (renews or self.refusal or self._renewal is None):
-            with suppress(ArchiveError, TimeoutError):
+            with suppress(OriginError, TimeoutError):
                 async with asyncio.timeout(CHECK_S):
                     await self.hold()
         if self.refusal:
             raise Fenced(self.refusal)
 
     async def guard(self, is_write: bool) -> None:
-        """For `Archive.guarded`. A recovered site does not read, either, while the former one may still write."""
+        """For `OriginBucket.guarded`. A recovered site does not read, either, while the former one may still write."""
         if is_write:
             await self.hold()
         elif self.is_recovered and self._until_s == -math.inf:
@@ -137,9 +137,9 @@ class OriginFence:
                 await self.hold()
 
     async def release(self) -> None:
-        """Let any cluster attach the origin, if it is this site's. Raises ArchiveError."""
+        """Let any cluster attach the origin, if it is this site's. Raises OriginError."""
         if self._identify is not None:
-            found, etag = await read_fence(self.archive, self._prefix)
+            found, etag = await read_fence(self.origin_bucket, self._prefix)
             if found is not None and found.state == "held" and found.owner == await self._identify():
                 await self._write(replace(found, state="released"), etag)
 
@@ -156,12 +156,12 @@ class OriginFence:
         """Read the fence, and either begin a lease or take one step towards it."""
         site = await identify()
         began_s, began_ms = self._clock.monotonic_s(), self._clock.now_ms()
-        found, etag = await read_fence(self.archive, self._prefix)
+        found, etag = await read_fence(self.origin_bucket, self._prefix)
         is_ours = found is not None and (found.owner, found.state) == (site, "held")
         if not is_ours and (new := next_record(found, FenceRecord(site, "held", self._lease_s), self._may_claim)):
             if found is not None and found.state == "taking" and new.state == "held":
                 await self._clock.sleep(WAIT_LEASES * found.lease_s)
-            with suppress(ArchiveChanged, InDoubt):  # the next read shows who has won
+            with suppress(OriginChanged, InDoubt):  # the next read shows who has won
                 await self._write(new, etag)
             return
         assert found is not None
@@ -173,7 +173,7 @@ class OriginFence:
 
     async def _write(self, record: FenceRecord, etag: str | None) -> None:
         body = msgspec.json.encode(record)
-        await self.archive.put(self._prefix + FENCE_KEY, body, if_match=etag, if_absent=etag is None)
+        await self.origin_bucket.put(self._prefix + FENCE_KEY, body, if_match=etag, if_absent=etag is None)
 
     def _reason(self, found: FenceRecord, site: SiteIdentity) -> str:
         if found.owner.lineage == site.lineage and found.owner != site and not site.replaces(found.owner):

@@ -1,7 +1,7 @@
-"""The interface of every archive: what it promises, and what may be requested of it.
+"""The interface of an exclusive origin: what it promises, and what may be requested of it.
 
-An archive is external to the node, like everything behind the interfaces of `impl/base/environment.py`. S3 (`s3.py`)
-and a directory (`directory.py`) implement it, and `integration/archive/test_archive.py` tests that they do.
+An origin is external to the node, like everything behind the interfaces of `impl/base/environment.py`. S3 (`s3.py`)
+and a directory (`directory.py`) implement it, and `integration/origin/test_origin.py` tests that they do.
 
 An object has a key, a body, a content type and a little metadata, and is always replaced as a whole. Writes are atomic:
 a reader sees one object or the other, never a mixture. Reads and lists see every write that was acknowledged before
@@ -38,7 +38,7 @@ HEADERS_BYTES_MAX: Final = 4096
 
 Body = bytes | AsyncIterable[bytes]
 Guard = Callable[[bool], Awaitable[None]]
-"""Called before each attempt of a request, with whether that changes anything. Raises ArchiveError to prevent it."""
+"""Called before each attempt of a request, with whether that changes anything. Raises OriginError to prevent it."""
 NO_METADATA: Final[Mapping[str, str]] = {}
 
 # stricter than HTTP: what every client and every store reads alike
@@ -47,10 +47,10 @@ _VALUE: Final = re.compile(r"(?:[\x21-\x7e](?:[\x20-\x7e]*[\x21-\x7e])?)?")
 _DIGEST: Final = re.compile(r"[0-9a-f]{64}")
 
 
-class ArchiveEntry(msgspec.Struct, frozen=True):
+class OriginEntry(msgspec.Struct, frozen=True):
     """An object in a list. `etag` is opaque and without quotes; the same bytes may have the same etag again.
 
-    `modified_at_ms` is from the archive's clock; some archives only have whole seconds. `version` may name a
+    `modified_at_ms` is from the origin's clock; some origins only have whole seconds. `version` may name a
     native version.
     """
 
@@ -61,15 +61,15 @@ class ArchiveEntry(msgspec.Struct, frozen=True):
     version: str = ""
 
 
-class ArchivePage(msgspec.Struct, frozen=True):
+class OriginPage(msgspec.Struct, frozen=True):
     """Objects in the byte order of their keys. `next_token` fetches the next page; None on the last one."""
 
-    objects: tuple[ArchiveEntry, ...]
+    objects: tuple[OriginEntry, ...]
     next_token: str | None
 
 
-class ArchivedObject(msgspec.Struct, frozen=True):
-    """What an archive knows about an object besides its bytes.
+class OriginObject(msgspec.Struct, frozen=True):
+    """What an origin knows about an object besides its bytes.
 
     `sha256` is the lower-case hex digest of the whole body. It is None for objects that others wrote, and for large
     ones that were written without a digest. `version` is its id in a bucket with versioning, and `lock` its own.
@@ -93,26 +93,26 @@ class Fetched:
     """An object, or its bytes from `start` to `stop` (exclusive). `chunks` can be iterated once; no connection is held
     between chunks.
 
-    Iterating raises the errors of `Archive.get`, ArchiveChanged if the object has since been replaced or deleted, and
-    ArchiveCorrupted in place of the last chunk if a whole body does not match its digest. So the bytes are only
+    Iterating raises the errors of `OriginBucket.get`, OriginChanged if the object was replaced or deleted, and
+    OriginCorrupted in place of the last chunk if a whole body does not match its digest. So the bytes are only
     verified once the iteration has ended.
     """
 
-    about: ArchivedObject
+    about: OriginObject
     start: int
     stop: int
     chunks: AsyncIterator[bytes]
 
 
-class Archive(Protocol):
+class OriginBucket(Protocol):
     """A bucket. Memory per call is bounded by the part size, whatever the object's size.
 
     Every call may raise:
-    - ArchiveUnavailable: no response, or the archive failed. Retry later. **A write that raised this may have happened,
+    - OriginUnavailable: no response, or the origin failed. Retry later. **A write that raised this may have happened,
       or may still happen**, as only its response may have been lost. The same holds for a cancelled write.
-    - ArchiveThrottled: the archive asked us to slow down, or too many requests are queued here. Nothing was done.
-    - ArchiveRefused: bad credentials, no such bucket, no space. Nothing was done; an operator must act.
-    - InvalidArgument: a key, range or metadata that no archive accepts. Nothing was done.
+    - OriginThrottled: the origin asked us to slow down, or too many requests are queued here. Nothing was done.
+    - OriginRefused: bad credentials, no such bucket, no space. Nothing was done; an operator must act.
+    - InvalidArgument: a key, range or metadata that no origin accepts. Nothing was done.
     """
 
     async def put(
@@ -139,12 +139,12 @@ class Archive(Protocol):
         HEADERS.
 
         `if_match` and `if_absent` make the write conditional on the object's etag, or on there being no object, so that
-        two writers of one key do not overwrite each other. Raises ArchiveChanged if the condition does not hold,
-        ArchiveCorrupted or BodyCutShort if the body does not match its digest or size, TooLarge, and whatever reading
+        two writers of one key do not overwrite each other. Raises OriginChanged if the condition does not hold,
+        OriginCorrupted or BodyCutShort if the body does not match its digest or size, TooLarge, and whatever reading
         `body` raises; nothing was written then. If a response was lost and the retry finds its own object,
-        ArchiveUnavailable is raised: call `head` to find out.
+        OriginUnavailable is raised: call `head` to find out.
 
-        `tags` are as in the header x-amz-tagging; an archive that does not take them stores the object without.
+        `tags` are as in the header x-amz-tagging; an origin that does not take them stores the object without.
         A `lock` needs a bucket with object lock.
         """
         ...
@@ -156,7 +156,7 @@ class Archive(Protocol):
     async def create_upload(self, key: str, label: "ObjectLabel") -> str:
         """Begin a multipart upload and return its id. The caller must complete or abort it.
 
-        Calls for the upload raise NotInArchive once it is over.
+        Calls for the upload raise NotAtOrigin once it is over.
         """
         ...
 
@@ -165,9 +165,9 @@ class Archive(Protocol):
         ...
 
     async def complete_upload(
-        self, key: str, upload: str, parts: Sequence["UploadedPart"], condition: "ArchiveCondition"
+        self, key: str, upload: str, parts: Sequence["UploadedPart"], condition: "OriginCondition"
     ) -> str:
-        """As `put`, with these parts as the body. Raises ArchiveRefused if one of them has been replaced."""
+        """As `put`, with these parts as the body. Raises OriginRefused if one of them has been replaced."""
         ...
 
     async def abort_upload(self, key: str, upload: str) -> None:
@@ -175,7 +175,7 @@ class Archive(Protocol):
         ...
 
     async def tags(self, key: str) -> str:
-        """The tags of an object that `has_tags`, as in the header x-amz-tagging. Raises NotInArchive."""
+        """The tags of an object that `has_tags`, as in the header x-amz-tagging. Raises NotAtOrigin."""
         ...
 
     async def get(
@@ -183,21 +183,21 @@ class Archive(Protocol):
     ) -> Fetched:
         """Get an object, or its bytes from `start` to `stop` (exclusive; may be beyond the end).
 
-        A whole body is checked against its SHA-256 if the archive has one; a range only against its length. Raises
-        NotInArchive, RangeNotSatisfiable if `start` is beyond the object, ArchiveChanged if the etag differs,
-        ArchiveCorrupted.
+        A whole body is checked against its SHA-256 if the origin has one; a range only against its length. Raises
+        NotAtOrigin, RangeNotSatisfiable if `start` is beyond the object, OriginChanged if the etag differs,
+        OriginCorrupted.
         """
         ...
 
-    async def head(self, key: str, version: str = "") -> ArchivedObject:
-        """What is known of an object, or of a native version of it, besides its bytes; raises NotInArchive."""
+    async def head(self, key: str, version: str = "") -> OriginObject:
+        """What is known of an object, or of a native version of it, besides its bytes; raises NotAtOrigin."""
         ...
 
     async def delete(self, key: str, *, if_match: str | None = None) -> None:
-        """Delete an object, or do nothing if there is none; with `if_match` raises ArchiveChanged then too."""
+        """Delete an object, or do nothing if there is none; with `if_match` raises OriginChanged then too."""
         ...
 
-    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> ArchivePage:
+    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> OriginPage:
         """A page of the objects whose keys begin with `prefix`; the first, or that at the `next_token` of another.
 
         A token is the key after which the page begins, so any key is one. Objects written during a list may or may
@@ -210,8 +210,8 @@ class Archive(Protocol):
         """The requests for a bucket's own versioning; None for a directory."""
         ...
 
-    def guarded(self, guard: Guard) -> "Archive":
-        """A view of this archive whose requests must pass `guard`. Closing either closes both."""
+    def guarded(self, guard: Guard) -> "OriginBucket":
+        """A view of this origin whose requests must pass `guard`. Closing either closes both."""
         ...
 
     async def close(self) -> None:
@@ -224,9 +224,9 @@ def check_key(key: str) -> None:
     try:
         size_bytes = len(key.encode())
     except UnicodeEncodeError:
-        raise InvalidArgument(f"the archive key {key!r} is not valid UTF-8") from None
+        raise InvalidArgument(f"the origin key {key!r} is not valid UTF-8") from None
     if not 0 < size_bytes <= KEY_BYTES_MAX:
-        raise InvalidArgument(f"the archive key has {size_bytes} bytes; 1 to {KEY_BYTES_MAX} are allowed")
+        raise InvalidArgument(f"the origin key has {size_bytes} bytes; 1 to {KEY_BYTES_MAX} are allowed")
 
 
 def check_metadata(content_type: str, metadata: Mapping[str, str]) -> None:
@@ -251,7 +251,7 @@ def check_headers(headers: Mapping[str, str]) -> None:
     """Raises InvalidArgument for headers that some S3 clients would not return unchanged."""
     for name, value in headers.items():
         if name not in HEADERS:
-            raise InvalidArgument(f"an archive keeps no header {name!r}; use one of {', '.join(HEADERS)}")
+            raise InvalidArgument(f"an origin keeps no header {name!r}; use one of {', '.join(HEADERS)}")
         if not value or not _VALUE.fullmatch(value):
             raise InvalidArgument(f"the header {name} has the value {value!r}; use printable ASCII, trimmed")
         if name == "expires" and not _is_http_date(value):
@@ -281,7 +281,7 @@ def check_range(start: int, stop: int | None) -> None:
 
 
 def check_page(token: str | None, limit: int) -> None:
-    """Raises InvalidArgument for a token or page size that no archive accepts."""
+    """Raises InvalidArgument for a token or page size that no origin accepts."""
     if not 1 <= limit <= PAGE_MAX:
         raise InvalidArgument(f"a page of {limit} objects; 1 to {PAGE_MAX} are allowed")
     if token is not None:
@@ -299,14 +299,14 @@ class ObjectLabel(msgspec.Struct, frozen=True):
     lock: ObjectLock = NO_LOCK
 
 
-class ArchiveCondition(msgspec.Struct, frozen=True):
+class OriginCondition(msgspec.Struct, frozen=True):
     """The precondition of a write: an object with this etag, no object, or none at all."""
 
     if_match: str | None = None
     if_absent: bool = False
 
 
-ALWAYS: Final = ArchiveCondition()
+ALWAYS: Final = OriginCondition()
 
 
 class UploadedPart(msgspec.Struct, frozen=True, array_like=True):
@@ -317,33 +317,33 @@ class UploadedPart(msgspec.Struct, frozen=True, array_like=True):
     sha256: str
 
 
-class ArchiveBucket(Protocol):
-    """The S3 requests on which `remote.py` builds an `Archive`: each method sends one request, once.
+class BucketBackend(Protocol):
+    """The S3 requests on which `remote.py` builds an `OriginBucket`: each method sends one request, once.
 
-    Failures are ArchiveUnavailable (no response, or the bucket failed; a write may have happened), ArchiveThrottled,
-    NotInArchive, ArchiveChanged, ArchiveCorrupted, ArchiveRefused. Metadata is as stored, so it includes the digest.
+    Failures are OriginUnavailable (no response, or the bucket failed; a write may have happened), OriginThrottled,
+    NotAtOrigin, OriginChanged, OriginCorrupted, OriginRefused. Metadata is as stored, so it includes the digest.
     """
 
     async def put_object(
-        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
-        """Return the new object's etag. Raises ArchiveChanged if the condition does not hold."""
+        """Return the new object's etag. Raises OriginChanged if the condition does not hold."""
         ...
 
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
         """Return exactly the bytes from `start` to `stop` (exclusive), or to the end of the object if that comes first.
 
         An empty object has an empty range at 0. Any other `start` at or beyond the end raises RangeNotSatisfiable.
         """
         ...
 
-    async def head_object(self, key: str) -> ArchivedObject: ...
+    async def head_object(self, key: str) -> OriginObject: ...
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
-        """Deleting a missing object does nothing, but raises ArchiveChanged if there is a condition."""
+        """Deleting a missing object does nothing, but raises OriginChanged if there is a condition."""
         ...
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         """Return a page of the objects whose keys sort after `after`. The page's token is its last key."""
         ...
 
@@ -354,13 +354,13 @@ class ArchiveBucket(Protocol):
     async def get_tags(self, key: str) -> str: ...
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
-        """Raises NotInArchive if the upload no longer exists."""
+        """Raises NotAtOrigin if the upload no longer exists."""
         ...
 
     async def complete_upload(
-        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: OriginCondition
     ) -> str:
-        """Assemble the object from its parts and return its etag. Raises NotInArchive if the upload is gone."""
+        """Assemble the object from its parts and return its etag. Raises NotAtOrigin if the upload is gone."""
         ...
 
     async def abort_upload(self, key: str, upload: str) -> None:
@@ -372,8 +372,8 @@ class ArchiveBucket(Protocol):
 
 @runtime_checkable
 class VersionedBucket(NativeRequests, Protocol):
-    """What an `ArchiveBucket` has besides, if it is an S3 store."""
+    """What an `BucketBackend` has besides, if it is an S3 store."""
 
-    async def get_version(self, key: str, start: int, stop: int, version: str) -> tuple[ArchivedObject, bytes]: ...
+    async def get_version(self, key: str, start: int, stop: int, version: str) -> tuple[OriginObject, bytes]: ...
 
-    async def head_version(self, key: str, version: str) -> ArchivedObject: ...
+    async def head_version(self, key: str, version: str) -> OriginObject: ...

@@ -1,11 +1,11 @@
-"""The metadata of archived objects: what clients expect to read there, and what Amberio needs.
+"""The metadata of shipped objects: what clients expect to read there, and what Amberio needs.
 
 An object has the content type, headers and user metadata of its head, as every S3 client knows them, and some names of
 ours: the head's generation, the trace event that shipped it (and of which node), the cluster it belongs to, its etag in
 Amberio, and its ACL and tags, if it has any. Its tags are also set as real ones, where nodes have the right to. Its ACL
-is not: nobody should be able to read an object directly in the archive because of its ACL here.
+is not: nobody should be able to read an object directly in the origin because of its ACL here.
 
-An encrypted object is its ciphertext followed by its envelope, so the archive and the master keys are all that a new
+An encrypted object is its ciphertext followed by its envelope, so the origin and the master keys are all that a new
 cluster needs. The envelope of an upload with many parts would not fit into the metadata, which says where it begins.
 
 A recovered site needs every object exactly as it was, and so does one that has evicted its register. So a label also
@@ -23,13 +23,13 @@ from zlib import crc32
 
 import msgspec
 
-from impl.base.errors import ArchiveRefused, InvalidArgument
+from impl.base.errors import InvalidArgument, OriginRefused
 from impl.base.model import (
-    ARCHIVED_ETAG,
-    ARCHIVED_SHA256,
     ENVELOPE,
     FOREIGN,
     NULL_VERSION,
+    ORIGIN_ETAG,
+    ORIGIN_SHA256,
     PART_CHECKSUMS,
     STATE_START,
     STORED_BYTES,
@@ -42,9 +42,9 @@ from impl.origin.bucket import records
 from impl.origin.bucket.interface import (
     CONTENT_TYPE,
     HEADERS,
-    Archive,
-    ArchivedObject,
     ObjectLabel,
+    OriginBucket,
+    OriginObject,
     check_headers,
     check_metadata,
 )
@@ -59,7 +59,7 @@ _LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<e
 
 
 class Imported(msgspec.Struct, frozen=True):
-    """An archived object as clients will see it. `name` and `version` are set if it is known to be a version."""
+    """A shipped object as clients will see it. `name` and `version` are set if it is known to be a version."""
 
     etag: str
     size_bytes: int
@@ -76,39 +76,39 @@ class Imported(msgspec.Struct, frozen=True):
 
 
 def trailer(head: Head) -> bytes:
-    """What follows the body in the archive; nothing if it is not encrypted, or has its envelope in a record."""
+    """What follows the body in the origin; nothing if it is not encrypted, or has its envelope in a record."""
     envelope = "" if is_register(head) else attribute(head.attributes, ENVELOPE)
     return envelope.encode()
 
 
 def object_bytes(head: Head) -> int:
-    """The size of a head's object in the archive."""
+    """The size of a head's object in the origin."""
     return head.stored_bytes + len(trailer(head))
 
 
-def is_marked_as(head: Head, about: ArchivedObject) -> bool:
+def is_marked_as(head: Head, about: OriginObject) -> bool:
     """Does the object of an encrypted head have the metadata that an import needs to decrypt it?"""
     return not trailer(head) or about.metadata.get(ENCRYPTED) == _sizes_and_etag(head)
 
 
-async def imported(archive: Archive, key: str, about: ArchivedObject) -> Imported:
-    """Describe an object, encrypted or not, for its import. Raises what the archive does.
+async def imported(origin_bucket: OriginBucket, key: str, about: OriginObject) -> Imported:
+    """Describe an object, encrypted or not, for its import. Raises what the origin does.
 
     Real tags win over those in the metadata.
     """
-    described = await _described(archive, key, about)
+    described = await _described(origin_bucket, key, about)
     found = (*attributes(about), *described.attributes)
     if about.has_tags:
         try:
-            found = with_attribute(with_attribute(found, TAGS_LOST, ""), TAGS, await archive.tags(key))
-        except ArchiveRefused:  # reading tags needs a permission of its own
+            found = with_attribute(with_attribute(found, TAGS_LOST, ""), TAGS, await origin_bucket.tags(key))
+        except OriginRefused:  # reading tags needs a permission of its own
             found = found if attribute(found, TAGS) else with_attribute(found, TAGS_LOST, "true")
     return Imported(described.etag, described.size_bytes, found, about.content_type, about.modified_at_ms)
 
 
-def as_shipped(found: Imported, about: ArchivedObject, record: records.Record | None) -> Imported:
+def as_shipped(found: Imported, about: OriginObject, record: records.Record | None) -> Imported:
     """What `imported` has found, as the site that shipped it had it. `record` is the one that its label refers to."""
-    local = tuple(pair for pair in with_attribute(found.attributes, ARCHIVED_ETAG, about.etag) if pair[0] in _IMPLIED)
+    local = tuple(pair for pair in with_attribute(found.attributes, ORIGIN_ETAG, about.etag) if pair[0] in _IMPLIED)
     if record is not None:
         kept = tuple(pair for pair in record.attributes if pair[0] not in _IMPLIED) + local
         name = record.name if record.position else ""
@@ -127,20 +127,20 @@ def as_shipped(found: Imported, about: ArchivedObject, record: records.Record | 
     return Imported(unquote(etag), found.size_bytes, kept + local, content_type, updated_at_ms, *_version_in(about))
 
 
-async def _described(archive: Archive, key: str, about: ArchivedObject) -> Imported:
+async def _described(origin_bucket: OriginBucket, key: str, about: OriginObject) -> Imported:
     """One with a damaged label gets an empty envelope: reading it then fails, instead of returning ciphertext."""
     if ENCRYPTED not in about.metadata:
-        return Imported(about.etag, about.size_bytes, with_attribute((), ARCHIVED_SHA256, about.sha256 or ""))
+        return Imported(about.etag, about.size_bytes, with_attribute((), ORIGIN_SHA256, about.sha256 or ""))
     label = _LABEL.fullmatch(about.metadata[ENCRYPTED])
     if label is None or not 0 < about.size_bytes - int(label["stored"]) <= ENVELOPE_BYTES_MAX:
         return Imported(about.etag, about.size_bytes, ((ENVELOPE, ""),))
-    envelope = await _text_from(archive, key, about, int(label["stored"]))
-    attributes = ((ENVELOPE, envelope), (STORED_BYTES, label["stored"]), (ARCHIVED_ETAG, about.etag))
+    envelope = await _text_from(origin_bucket, key, about, int(label["stored"]))
+    attributes = ((ENVELOPE, envelope), (STORED_BYTES, label["stored"]), (ORIGIN_ETAG, about.etag))
     return Imported(label["etag"], int(label["size"]), attributes)
 
 
-async def _text_from(archive: Archive, key: str, about: ArchivedObject, start: int) -> str:
-    fetched = await archive.get(key, start, about.size_bytes, if_match=about.etag)
+async def _text_from(origin_bucket: OriginBucket, key: str, about: OriginObject, start: int) -> str:
+    fetched = await origin_bucket.get(key, start, about.size_bytes, if_match=about.etag)
     return b"".join([chunk async for chunk in fetched.chunks]).decode(errors="replace")
 
 
@@ -199,9 +199,9 @@ _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 
 
 def label(head: Head, site: str, ship: str, with_checksum: bool = False, *, key: str = "") -> ObjectLabel:
-    """The label of the archived object that holds this head's body.
+    """The label of the shipped object that holds this head's body.
 
-    Non-ASCII user metadata is encoded as S3 does it (RFC 2047). What exceeds an archive's limits is dropped: user
+    Non-ASCII user metadata is encoded as S3 does it (RFC 2047). What exceeds an origin's limits is dropped: user
     metadata first, starting with the last names.
     """
     metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
@@ -270,7 +270,7 @@ def has_state(attributes: Attributes) -> bool:
 
 def _attributes_in(sent: ObjectLabel) -> Attributes:
     etag, headers = sent.metadata[ETAG], dict(sent.headers)
-    return attributes(ArchivedObject("", 0, etag, 0, sent.content_type, dict(sent.metadata), None, headers))
+    return attributes(OriginObject("", 0, etag, 0, sent.content_type, dict(sent.metadata), None, headers))
 
 
 def _exact(head: Head, sent: ObjectLabel) -> str:
@@ -281,7 +281,7 @@ def _exact(head: Head, sent: ObjectLabel) -> str:
     return f"{head.updated_at_ms} {b64encode(msgspec.json.encode(rest)).decode() if rest else ''}".strip()
 
 
-def _version_in(about: ArchivedObject) -> tuple[str, int]:
+def _version_in(about: OriginObject) -> tuple[str, int]:
     """The name and the id of the version in an ordinary object."""
     text = about.metadata.get(VERSION, "")
     position = text.partition("-")[0]
@@ -294,19 +294,19 @@ def _epoch(site: str) -> int:
     return int(text) if text.isascii() and text.isdigit() else 0
 
 
-def body_id_in(about: ArchivedObject) -> str:
+def body_id_in(about: OriginObject) -> str:
     """As `body_id`, for an object."""
     write = about.metadata.get(WRITE, "").partition("-")[0]
     return f"{write}-{about.size_bytes} {about.metadata.get(GENERATION)}"
 
 
 def body_id(head: Head) -> str:
-    """Identifies the object that a shipment of this head makes, whose etag at the archive is not recorded."""
+    """Identifies the object that a shipment of this head makes, whose etag at the origin is not recorded."""
     return f"{_write(head)} {head.generation}"
 
 
-def seen(about: ArchivedObject, site: str) -> Seen:
-    """Convert an archived object for the protocol. Objects shipped by another cluster count as foreign."""
+def seen(about: OriginObject, site: str) -> Seen:
+    """Convert a shipped object for the protocol. Objects shipped by another cluster count as foreign."""
     metadata = about.metadata
     generation = metadata.get(GENERATION, "")
     write, _, size = metadata.get(WRITE, "").partition("-")
@@ -334,8 +334,8 @@ def seen(about: ArchivedObject, site: str) -> Seen:
     )
 
 
-def attributes(about: ArchivedObject) -> Attributes:
-    """The attributes of an object that is imported from the archive."""
+def attributes(about: OriginObject) -> Attributes:
+    """The attributes of an object that is imported from the origin."""
     headers = dict(about.headers)
     for kept_as, name in KEPT.items():
         value = unquote(about.metadata.get(kept_as, ""))
@@ -358,7 +358,7 @@ def _write(head: Head) -> str:
 
 
 def _add(metadata: dict[str, str], name: str, value: str) -> None:
-    """Add it if every archive accepts it and there is space."""
+    """Add it if every origin accepts it and there is space."""
     try:
         check_metadata(CONTENT_TYPE, {**metadata, name: value})
     except InvalidArgument:

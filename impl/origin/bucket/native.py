@@ -6,7 +6,7 @@ from typing import Final, Protocol, TypeVar
 
 import msgspec
 
-from impl.base.errors import ArchiveRefused, NotInArchive
+from impl.base.errors import NotAtOrigin, OriginRefused
 from impl.protocol.retention import ObjectLock
 
 T = TypeVar("T")
@@ -38,7 +38,7 @@ class NativeVersion(msgspec.Struct, frozen=True):
 
 
 class NativeRequests(Protocol):
-    """Each method is one request of S3, and raises what those of `Archive` do."""
+    """Each method is one request of S3, and raises what those of `OriginBucket` do."""
 
     async def get_versioning(self) -> bool: ...
 
@@ -62,7 +62,7 @@ class NativeRequests(Protocol):
 
 
 async def read_features(native: NativeRequests | None, prefix: str, probe: Probe) -> NativeFeatures:
-    """Raises ArchiveError."""
+    """Raises OriginError."""
     if native is None or not await _setting(native.get_versioning, probe, absent=False, unknown=False):
         return NO_FEATURES
     has_lock = await _setting(native.get_lock_configuration, probe, absent=False, unknown=False)
@@ -87,10 +87,10 @@ def extended(theirs: ObjectLock, ours: ObjectLock) -> ObjectLock | None:
 
 async def _setting(read: Callable[[], Awaitable[T]], probe: Probe, *, absent: T, unknown: T) -> T:
     """A refusal counts only after other requests are known to work: what is shipped without its lock stays so."""
-    with suppress(ArchiveRefused):
+    with suppress(OriginRefused):
         return await _or_absent(read, absent)
     await probe()
-    with suppress(ArchiveRefused):  # it needs a permission of its own, and some stores do not have it
+    with suppress(OriginRefused):  # it needs a permission of its own, and some stores do not have it
         return await _or_absent(read, absent)
     return unknown
 
@@ -98,5 +98,5 @@ async def _setting(read: Callable[[], Awaitable[T]], probe: Probe, *, absent: T,
 async def _or_absent(read: Callable[[], Awaitable[T]], absent: T) -> T:
     try:
         return await read()
-    except NotInArchive:
+    except NotAtOrigin:
         return absent

@@ -20,13 +20,13 @@ from zlib import crc32
 
 import msgspec
 
-from impl.base.errors import ArchiveCorrupted
+from impl.base.errors import OriginCorrupted
 from impl.base.model import (
-    ARCHIVED_ETAG,
-    ARCHIVED_SHA256,
     FOREIGN,
     INLINE_BODY_BYTES_MAX,
     NULL_VERSION,
+    ORIGIN_ETAG,
+    ORIGIN_SHA256,
     VERSION_ID_MAX,
     Attributes,
     Head,
@@ -41,7 +41,7 @@ Folder = Literal["versions", "bodies", "displaced", "deleted"]
 DEFAULT_ATTACHMENT: Final = "default"
 LABELS: Final = RESERVED + "labels/"
 RECORD_BYTES_MAX: Final = 4 * 1024 * 1024
-LOCAL: Final = frozenset((ARCHIVED_ETAG, ARCHIVED_SHA256, FOREIGN, versions.ENTRY))
+LOCAL: Final = frozenset((ORIGIN_ETAG, ORIGIN_SHA256, FOREIGN, versions.ENTRY))
 """The attributes that mean nothing to another site."""
 _NULL: Final = "-null"
 
@@ -113,15 +113,15 @@ def encode(record: Record, body: bytes = b"") -> bytes:
 
 
 def decode(key: str, content: bytes) -> tuple[Record, bytes]:
-    """The record in the object with this key, and the body in it. Raises ArchiveCorrupted."""
+    """The record in the object with this key, and the body in it. Raises OriginCorrupted."""
     checked, newline, digest = content.rpartition(b"\n")
     if hashlib.sha256(checked + newline).hexdigest().encode() != digest:
-        raise ArchiveCorrupted(f"the record {key} is damaged; restore it at the origin, or delete it to give it up")
+        raise OriginCorrupted(f"the record {key} is damaged; restore it at the origin, or delete it to give it up")
     body, _, text = checked.rpartition(b"\n")
     try:
         return msgspec.json.decode(text, type=Record), body
     except msgspec.DecodeError as error:
-        raise ArchiveCorrupted(f"the record {key} has an unknown format ({error}); use a newer release") from None
+        raise OriginCorrupted(f"the record {key} has an unknown format ({error}); use a newer release") from None
 
 
 def folder(name: Folder, attachment: str) -> str:

@@ -1,6 +1,6 @@
-"""An archive built on a bucket: splits large bodies into parts, checks digests both ways, and resolves lost responses.
+"""The one `OriginBucket`: it splits large bodies into parts, checks digests both ways, and resolves lost responses.
 
-This module decides which requests to send, and `requests.py` when. It knows nothing of S3's wire format: the bucket is
+This module decides which requests to send, and `retries.py` when. It knows nothing of S3's wire format: its backend is
 passed in.
 """
 
@@ -18,13 +18,13 @@ import structlog
 
 from impl.base.environment import Clock, Random
 from impl.base.errors import (
-    ArchiveChanged,
-    ArchiveCorrupted,
-    ArchiveError,
-    ArchiveUnavailable,
     BodyCutShort,
     InvalidArgument,
-    NotInArchive,
+    NotAtOrigin,
+    OriginChanged,
+    OriginCorrupted,
+    OriginError,
+    OriginUnavailable,
     TooLarge,
 )
 from impl.origin.bucket.interface import (
@@ -33,14 +33,14 @@ from impl.origin.bucket.interface import (
     DIGEST_NAME,
     NO_METADATA,
     PAGE_MAX,
-    ArchiveBucket,
-    ArchiveCondition,
-    ArchivedObject,
-    ArchivePage,
     Body,
+    BucketBackend,
     Fetched,
     Guard,
     ObjectLabel,
+    OriginCondition,
+    OriginObject,
+    OriginPage,
     UploadedPart,
     VersionedBucket,
     check_digest,
@@ -51,8 +51,8 @@ from impl.origin.bucket.interface import (
     check_range,
 )
 from impl.origin.bucket.native import NativeRequests, NativeVersion
-from impl.origin.bucket.requests import ArchiveRequests, GuardedRequests, InDoubt
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.retries import GuardedRequests, InDoubt, OriginLimits, RetriedRequests
+from impl.origin.client.link import OriginLink
 from impl.protocol.retention import NO_LOCK, ObjectLock
 
 PARTS_MAX: Final = 10_000
@@ -63,17 +63,19 @@ INLINE_HASH_BYTES_MAX: Final = 64 * 1024
 log = structlog.get_logger(__name__)
 
 
-class RemoteArchive:
-    """See `interface.Archive`. Each chunk of a body is read by one request, of at most `ArchiveLimits.part_bytes`."""
+class RemoteBucket:
+    """See `OriginBucket`. Each chunk of a body is read by one request, of at most `OriginLimits.part_bytes`."""
 
-    def __init__(self, bucket: ArchiveBucket, limits: ArchiveLimits, clock: Clock, random: Random) -> None:
+    def __init__(
+        self, bucket: BucketBackend, link: OriginLink, limits: OriginLimits, clock: Clock, random: Random
+    ) -> None:
         self._bucket = bucket
         self._versioned = bucket if isinstance(bucket, VersionedBucket) else None
         self._limits = limits
-        self._unguarded = ArchiveRequests(limits, clock, random)
-        self._requests: ArchiveRequests | GuardedRequests = self._unguarded
-        self.metrics = self._unguarded.metrics
-        self._threads = ThreadPoolExecutor(1, "archive-digests")
+        self._unguarded = RetriedRequests(link, limits, clock, random)
+        self._requests: RetriedRequests | GuardedRequests = self._unguarded
+        self.link = link
+        self._threads = ThreadPoolExecutor(1, "origin-digests")
         self._aborts: set[asyncio.Task[None]] = set()
 
     async def put(
@@ -98,7 +100,7 @@ class RemoteArchive:
         if if_match is not None and if_absent:
             raise InvalidArgument("an object cannot both have an etag and be absent; give one condition")
         label = ObjectLabel(content_type, metadata, headers, tags, lock)
-        condition = ArchiveCondition(if_match, if_absent)
+        condition = OriginCondition(if_match, if_absent)
         reading = _Reading(key, sha256, size_bytes)
         async with aclosing(cut(body, self.part_bytes(size_bytes or 0))) as parts:
             first, is_last = await anext(parts)
@@ -122,7 +124,7 @@ class RemoteArchive:
         return await self._upload_part(key, upload, number, body, await self._digest(_Reading(key, None, None), body))
 
     async def complete_upload(
-        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: OriginCondition
     ) -> str:
         complete = partial(self._bucket.complete_upload, key, upload, parts, condition)
         return await self._requests.ask("complete_upload", complete)
@@ -130,8 +132,8 @@ class RemoteArchive:
     async def abort_upload(self, key: str, upload: str) -> None:
         try:
             await self._requests.ask("abort_upload", partial(self._bucket.abort_upload, key, upload))
-        except ArchiveError as error:
-            self.metrics.uploads_left += 1
+        except OriginError as error:
+            self.link.uploads_left += 1
             log.warning("an upload was not aborted; let the bucket expire it", key=key, upload=upload, error=str(error))
             raise
 
@@ -150,7 +152,7 @@ class RemoteArchive:
         end = about.size_bytes if stop is None else min(stop, about.size_bytes)
         return Fetched(about, start, end, self._pieces(about, start, end, piece, version))
 
-    async def head(self, key: str, version: str = "") -> ArchivedObject:
+    async def head(self, key: str, version: str = "") -> OriginObject:
         check_key(key)
         if version:
             head = partial(self._with_versions().head_version, key, version)
@@ -161,7 +163,7 @@ class RemoteArchive:
         check_key(key)
         await self._requests.ask("delete_object", partial(self._bucket.delete_object, key, if_match))
 
-    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> ArchivePage:
+    async def list(self, prefix: str = "", token: str | None = None, limit: int = PAGE_MAX) -> OriginPage:
         check_page(token, limit)
         return await self._requests.ask("list_objects", partial(self._bucket.list_objects, prefix, token, limit))
 
@@ -169,7 +171,7 @@ class RemoteArchive:
     def native(self) -> NativeRequests | None:
         return self._versioned and _Native(self._versioned, self._requests)
 
-    def guarded(self, guard: Guard) -> "RemoteArchive":
+    def guarded(self, guard: Guard) -> "RemoteBucket":
         view = copy.copy(self)
         view._requests = GuardedRequests(self._unguarded, guard)
         return view
@@ -184,12 +186,10 @@ class RemoteArchive:
     # -- writing
 
     async def _put_object(
-        self, key: str, body: bytes, digest: str, label: ObjectLabel, condition: ArchiveCondition
+        self, key: str, body: bytes, digest: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
         put = partial(self._bucket.put_object, key, body, digest, _labelled(label, digest), condition)
-        etag = await self._requests.ask("put_object", put)
-        self.metrics.sent_bytes += len(body)
-        return etag
+        return await self._requests.ask("put_object", put)
 
     @asynccontextmanager
     async def _uploading(self, key: str, label: ObjectLabel) -> AsyncIterator[str]:
@@ -203,8 +203,8 @@ class RemoteArchive:
             abort.add_done_callback(self._aborts.discard)
             if not isinstance(error, asyncio.CancelledError):
                 await asyncio.shield(abort)
-            if isinstance(error, NotInArchive):
-                raise ArchiveUnavailable(f"the upload of {key} is gone; begin again") from error
+            if isinstance(error, NotAtOrigin):
+                raise OriginUnavailable(f"the upload of {key} is gone; begin again") from error
             raise
 
     async def _put_parts(
@@ -226,16 +226,14 @@ class RemoteArchive:
 
     async def _upload_part(self, key: str, upload: str, number: int, body: bytes, digest: str) -> UploadedPart:
         send = partial(self._bucket.upload_part, key, upload, number, body, digest)
-        part = await self._requests.ask("upload_part", send)
-        self.metrics.sent_bytes += len(body)
-        return part
+        return await self._requests.ask("upload_part", send)
 
     async def _complete(
         self,
         key: str,
         upload: str,
         parts: Sequence[UploadedPart],
-        condition: ArchiveCondition,
+        condition: OriginCondition,
         label: ObjectLabel,
         size_bytes: int,
     ) -> str:
@@ -251,35 +249,33 @@ class RemoteArchive:
         """Return the object's etag if it is exactly what was to be written: an earlier attempt has completed it."""
         try:
             there = await self._requests.ask("head_object", partial(self._bucket.head_object, key))
-        except ArchiveError:
+        except OriginError:
             raise in_doubt from None
         if (there.size_bytes, there.content_type, there.metadata) != (size_bytes, label.content_type, label.metadata):
             raise in_doubt
         return there.etag
 
     async def _try_to_abort(self, key: str, upload: str) -> None:
-        with suppress(ArchiveError):
+        with suppress(OriginError):
             await self.abort_upload(key, upload)
 
     # -- reading
 
     def _with_versions(self) -> VersionedBucket:
         if self._versioned is None:
-            raise NotInArchive("a directory has no native versions")
+            raise NotAtOrigin("a directory has no native versions")
         return self._versioned
 
     async def _get_object(
         self, key: str, start: int, stop: int, if_match: str | None, version: str
-    ) -> tuple[ArchivedObject, bytes]:
+    ) -> tuple[OriginObject, bytes]:
         get = partial(self._bucket.get_object, key, start, stop, if_match)
         if version:
             get = partial(self._with_versions().get_version, key, start, stop, version)
-        about, piece = await self._requests.ask("get_object", get)
-        self.metrics.received_bytes += len(piece)
-        return about, piece
+        return await self._requests.ask("get_object", get)
 
     async def _pieces(
-        self, about: ArchivedObject, start: int, stop: int, piece: bytes, version: str
+        self, about: OriginObject, start: int, stop: int, piece: bytes, version: str
     ) -> AsyncIterator[bytes]:
         is_whole = start == 0 and stop == about.size_bytes
         reading = _Reading(about.key, about.sha256 if is_whole else None, stop - start)
@@ -294,11 +290,11 @@ class RemoteArchive:
                 _, piece = await self._get_object(
                     about.key, at, min(stop, at + self._limits.part_bytes), about.etag, version
                 )
-            except NotInArchive:
-                raise ArchiveChanged(f"{about.key} was deleted while it was read") from None
+            except NotAtOrigin:
+                raise OriginChanged(f"{about.key} was deleted while it was read") from None
         if reading.mismatch() is not None:
-            self.metrics.corrupted += 1
-            raise ArchiveCorrupted(f"{about.key} in the archive: {reading.mismatch()}")
+            self.link.corrupted += 1
+            raise OriginCorrupted(f"{about.key} in the origin: {reading.mismatch()}")
         if piece:
             yield piece
 
@@ -316,14 +312,14 @@ class RemoteArchive:
             return
         if reading.is_of_another_size:
             raise BodyCutShort(f"the body for {reading.key}: {mismatch}; nothing was written")
-        self.metrics.corrupted += 1
-        raise ArchiveCorrupted(f"the body for {reading.key}: {mismatch}; nothing was written")
+        self.link.corrupted += 1
+        raise OriginCorrupted(f"the body for {reading.key}: {mismatch}; nothing was written")
 
 
 class _Native:
     """See `NativeRequests`; with retries."""
 
-    def __init__(self, bucket: NativeRequests, requests: ArchiveRequests | GuardedRequests) -> None:
+    def __init__(self, bucket: NativeRequests, requests: RetriedRequests | GuardedRequests) -> None:
         self._bucket = bucket
         self._ask = requests.ask
 
@@ -398,7 +394,7 @@ def _labelled(label: ObjectLabel, digest: str) -> ObjectLabel:
     return msgspec.structs.replace(label, metadata={**label.metadata, DIGEST_NAME: digest})
 
 
-def _with_digest(about: ArchivedObject) -> ArchivedObject:
+def _with_digest(about: OriginObject) -> OriginObject:
     """Move the digest from the metadata, where only this module expects it, to its own field."""
     metadata = {name: value for name, value in about.metadata.items() if name != DIGEST_NAME}
     return msgspec.structs.replace(about, metadata=metadata, sha256=about.metadata.get(DIGEST_NAME))

@@ -1,21 +1,38 @@
-"""When to retry a request to an archive, and when to send none at all: a retry budget and a circuit breaker. No I/O
-here.
+"""Queues and retries the cluster's own requests to an exclusive origin.
 
-All requests to one archive share both. The budget prevents retries from multiplying the load on an archive that is in
-trouble: n requests become at most n + `retry_budget` + n * `retries_per_response`. The breaker saves requests from
-timing out one after the other: after several failures in a row it blocks all requests for a while, then lets one
-through as a probe.
+A budget keeps retries from multiplying the load on an origin that is in trouble: n requests become at most
+n + `retry_budget` + n * `retries_per_response`. Once an attempt of a write has got no response, the write is in doubt.
+Whatever later attempts return, only a success is conclusive.
 """
 
+import asyncio
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import Literal
+from typing import Final, TypeVar
 
-CircuitState = Literal["closed", "open", "half-open"]
+from impl.base.environment import Clock, Random
+from impl.base.errors import (
+    AmberioError,
+    NegativeResponse,
+    OriginCorrupted,
+    OriginError,
+    OriginOutcomeUnknown,
+    OriginThrottled,
+    OriginUnavailable,
+)
+from impl.origin.bucket.interface import Guard
+from impl.origin.client.link import OriginLink
+
+WRITES: Final = frozenset({"put_object", "delete_object", "complete_upload"})
+"""The requests with effects that others can see."""
+READ_STARTS: Final = ("get_", "head_", "list_")
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
-class ArchiveLimits:
-    """Limits for one archive.
+class OriginLimits:
+    """Limits for one origin.
 
     - `part_bytes`: larger bodies are uploaded in parts of this size, at least 5 MiB with S3. Bodies are read in such
       pieces.
@@ -23,8 +40,6 @@ class ArchiveLimits:
     - `attempts_max`, `attempt_s`: the most attempts per request, and the time limit of each.
     - `backoff_s`, `backoff_max_s`: the approximate wait before the first retry, and the longest wait before any.
     - `retry_budget`, `retries_per_response`: the size of the retry budget, and how much of it each response restores.
-    - `failures_max`: consecutive failures that open the circuit; `pause_s`, `pause_max_s`: for how long, at first and
-      after many failed probes.
     """
 
     part_bytes: int = 8 * 1024 * 1024
@@ -36,15 +51,12 @@ class ArchiveLimits:
     backoff_max_s: float = 5.0
     retry_budget: int = 50
     retries_per_response: float = 0.1
-    failures_max: int = 8
-    pause_s: float = 1.0
-    pause_max_s: float = 30.0
 
 
 class RetryBudget:
     """A token bucket: a retry takes a token, a response restores a fraction of one."""
 
-    def __init__(self, limits: ArchiveLimits) -> None:
+    def __init__(self, limits: OriginLimits) -> None:
         self._limits = limits
         self.left = float(limits.retry_budget)
 
@@ -59,68 +71,129 @@ class RetryBudget:
         self.left = min(self.left + self._limits.retries_per_response, float(self._limits.retry_budget))
 
 
-class Breaker:
-    """Closed: all requests are sent. Open: none. Half-open: one, whose outcome decides. Times are monotonic seconds.
-
-    A permit is valid for the state in which it was issued: results that arrive after the circuit has changed are
-    ignored.
-    """
-
-    def __init__(self, limits: ArchiveLimits) -> None:
-        self._limits = limits
-        self._permit = 0
-        self._failures = 0
-        self._pause_s = limits.pause_s
-        self._until_s = 0.0
-        self.state: CircuitState = "closed"
-        self.opened = 0
-
-    def admit(self, now_s: float) -> int | None:
-        """A permit to send one request, to be passed to `report`; None if the request must not be sent."""
-        if self.state == "closed":
-            return self._permit
-        if self.state == "half-open" or now_s < self._until_s:
-            return None
-        return self._change("half-open")
-
-    def report(self, permit: int, now_s: float, *, is_alive: bool | None) -> None:
-        """Report a permitted request's result: the archive answered (even with an error), did not, or None: unknown."""
-        if permit != self._permit:
-            return
-        if is_alive:
-            self._failures = 0
-            self._pause_s = self._limits.pause_s
-            if self.state == "half-open":
-                self._change("closed")
-        elif self.state == "half-open":
-            # if the result is unknown, the next request is a probe again, immediately
-            self._open(now_s, self._pause_s if is_alive is False else 0.0)
-        elif is_alive is False:
-            self._failures += 1
-            if self._failures >= self._limits.failures_max:
-                self._open(now_s, self._pause_s)
-
-    def wait_s(self, now_s: float) -> float:
-        """Seconds until a request may be sent; 0 if now."""
-        return 0.0 if self.state == "closed" else max(0.0, self._until_s - now_s)
-
-    def _open(self, now_s: float, pause_s: float) -> None:
-        if pause_s:
-            self.opened += 1
-            self._pause_s = min(2 * self._pause_s, self._limits.pause_max_s)
-        self._failures = 0
-        self._until_s = now_s + pause_s
-        self._change("open")
-
-    def _change(self, state: CircuitState) -> int:
-        self.state = state
-        self._permit += 1
-        return self._permit
-
-
-def backoff_s(limits: ArchiveLimits, attempt: int, jitter: float) -> float:
+def backoff_s(limits: OriginLimits, attempt: int, jitter: float) -> float:
     """The wait after this many attempts, in seconds: exponential with full jitter. `jitter` is in [0, 1).
 
     Source: "Exponential Backoff And Jitter", AWS Architecture Blog, 2015.
     """
     return jitter * min(limits.backoff_max_s, limits.backoff_s * 2.0 ** min(attempt, 32))
+
+
+class InDoubt(OriginOutcomeUnknown):
+    """An attempt of a write got no response, and a later one was refused, perhaps because the first had succeeded."""
+
+
+class _NotSent(Exception):
+    """The request was not sent, for this reason."""
+
+    def __init__(self, error: OriginError) -> None:
+        super().__init__(str(error))
+        self.error = error
+
+
+class RetriedRequests:
+    """Sends the requests of one `RemoteBucket`, a limited number at a time."""
+
+    def __init__(self, link: OriginLink, limits: OriginLimits, clock: Clock, random: Random) -> None:
+        self._link = link
+        self._limits = limits
+        self._clock = clock
+        self._random = random
+        self._budget = RetryBudget(limits)
+        self._limit = asyncio.Semaphore(limits.in_flight_max)
+
+    async def ask(self, operation: str, request: Callable[[], Awaitable[T]], guard: Guard | None = None) -> T:
+        """Send a request, with retries, and return its result; `operation` is a method of `BucketBackend`.
+
+        Raises the last attempt's error. But if any attempt of a write got no response, raises OriginUnavailable, or
+        InDoubt if the bucket has answered since.
+        """
+        in_doubt: OriginUnavailable | None = None
+        attempt = 0
+        while True:
+            attempt += 1
+            try:
+                response = await self._in_turn(operation, request, guard)
+            except _NotSent as why:
+                raise (in_doubt or why.error) from None
+            except (OriginUnavailable, OriginThrottled, OriginCorrupted) as error:
+                if operation in WRITES and isinstance(error, OriginUnavailable):
+                    in_doubt = error
+                wait_s = self._wait_s(attempt, error)
+                if wait_s is None:
+                    if in_doubt is None or in_doubt is error:
+                        raise
+                    raise in_doubt from error
+            except AmberioError as error:
+                if in_doubt is not None:
+                    raise InDoubt(f"{operation} may have been done, and now: {error}") from error
+                raise
+            else:
+                return response
+            self._link.retries += 1
+            await self._clock.sleep(wait_s)
+
+    def _wait_s(self, attempt: int, error: OriginError) -> float | None:
+        """Seconds until the next attempt; None if there should be none."""
+        if attempt >= self._limits.attempts_max:
+            return None
+        wait_s = backoff_s(self._limits, attempt, self._random.uniform())
+        if isinstance(error, OriginThrottled) and error.after_s is not None:
+            if error.after_s > self._limits.backoff_max_s:
+                return None
+            wait_s = max(wait_s, error.after_s)
+        return wait_s if self._budget.take() else None
+
+    async def _in_turn(self, operation: str, request: Callable[[], Awaitable[T]], guard: Guard | None) -> T:
+        if guard is not None:  # before the limit, within which it sends requests of its own
+            try:
+                await guard(not operation.startswith(READ_STARTS))
+            except OriginError as error:
+                raise _NotSent(error) from None
+        await self._take_slot()
+        try:
+            return await self._once(operation, request)
+        finally:
+            self._limit.release()
+
+    async def _take_slot(self) -> None:
+        link = self._link
+        if self._limit.locked() and link.breaker.is_open:
+            raise _NotSent(OriginUnavailable(f"the origin has answered none of {link.in_flight} requests"))
+        if self._limit.locked() and link.waiting >= self._limits.waiting_max:
+            raise _NotSent(
+                OriginThrottled(f"{link.waiting} requests are already queued for the origin; try again later")
+            )
+        link.waiting += 1
+        try:
+            await self._limit.acquire()
+        finally:
+            link.waiting -= 1
+
+    async def _once(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
+        try:
+            async with asyncio.timeout(self._limits.attempt_s):
+                response = await request()
+        except TimeoutError:
+            self._link.breaker.unanswered(self._clock.monotonic_s() - self._limits.attempt_s)
+            kind = OriginOutcomeUnknown if operation in WRITES else OriginUnavailable
+            self._link.note_error(error := kind(f"no answer to {operation} within {self._limits.attempt_s:g} s"))
+            raise error from None
+        except NegativeResponse as negative:
+            if not isinstance(negative, OriginThrottled):
+                self._budget.refill()
+            raise
+        self._budget.refill()
+        return response
+
+
+class GuardedRequests:
+    """The same requests, with the same limits, behind a guard."""
+
+    def __init__(self, requests: RetriedRequests, guard: Guard) -> None:
+        self._requests = requests
+        self._guard = guard
+
+    async def ask(self, operation: str, request: Callable[[], Awaitable[T]]) -> T:
+        """See `RetriedRequests`."""
+        return await self._requests.ask(operation, request, self._guard)

@@ -1,65 +1,66 @@
-"""An S3 bucket accessed by boto3: one request per call, on a thread pool. Errors are converted to those of
-`impl.base.errors`.
+"""The `BucketBackend` for S3. botocore encodes each request and parses its response, and `OriginClient` sends it.
 
-botocore's retries are off, as `requests.py` decides about them. So are its checksums: each body is sent with its
-SHA-256, which S3 checks, and `remote.py` checks what is read once it has the whole body.
+Each body is sent with its SHA-256, which S3 checks. `remote.py` checks what is read, once it has the whole body.
 """
 
 import asyncio
 import base64
-import contextlib
+import dataclasses
 import hashlib
-from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import Executor, Future, ThreadPoolExecutor
+import re
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
-from typing import Any, Final, ParamSpec, TypeVar, cast
-from urllib.parse import quote
+from functools import cache
+from typing import Any, Final
+from urllib.parse import parse_qsl, quote, unquote_plus
 
-import boto3.session
+import botocore.session
 import structlog
-from botocore.config import Config
-from botocore.exceptions import BotoCoreError, ClientError
+from botocore.awsrequest import HeadersDict
+from botocore.parsers import ResponseParserError, create_parser
+from botocore.serialize import create_serializer
+from msgspec.structs import replace
 
-from impl.base.environment import Clock, Random
+from impl.base.environment import Clock
 from impl.base.errors import (
-    AmberioError,
-    ArchiveChanged,
-    ArchiveRefused,
-    ArchiveUnavailable,
-    NotInArchive,
+    KeyUnavailable,
+    NotAtOrigin,
+    ObjectRefused,
+    OriginChanged,
+    OriginDenied,
+    OriginError,
+    OriginRefused,
+    OriginUnavailable,
     RangeNotSatisfiable,
 )
-from impl.config.tiers import S3ArchiveSettings
-from impl.origin.bucket.failures import as_archive_error
+from impl.origin.bucket.byte_order import page_in_byte_order
 from impl.origin.bucket.interface import (
     CONTENT_TYPE,
     DIGEST_NAME,
+    MD5_CHARS,
     MD5_NAME,
-    ArchiveCondition,
-    ArchivedObject,
-    ArchiveEntry,
-    ArchivePage,
     ObjectLabel,
+    OriginCondition,
+    OriginEntry,
+    OriginObject,
+    OriginPage,
     UploadedPart,
 )
 from impl.origin.bucket.labels import CLUSTER, WRITE
 from impl.origin.bucket.native import NativeVersion
-from impl.origin.bucket.remote import RemoteArchive
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.remote import INLINE_HASH_BYTES_MAX
+from impl.origin.client.client import OriginClient
+from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
+from impl.origin.client.responses import OriginResponse, failure_of
+from impl.origin.definition import REGION, Location, Origin
 from impl.protocol.retention import NO_LOCK, ObjectLock
 
-READ_BYTES: Final = 256 * 1024
-CLOSE_S: Final = 3.0
-"""How long a stopping node waits for the archive's responses."""
-
 BUCKET_KNOWN_S: Final = 60.0
-"""For this long after any success, a 404 is taken to be about the object."""
+"""For this long after the origin has shown that it has the bucket, a HEAD's 404 is taken to be about the key."""
 
 log = structlog.get_logger(__name__)
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _FIELDS: Final = {
     "content-encoding": "ContentEncoding",
@@ -73,55 +74,28 @@ Response = Mapping[str, Any]
 """boto3's response to a request."""
 
 
-async def open_s3(
-    settings: S3ArchiveSettings, clock: Clock, random: Random, limits: ArchiveLimits | None = None
-) -> RemoteArchive:
-    """Open this bucket as an archive. Whether the bucket exists shows only with the first request."""
-    limits = limits or ArchiveLimits()
-    threads = ThreadPoolExecutor(limits.in_flight_max, "archive")
-    # botocore reads megabytes of JSON for a client
-    client = await asyncio.get_running_loop().run_in_executor(threads, _client, settings, limits.in_flight_max)
-    return RemoteArchive(S3Bucket(client, settings.bucket, threads, limits.attempt_s, clock), limits, clock, random)
+class S3Bucket:
+    """See `BucketBackend`. Keys include the origin's prefix. `connect` returns a client with the current key."""
 
-
-def _client(settings: S3ArchiveSettings, connections: int) -> Any:
-    config = Config(
-        connect_timeout=settings.connect_s,
-        read_timeout=settings.read_s,
-        max_pool_connections=connections,
-        retries={"total_max_attempts": 1, "mode": "standard"},
-        request_checksum_calculation="when_required",
-        response_checksum_validation="when_required",
-        s3={"addressing_style": settings.addressing},
-    )
-    return boto3.session.Session().client(
-        "s3",
-        region_name=settings.region,
-        endpoint_url=settings.endpoint_url,
-        aws_access_key_id=settings.access_key_id,
-        aws_secret_access_key=settings.secret_access_key,
-        aws_session_token=settings.session_token,
-        config=config,
-    )
-
-
-class S3Operations(ABC):
-    """See `ArchiveBucket`: its requests in botocore's terms. Subclasses send them."""
-
-    def __init__(self, name: str, clock: Clock) -> None:
-        self._name = name
+    def __init__(self, origin: Origin, connect: Callable[[], Awaitable[OriginClient]], clock: Clock) -> None:
+        self._origin = origin
+        self._connect = connect
         self._clock = clock
+        self._location = replace(origin.location, prefix="")
         self._known_until_s = clock.monotonic_s()
 
     async def put_object(
-        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
+        if self._origin.has_md5_etags:
+            md5 = _md5(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(_md5, body)
+            label = replace(label, metadata={**label.metadata, MD5_NAME: md5})
         given = {**_described(label), **_conditions(condition), "ChecksumSHA256": _base64(sha256)}
         if label.lock != NO_LOCK:  # many stores then insist on this checksum
             given["ContentMD5"] = _base64(hashlib.md5(body, usedforsecurity=False).hexdigest())
         return _etag(await self._call_with_tags("put_object", {"Key": key, "Body": body, **given}, label.tags))
 
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
         try:
             return await self._read(key, start, stop, if_match)
         except RangeNotSatisfiable:
@@ -129,35 +103,44 @@ class S3Operations(ABC):
                 raise
             about = await self.head_object(key)
             if about.size_bytes:
-                raise ArchiveUnavailable(f"get_object {key}: it changes; try again") from None
+                raise OriginUnavailable(f"get_object {key}: it changes; try again") from None
             return about, b""
 
-    async def head_object(self, key: str) -> ArchivedObject:
+    async def head_object(self, key: str) -> OriginObject:
         try:
-            return archived_object(key, await self._call("head_object", {"Key": key}))
-        except NotInArchive:
-            # the response to a HEAD does not distinguish a missing object from a missing bucket
-            await self._check_bucket()
+            return _unless_directory(_object_in(key, await self._call("head_object", {"Key": key})))
+        except OriginDenied:
+            raise
+        except (NotAtOrigin, OriginRefused) as error:
+            # only the response to a GET says whether the reason is the key or, for example, a missing bucket
+            if isinstance(error, OriginRefused) or self._clock.monotonic_s() >= self._known_until_s:
+                with suppress(RangeNotSatisfiable):
+                    await self._read(key, 0, 1, None)
             raise
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
-        given = {"Key": key, **_conditions(ArchiveCondition(if_match))}
-        await self._call("delete_object", given, missing=ArchiveChanged)
+        given = {"Key": key, **_conditions(OriginCondition(if_match))}
+        await self._call("delete_object", given, missing=OriginChanged)
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
+        if self._origin.merges_slashes:
+            return await page_in_byte_order(self._list, prefix, after or "", limit)
+        return await self._list(prefix, after, limit)
+
+    async def _list(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         given: dict[str, Any] = {"Prefix": prefix, "MaxKeys": limit}
         if after is not None:
             given["StartAfter"] = after
         response = await self._call("list_objects_v2", given)
         objects = tuple(
-            ArchiveEntry(found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]))
+            OriginEntry(found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]))
             for found in response.get("Contents", ())
         )
         if not response["IsTruncated"]:
-            return ArchivePage(objects, None)
+            return OriginPage(objects, None)
         if not objects:
-            raise ArchiveUnavailable("list_objects: an empty page that is not the last; try again")
-        return ArchivePage(objects, objects[-1].key)
+            raise OriginUnavailable("list_objects: an empty page that is not the last; try again")
+        return OriginPage(objects, objects[-1].key)
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
         given = {"Key": key, "ChecksumAlgorithm": "SHA256", **_described(label)}
@@ -173,25 +156,29 @@ class S3Operations(ABC):
         return UploadedPart(number, _etag(await self._call("upload_part", given)), sha256)
 
     async def complete_upload(
-        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: OriginCondition
     ) -> str:
         listed = [
             {"PartNumber": part.number, "ETag": f'"{part.etag}"', "ChecksumSHA256": _base64(part.sha256)}
             for part in parts
         ]
         given = {"Key": key, "UploadId": upload, "MultipartUpload": {"Parts": listed}, **_conditions(condition)}
-        response = await self._call("complete_multipart_upload", given)
-        return _etag(response)
+        try:
+            return _etag(await self._call("complete_multipart_upload", given))
+        except NotAtOrigin as error:
+            if error.reply.code == "NoSuchKey":  # If-Match has found no object; a missing upload is NoSuchUpload
+                raise OriginChanged(str(error), error.reply) from error
+            raise
 
     async def abort_upload(self, key: str, upload: str) -> None:
-        with contextlib.suppress(NotInArchive):
+        with suppress(NotAtOrigin):
             await self._call("abort_multipart_upload", {"Key": key, "UploadId": upload})
 
-    async def get_version(self, key: str, start: int, stop: int, version: str) -> tuple[ArchivedObject, bytes]:
+    async def get_version(self, key: str, start: int, stop: int, version: str) -> tuple[OriginObject, bytes]:
         return await self._read(key, start, stop, None, version)
 
-    async def head_version(self, key: str, version: str) -> ArchivedObject:
-        return archived_object(key, await self._call("head_object", {"Key": key, "VersionId": version}))
+    async def head_version(self, key: str, version: str) -> OriginObject:
+        return _object_in(key, await self._call("head_object", {"Key": key, "VersionId": version}))
 
     async def get_versioning(self) -> bool:
         return (await self._call("get_bucket_versioning", {})).get("Status") == "Enabled"
@@ -220,123 +207,120 @@ class S3Operations(ABC):
 
     async def put_retention(self, key: str, version: str, lock: ObjectLock, bypass: bool) -> None:
         retention = {"Mode": lock.mode, "RetainUntilDate": datetime.fromtimestamp(lock.until_ms / 1000, UTC)}
-        given = {"Key": key, "Retention": retention, **version_field(version)}
+        given = {"Key": key, "Retention": retention, **_version_field(version)}
         await self._call("put_object_retention", given | ({"BypassGovernanceRetention": True} if bypass else {}))
 
     async def put_hold(self, key: str, version: str, is_on: bool) -> None:
         hold = {"Status": "ON" if is_on else "OFF"}
-        await self._call("put_object_legal_hold", {"Key": key, "LegalHold": hold, **version_field(version)})
+        await self._call("put_object_legal_hold", {"Key": key, "LegalHold": hold, **_version_field(version)})
+
+    async def close(self) -> None:
+        """Do nothing: the connections belong to the transport, which all origins of a node share."""
 
     async def _call_with_tags(self, operation: str, given: Mapping[str, Any], tags: str) -> Response:
         """Tags need a permission of their own, and some stores have none. The object matters more."""
         if tags:
             try:
-                return await self._call(operation, {**given, "Tagging": tags}, missing=ArchiveChanged)
-            except ArchiveRefused as error:
+                return await self._call(operation, {**given, "Tagging": tags}, missing=OriginChanged)
+            except OriginRefused as error:
                 log.warning("refused with tags; trying without", reason=str(error))
-        return await self._call(operation, given, missing=ArchiveChanged)
+        return await self._call(operation, given, missing=OriginChanged)
 
-    async def _check_bucket(self) -> None:
-        if self._clock.monotonic_s() < self._known_until_s:
-            return
+    async def _read(
+        self, key: str, start: int, stop: int, if_match: str | None, version: str = ""
+    ) -> tuple[OriginObject, bytes]:
+        given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(OriginCondition(if_match))}
         try:
-            await self._call("head_bucket", {})
-        except NotInArchive:
-            raise ArchiveRefused(f"there is no bucket {self._name}; check the archive's settings") from None
+            response = await self._call("get_object", given | _version_field(version), body_bytes_max=stop - start)
+        except ObjectRefused as error:
+            raise NotAtOrigin(f"the origin can have no object with this key: {error}") from error
+        about, body = _unless_directory(_object_in(key, response)), response["Body"]
+        if len(body) != min(stop, about.size_bytes) - start:
+            raise OriginUnavailable(f"get_object {key}: {len(body)} bytes received out of {given['Range']}")
+        return about, body
 
     async def _call(
-        self, operation: str, given: Mapping[str, Any], missing: type[AmberioError] = NotInArchive
+        self,
+        operation: str,
+        given: Mapping[str, Any],
+        missing: type[OriginError] = NotAtOrigin,
+        body_bytes_max: int = 0,
     ) -> Response:
+        """Send a request with boto3's name and arguments, and return what boto3 would. A 404 raises `missing`."""
+        model = service_model().operation_model(operation.title().replace("_", ""))
+        request = _encode(model, {"Bucket": self._location.bucket, **given})
         try:
-            response = await self._send(operation, given)
-        except NotInArchive as error:
-            raise missing(str(error)) from error
+            response = await self._send(request, is_streamed=body_bytes_max > 0)
+        except NotAtOrigin as error:
+            if request.method != "HEAD":
+                self._known_until_s = self._clock.monotonic_s() + BUCKET_KNOWN_S
+            raise missing(str(error), error.reply) from error
         self._known_until_s = self._clock.monotonic_s() + BUCKET_KNOWN_S
-        return response
-
-    @abstractmethod
-    async def _send(self, operation: str, given: Mapping[str, Any]) -> Response:
-        """Send a request once. Raises what `as_archive_error` returns."""
-
-    @abstractmethod
-    async def _read(
-        self, key: str, start: int, stop: int, if_match: str | None, version: str = ""
-    ) -> tuple[ArchivedObject, bytes]:
-        """The same for a ranged GetObject."""
-
-
-class S3Bucket(S3Operations):
-    """By boto3. `threads` limits concurrent requests, including abandoned ones that are still running."""
-
-    def __init__(self, client: Any, name: str, threads: Executor, attempt_s: float, clock: Clock) -> None:
-        super().__init__(name, clock)
-        self._client = client
-        self._threads = threads
-        self._attempt_s = attempt_s
-        self._sending: dict[str, set[Future[Any]]] = {}
-        self._under_way: set[Future[Any]] = set()
-
-    def _begin(self, request: Callable[P, T], *of: P.args, **more: P.kwargs) -> Future[T]:
-        begun = self._threads.submit(request, *of, **more)
-        self._under_way.add(begun)
-        begun.add_done_callback(self._under_way.discard)
-        return begun
-
-    async def close(self) -> None:
-        """Wait for requests in flight, but at most CLOSE_S: later responses are lost."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CLOSE_S):
-                await _ended(tuple(self._under_way))
-        self._threads.shutdown(wait=False, cancel_futures=True)
-
-    async def _send(self, operation: str, given: Mapping[str, Any]) -> Response:
-        upload = given.get("UploadId", "")
-        # a part that arrives after the abort is stored, and billed
-        if operation == "abort_multipart_upload" and (sending := self._sending.pop(upload, None)):
-            await _ended(sending)
-        begun = self._begin(self._ask, operation, given)
-        if operation == "upload_part":
-            self._sending.setdefault(upload, set()).add(begun)
-        response = await asyncio.wrap_future(begun)
-        if operation == "complete_multipart_upload":
-            self._sending.pop(upload, None)
-        return response
-
-    async def _read(
-        self, key: str, start: int, stop: int, if_match: str | None, version: str = ""
-    ) -> tuple[ArchivedObject, bytes]:
-        return await asyncio.wrap_future(self._begin(self._get, key, start, stop, if_match, version))
-
-    # -- on a thread
-
-    def _ask(self, operation: str, given: Mapping[str, Any]) -> Response:
+        body = await response.read_all(body_bytes_max) if body_bytes_max else b""
         try:
-            return cast(Response, getattr(self._client, operation)(Bucket=self._name, **given))
-        except (ClientError, BotoCoreError) as error:
-            raise as_archive_error(error, f"{operation} {given.get('Key', self._name)}") from error
+            return {**_decode(model, response.headers, response.document.strip()), "Body": body}
+        except ResponseParserError as error:
+            raise failure_of(request, "the origin's response is not one of S3") from error
 
-    def _get(self, key: str, start: int, stop: int, if_match: str | None, version: str) -> tuple[ArchivedObject, bytes]:
-        end_s = self._clock.monotonic_s() + self._attempt_s
-        given = {"Key": key, "Range": f"bytes={start}-{stop - 1}", **_conditions(ArchiveCondition(if_match))}
-        response = self._ask("get_object", given | version_field(version))
-        about = archived_object(key, response)
-        piece = bytearray()
+    async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
+        """Send a request. Like AWS's clients, repeat it if the origin replies that the bucket is in another region."""
         try:
-            with contextlib.closing(response["Body"]) as body:
-                for chunk in body.iter_chunks(READ_BYTES):
-                    piece += chunk
-                    if self._clock.monotonic_s() > end_s:
-                        raise ArchiveUnavailable(f"get_object {key}: the transfer was too slow")
-        except BotoCoreError as error:
-            raise as_archive_error(error, f"get_object {key}") from error
-        if len(piece) != min(stop, about.size_bytes) - start:
-            raise ArchiveUnavailable(f"get_object {key}: {len(piece)} bytes received out of {given['Range']}")
-        return about, bytes(piece)
+            client = await self._connect()
+        except KeyUnavailable as error:
+            raise OriginUnavailable(f"the origin's credentials cannot be read: {error}") from error
+
+        def at(location: Location) -> OriginClient:
+            return dataclasses.replace(client, origin=replace(client.origin, location=location))
+
+        try:
+            return await at(tried := self._location).send(request, is_streamed=is_streamed)
+        except OriginRefused as error:
+            region = dict(error.reply.headers).get("x-amz-bucket-region", "")
+            if region == tried.region or not re.fullmatch(REGION, region):
+                raise
+        self._location = replace(tried, region=region)
+        return await at(self._location).send(request, is_streamed=is_streamed)
 
 
-async def _ended(requests: Iterable[Future[Any]]) -> None:
-    """Wait for requests, leaving their errors to their senders."""
-    await asyncio.gather(*map(asyncio.wrap_future, requests), return_exceptions=True)
+@cache
+def service_model() -> Any:
+    """Return botocore's description of S3. The first call blocks while it reads megabytes of JSON."""
+    return botocore.session.Session().get_service_model("s3")
+
+
+def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
+    if model.name in ("ListObjectsV2", "ListObjectVersions"):
+        given["EncodingType"] = "url"  # XML cannot represent every key
+    encoded = create_serializer("rest-xml", include_validation=False).serialize_to_request(given, model)
+    query = dict(parse_qsl(encoded["url_path"].partition("?")[2], keep_blank_values=True))
+    query |= {name: str(value) for name, value in encoded["query_string"].items()}
+    headers = {name.lower(): str(value) for name, value in encoded["headers"].items()}
+    if (body := bytes(encoded["body"])) and "Body" not in given:
+        headers |= content_md5(body)
+    if "ChecksumSHA256" in given:  # so that signing need not hash the body again
+        headers[PAYLOAD_HASH] = base64.b64decode(given["ChecksumSHA256"]).hex()
+    return OriginRequest(encoded["method"], given.get("Key"), query, headers, body, model.name)
+
+
+def _decode(model: Any, headers: Mapping[str, str], body: bytes) -> Response:
+    parsable = HeadersDict({name: value for name, value in headers.items() if name != "expires"})  # it may be no date
+    raw = {"status_code": 200, "headers": parsable, "body": body}
+    decoded = create_parser("rest-xml").parse(raw, model.output_shape)
+    for name in ("Contents", "Versions", "DeleteMarkers") if decoded.get("EncodingType") == "url" else ():
+        for entry in decoded.get(name, ()):
+            entry["Key"] = unquote_plus(entry["Key"])
+    return {**decoded, "ExpiresString": headers.get("expires")}
+
+
+def _unless_directory(about: OriginObject) -> OriginObject:
+    """SeaweedFS answers for each folder that has objects, with the ETag of an upload without parts."""
+    if about.key.endswith("/") and about.etag.endswith("-0"):
+        raise NotAtOrigin(f"{about.key} is only a directory")
+    return about
+
+
+def _md5(body: bytes) -> str:
+    return hashlib.md5(body, usedforsecurity=False).hexdigest()[:MD5_CHARS]
 
 
 def _described(label: ObjectLabel) -> dict[str, Any]:
@@ -351,7 +335,7 @@ def _described(label: ObjectLabel) -> dict[str, Any]:
     return {"ContentType": label.content_type, "Metadata": dict(label.metadata), **given}
 
 
-def version_field(version: str) -> dict[str, str]:
+def _version_field(version: str) -> dict[str, str]:
     """What names a native version in a request; nothing for "", the current one."""
     return {"VersionId": version} if version else {}
 
@@ -363,15 +347,15 @@ def _lock(response: Response) -> ObjectLock:
     )
 
 
-def _conditions(condition: ArchiveCondition) -> dict[str, str]:
+def _conditions(condition: OriginCondition) -> dict[str, str]:
     given = {} if condition.if_match is None else {"IfMatch": f'"{condition.if_match}"'}
     return {**given, "IfNoneMatch": "*"} if condition.if_absent else given
 
 
-def archived_object(key: str, response: Response) -> ArchivedObject:
+def _object_in(key: str, response: Response) -> OriginObject:
     # for a range, Content-Range ends with the size of the whole object
     size = str(response.get("ContentRange", response["ContentLength"])).rpartition("/")[2]
-    return ArchivedObject(
+    return OriginObject(
         key,
         int(size),
         _etag(response),

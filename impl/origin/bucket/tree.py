@@ -1,12 +1,12 @@
-"""The files of an archive that is a directory. All calls block; `directory.py` runs them on threads.
+"""The files of an origin that is a directory. All calls block; `directory.py` runs them on threads.
 
 `names.py` defines where files are. The parts of a body are immutable files, made durable before the object's metadata
 file names them. Replacing that file, atomically, replaces the object. While a part is not named by any object (because
 it is new, replaced or deleted), a note records it; the notes of a process that died let the next one clean up after it.
 A process shows that it is alive by a lock on its notes, and a writer of a key holds one of LOCKS locks. These are file
-locks of the operating system, so several processes on one machine may share an archive.
+locks of the operating system, so several processes on one machine may share an origin.
 
-The archive is external to the node (`interface.py`), like S3, so this module opens files itself.
+The origin is external to the node (`interface.py`), like S3, so this module opens files itself.
 """
 
 import contextlib
@@ -25,14 +25,14 @@ import xxhash
 
 from impl.base.environment import Disk, Random
 from impl.base.errors import (
-    ArchiveChanged,
-    ArchiveCorrupted,
-    ArchiveRefused,
-    ArchiveUnavailable,
-    NotInArchive,
-    RangeNotSatisfiable,
+    NotAtOrigin,
+    OriginChanged,
+    OriginCorrupted,
+    OriginRefused,
+    OriginUnavailable,
+    RangeNotAtOrigin,
 )
-from impl.origin.bucket.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage
+from impl.origin.bucket.interface import OriginCondition, OriginEntry, OriginObject, OriginPage
 from impl.origin.bucket.names import DirectoryEntry, children, is_left, is_wanted, may_have, place
 
 FORMAT: Final = b"amberio archive 1\n"
@@ -64,8 +64,8 @@ class ObjectMetadata(msgspec.Struct, frozen=True):
     def size_bytes(self) -> int:
         return sum(part.size_bytes for part in self.parts)
 
-    def archived(self) -> ArchivedObject:
-        return ArchivedObject(
+    def described(self) -> OriginObject:
+        return OriginObject(
             self.key,
             self.size_bytes,
             self.etag,
@@ -85,27 +85,27 @@ class Note(msgspec.Struct, frozen=True):
 
 
 def check_root(root: Path, *, was_there: bool) -> None:
-    """Raises ArchiveUnavailable or ArchiveRefused unless the directory is an archive, or may become one."""
+    """Raises OriginUnavailable or OriginRefused unless the directory is an origin, or may become one."""
     if not root.is_dir():
-        raise ArchiveUnavailable(f"there is no directory {root} for the archive; make it, or mount it")
-    ours = {"format", "objects", "notes", "locks"}
+        raise OriginUnavailable(f"there is no directory {root} for the origin; make it, or mount it")
+    ours = {"format", "objects", "notes", "locks", "lost+found"}
     names = _names(root)
     if was_there and "format" not in names:
-        raise ArchiveUnavailable(f"the archive that was in {root} is not there; mount it again")
+        raise OriginUnavailable(f"the origin that was in {root} is not there; mount it again")
     strange = sorted(name for name in names if name.partition(".")[0] not in ours)
     if strange:
-        raise ArchiveRefused(f"{root} is not an archive: it contains {strange[0]!r}; give it an empty directory")
+        raise OriginRefused(f"{root} is not an origin: it contains {strange[0]!r}; give it an empty directory")
     with contextlib.suppress(FileNotFoundError):
         found = (root / "format").read_bytes()
         if found != FORMAT:
-            raise ArchiveRefused(f"{root} is an archive of another format, {found[:40]!r}")
+            raise OriginRefused(f"{root} is an origin of another format, {found[:40]!r}")
 
 
-class ArchiveTree:
-    """An archive's files under `root`. Its methods may also raise OSError."""
+class DirectoryTree:
+    """An origin's files under `root`. Its methods may also raise OSError."""
 
     def __init__(self, root: Path, disk: Disk, random: Random, was_there: bool = False) -> None:
-        """`was_there`: the archive existed before, so an empty directory is a missing mount, not a new archive."""
+        """`was_there`: the origin existed before, so an empty directory is a missing mount, not a new origin."""
         self._was_there = was_there
         self._opening = threading.Lock()
         self._root = root
@@ -120,7 +120,7 @@ class ArchiveTree:
     # -- opening and closing
 
     def open(self) -> None:
-        """Create the archive if the directory is empty, and clean up after dead processes."""
+        """Create the origin if the directory is empty, and clean up after dead processes."""
         check_root(self._root, was_there=self._was_there)
         for directory in (self._objects, self._notes, self._locks):
             directory.mkdir(exist_ok=True)
@@ -134,7 +134,7 @@ class ArchiveTree:
                 self._sweep(of_process)
 
     def reopen_if_lost(self) -> None:
-        """Reopen the archive if its directory was lost and is back. Raises ArchiveUnavailable, ArchiveRefused."""
+        """Reopen the origin if its directory was lost and is back. Raises OriginUnavailable, OriginRefused."""
         with self._opening:
             if self._alive is None or not (self._root / "format").exists():
                 self.close()
@@ -216,14 +216,14 @@ class ArchiveTree:
             named = set() if about is None else {part.token for part in about.parts}
             self._unlink(key, [part for part in parts if part.token not in named])
 
-    def commit(self, about: ObjectMetadata, condition: ArchiveCondition) -> None:
-        """Create or replace the object. Raises ArchiveChanged if the condition does not hold."""
+    def commit(self, about: ObjectMetadata, condition: OriginCondition) -> None:
+        """Create or replace the object. Raises OriginChanged if the condition does not hold."""
         key = about.key
         with self._writing(key):
             found = self._found_or_corrupt(key)
             _check(key, found, condition)
             if not all(self._file(key, part).exists() for part in about.parts):
-                raise ArchiveChanged(f"the upload of {key!r} was aborted")
+                raise OriginChanged(f"the upload of {key!r} was aborted")
             own = {part.token for part in about.parts}  # if this is a retry, it is found already
             replaced = () if found is None else tuple(part for part in found.parts if part.token not in own)
             for part in replaced:
@@ -236,10 +236,10 @@ class ArchiveTree:
             self._unlink(key, replaced)
 
     def delete(self, key: str, if_match: str | None) -> None:
-        """Delete the object if it exists. Raises ArchiveChanged if it has another etag."""
+        """Delete the object if it exists. Raises OriginChanged if it has another etag."""
         with self._writing(key):
             found = self._found_or_corrupt(key)
-            _check(key, found, ArchiveCondition(if_match))
+            _check(key, found, OriginCondition(if_match))
             directory, stem = self._at(key)
             parts = () if found is None else found.parts
             for part in parts:
@@ -291,36 +291,36 @@ class ArchiveTree:
     # -- reading
 
     def about(self, key: str) -> ObjectMetadata:
-        """Read an object's metadata. Raises NotInArchive, ArchiveCorrupted."""
+        """Read an object's metadata. Raises NotAtOrigin, OriginCorrupted."""
         about = self._found(key)
         if about is None:
-            raise NotInArchive(f"there is no {key} in the archive")
+            raise NotAtOrigin(f"there is no {key} in the origin")
         return about
 
-    def read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
-        """See `ArchiveBucket.get_object`. Each part that is read is checked against its digest."""
+    def read(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
+        """See `BucketBackend.get_object`. Each part that is read is checked against its digest."""
         for _ in range(TRIES):
             about = self.about(key)
             if if_match not in (None, about.etag):
-                raise ArchiveChanged(f"{key} in the archive has the etag {about.etag}, not {if_match}")
+                raise OriginChanged(f"{key} in the origin has the etag {about.etag}, not {if_match}")
             if start and start >= about.size_bytes:
-                raise RangeNotSatisfiable(f"{key} in the archive has {about.size_bytes} bytes, none from {start}")
+                raise RangeNotAtOrigin(f"{key} in the origin has {about.size_bytes} bytes, none from {start}")
             try:
-                return about.archived(), b"".join(self._pieces(about, start, stop))
+                return about.described(), b"".join(self._pieces(about, start, stop))
             except FileNotFoundError as error:
                 if self._found(key) == about:
-                    raise ArchiveCorrupted(f"{key} in the archive: the file {error.filename} is missing") from None
-        raise ArchiveUnavailable(f"{key} in the archive was replaced {TRIES} times while it was read")
+                    raise OriginCorrupted(f"{key} in the origin: the file {error.filename} is missing") from None
+        raise OriginUnavailable(f"{key} in the origin was replaced {TRIES} times while it was read")
 
-    def page(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
-        """See `ArchiveBucket.list_objects`. Scans each directory on the way to the page once."""
+    def page(self, prefix: str, after: str | None, limit: int) -> OriginPage:
+        """See `BucketBackend.list_objects`. Scans each directory on the way to the page once."""
         keys = self._keys(self._objects, b"", prefix.encode(), None if after is None else after.encode())
         abouts = filter(None, (self._found(key.decode()) for key in keys))
         objects = tuple(
-            ArchiveEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms)
+            OriginEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms)
             for about in islice(abouts, limit + 1)
         )
-        return ArchivePage(objects[:limit], objects[limit - 1].key if len(objects) > limit else None)
+        return OriginPage(objects[:limit], objects[limit - 1].key if len(objects) > limit else None)
 
     def _keys(self, directory: Path, beginning: bytes, prefix: bytes, after: bytes | None) -> Iterator[bytes]:
         """Yield the matching keys in order. Directories may be a thousand deep, hence an explicit stack instead of
@@ -350,7 +350,7 @@ class ArchiveTree:
             if at < stop and start < at + part.size_bytes:
                 content = self._disk.read(self._file(about.key, part))
                 if len(content) != part.size_bytes or hashlib.sha256(content).hexdigest() != part.sha256:
-                    raise ArchiveCorrupted(f"{about.key} in the archive: part {part.token} is corrupt")
+                    raise OriginCorrupted(f"{about.key} in the origin: part {part.token} is corrupt")
                 yield content[max(0, start - at) : stop - at]
             at += part.size_bytes
 
@@ -361,7 +361,7 @@ class ArchiveTree:
         except FileNotFoundError:
             return None
         if check.decode("latin-1") != xxhash.xxh3_64_hexdigest(encoded):
-            raise ArchiveCorrupted(f"the archive's metadata for {key} is corrupt; write it again")
+            raise OriginCorrupted(f"the origin's metadata for {key} is corrupt; write it again")
         return msgspec.json.decode(encoded, type=ObjectMetadata)
 
     def _found_or_corrupt(self, key: str) -> ObjectMetadata | None:
@@ -370,7 +370,7 @@ class ArchiveTree:
         """
         try:
             return self._found(key)
-        except ArchiveCorrupted:
+        except OriginCorrupted:
             return None
 
     def _at(self, key: str) -> tuple[Path, str]:
@@ -382,11 +382,11 @@ class ArchiveTree:
         return directory / f"{stem}=b.{part.token}"
 
 
-def _check(key: str, found: ObjectMetadata | None, condition: ArchiveCondition) -> None:
+def _check(key: str, found: ObjectMetadata | None, condition: OriginCondition) -> None:
     etag = None if found is None else found.etag
     if (condition.if_match is not None and condition.if_match != etag) or (condition.if_absent and found is not None):
         there = "is not there" if etag is None else f"has the etag {etag}"
-        raise ArchiveChanged(f"{key} in the archive {there}")
+        raise OriginChanged(f"{key} in the origin {there}")
 
 
 def _names(directory: Path) -> list[str]:

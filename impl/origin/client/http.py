@@ -18,11 +18,6 @@ from yarl import URL
 from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
 from impl.origin.definition import AccessKey
 
-CONNECT_S: Final = 5.0
-SILENCE_S: Final = 60.0
-"""How long an origin may neither take nor send a byte."""
-READ_ANSWER_S: Final = 30.0
-"""How long it may take to begin its answer to a read. Clients give up after 60 s, and should get a 503 before."""
 HEADERS_MAX: Final = 1200
 """S3's 2 KiB of metadata can be about a thousand headers."""
 KEEP_ALIVE_S: Final = 4.0
@@ -47,14 +42,19 @@ class HttpTransport:
     async def send(self, request: HttpRequest) -> HttpResponse:
         url = URL(request.url, encoded=True)
         try:
-            async with asyncio.timeout(READ_ANSWER_S if request.method in ("GET", "HEAD") else SILENCE_S) as silence:
-                body = request.body if isinstance(request.body, bytes) else _watched(request.body, silence)
+            async with asyncio.timeout(request.response_timeout_s) as silence:
+                body = (
+                    request.body
+                    if isinstance(request.body, bytes)
+                    else _watched(request.body, silence, request.silence_s)
+                )
                 response = await self._opened().request(
                     request.method,
                     url,
                     headers=request.headers,
                     data=body or None,
                     allow_redirects=False,
+                    timeout=aiohttp.ClientTimeout(connect=request.connect_timeout_s, sock_read=request.silence_s),
                     proxy=_proxy_for(url.origin()),
                 )
         except _FAILURES as error:
@@ -82,7 +82,6 @@ class HttpTransport:
             self._session = aiohttp.ClientSession(
                 # no limit of its own: requests of clients and fetches are bounded where they begin
                 connector=aiohttp.TCPConnector(limit=0, keepalive_timeout=KEEP_ALIVE_S, ssl=self._tls),
-                timeout=aiohttp.ClientTimeout(connect=CONNECT_S, sock_read=SILENCE_S),
                 cookie_jar=aiohttp.DummyCookieJar(),
                 headers={"User-Agent": "amberio"},
                 skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
@@ -130,12 +129,12 @@ async def _without_retry(request: aiohttp.ClientRequest, send: aiohttp.ClientHan
         raise _translated(error) from error
 
 
-async def _watched(body: AsyncIterator[bytes], silence: asyncio.Timeout) -> AsyncIterator[bytes]:
+async def _watched(body: AsyncIterator[bytes], silence: asyncio.Timeout, silence_s: float) -> AsyncIterator[bytes]:
     """The body; only the time for which the origin does not take a piece counts as silence."""
 
     def watch(is_origins_turn: bool) -> None:
         with suppress(RuntimeError):  # the origin has answered early
-            silence.reschedule(asyncio.get_running_loop().time() + SILENCE_S if is_origins_turn else None)
+            silence.reschedule(asyncio.get_running_loop().time() + silence_s if is_origins_turn else None)
 
     watch(False)
     async for piece in body:

@@ -12,8 +12,7 @@ from xml.sax.saxutils import escape
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError
-from impl.base.s3_errors import OriginRefusal
+from impl.base.errors import AmberioError, NegativeResponse
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest, check_host, content_md5, text_of
 from impl.origin.definition import Origin
@@ -32,8 +31,8 @@ async def region_of(client: OriginClient) -> str:
     check_host(client.origin.location)
     try:
         headers = (await client.call(OriginRequest("HEAD")))[0].headers
-    except OriginRefusal as refusal:
-        headers = dict(refusal.headers)
+    except NegativeResponse as refusal:
+        headers = dict(refusal.reply.headers)
     return headers.get("x-amz-bucket-region") or client.origin.location.region
 
 
@@ -47,8 +46,8 @@ async def probe(client: OriginClient, token: str) -> Origin:
         await client.call(
             OriginRequest("GET", None, {"list-type": "2", "max-keys": "1", "prefix": origin.location.prefix})
         )
-    except OriginRefusal as refusal:
-        if refusal.status != 403 or origin.credentials != "anonymous":  # many public buckets cannot be listed
+    except NegativeResponse as refusal:
+        if refusal.reply.status != 403 or origin.credentials != "anonymous":  # many public buckets cannot be listed
             raise
     if origin.is_read_only:
         return replace(origin, merges_slashes=origin.location.endpoint_url is not None)
@@ -105,8 +104,8 @@ class _Trial:
     async def is_executed(self, request: OriginRequest) -> bool:
         try:
             await self._call(request)
-        except OriginRefusal as refusal:
-            if refusal.status == 503:
+        except NegativeResponse as refusal:
+            if refusal.reply.status in (429, 503):
                 raise
             return False
         return True

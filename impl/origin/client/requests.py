@@ -1,4 +1,4 @@
-"""A request to an origin: its URL and signature, and the errors that its response may stand for. No I/O."""
+"""A request to an origin: its URL and signature, and functions that read XML documents. No I/O."""
 
 import hashlib
 import re
@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from html import unescape
-from http import HTTPStatus
 from typing import Final
 from urllib.parse import quote, urlsplit
 from xml.etree.ElementTree import Element, ParseError
@@ -15,21 +14,13 @@ from xml.etree.ElementTree import Element, ParseError
 import msgspec
 from defusedxml.ElementTree import fromstring
 
-from impl.base.errors import AmberioError, InvalidArgument, OriginUnavailable, OutcomeUnknown
-from impl.base.s3_errors import OriginRefusal
+from impl.base.errors import InvalidArgument, OriginUnavailable
 from impl.origin.client.transport import HttpRequest
-from impl.origin.definition import AccessKey, Location
+from impl.origin.definition import AccessKey, Location, Origin
 
 PAYLOAD_HASH: Final = "x-amz-content-sha256"
-_ABOUT_OUR_KEY: Final = frozenset(
-    {"ExpiredToken", "InvalidToken", "TokenRefreshRequired", "AuthorizationHeaderMalformed"}
-)
-_CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
-"""For responses without a body."""
-_STATUSES: Final = frozenset(HTTPStatus)
 _TOO_DEEP: Final = "/".join("*" * 16)
 _ROOT: Final = re.compile(rb"<(\w+)")
-_OF_ERRORS: Final = ("x-amz-delete-marker", "x-amz-version-id", "x-amz-bucket-region", "content-range", "retry-after")
 
 
 class OriginRequest(msgspec.Struct, frozen=True):
@@ -43,6 +34,13 @@ class OriginRequest(msgspec.Struct, frozen=True):
     query: Mapping[str, str] = {}
     headers: Mapping[str, str] = {}
     body: bytes | AsyncIterator[bytes] = b""
+    operation: str = ""
+    """The S3 operation, such as PutObject, if the cluster sends the request for its own purposes."""
+
+    @property
+    def is_relayed(self) -> bool:
+        """Whether the request is sent in place of a client, who then gets the origin's error as it is."""
+        return not self.operation
 
     @property
     def is_read(self) -> bool:
@@ -55,20 +53,22 @@ class OriginRequest(msgspec.Struct, frozen=True):
         return self.method in ("PUT", "POST") and self.key is not None and (not self.query or "uploadId" in self.query)
 
 
-def signed(request: OriginRequest, location: Location, key: AccessKey | None, now_ms: int) -> HttpRequest:
+def signed(request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms: int) -> HttpRequest:
     """The request as it is sent: with Signature Version 4, unless there is no key."""
+    location = origin.location
     url = _bucket_url(location) + ("/" if request.key is None else "/" + quote(location.prefix + request.key))
     if request.query:
         url += "?" + "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
-    digest = hashlib.sha256(request.body).hexdigest() if isinstance(request.body, bytes) else "UNSIGNED-PAYLOAD"
-    headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: digest, **request.headers}
+    headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: "UNSIGNED-PAYLOAD", **request.headers}
+    if isinstance(request.body, bytes) and PAYLOAD_HASH not in request.headers:
+        headers[PAYLOAD_HASH] = hashlib.sha256(request.body).hexdigest()
     if isinstance(request.body, bytes) and request.method in ("PUT", "POST"):
         headers["content-length"] = str(len(request.body))
     if key is not None:
         headers["x-amz-date"] = f"{datetime.fromtimestamp(now_ms // 1000, UTC):%Y%m%dT%H%M%SZ}"
         headers |= {"x-amz-security-token": key.session_token} if key.session_token else {}
         headers["authorization"] = _authorization(request.method, url, headers, key, location.region)
-    return HttpRequest(request.method, url, headers, request.body)
+    return HttpRequest(request.method, url, headers, request.body, origin.connect_timeout_s, origin.read_timeout_s)
 
 
 def check_host(location: Location) -> None:
@@ -83,28 +83,6 @@ def check_host(location: Location) -> None:
 def content_md5(body: bytes) -> dict[str, str]:
     """The header that S3 requires for most documents, and for all bodies in a bucket with object lock."""
     return {"content-md5": b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode()}
-
-
-def error_of(request: OriginRequest, status: int, headers: Mapping[str, str], body: bytes) -> AmberioError:
-    """What a client is to get for an error response of the origin. It is never a 500, and names no credentials."""
-    code = text_of("Code", body) or _CODES.get(status, f"Status{status}")
-    shown = tuple((name, headers[name]) for name in _OF_ERRORS if name in headers)
-    if code == "SlowDown" or status == 429:
-        return OriginRefusal(503, "SlowDown", "The origin asks to reduce the request rate.", shown)
-    if status in (301, 307, 401, 403) or code in _ABOUT_OUR_KEY:
-        ours = code if code == "InvalidObjectState" else "AccessDenied"
-        return OriginRefusal(403, ours, f"The origin refuses this request of the cache: {code}.", shown)
-    if 400 <= status < 500 or status == 501:
-        text = text_of("Message", body) or f"The origin answers {status}."
-        return OriginRefusal(status if status in _STATUSES else 400, code, text, shown)
-    return failure_of(request, f"the origin answers {status} {code}", was_sent=True)
-
-
-def failure_of(request: OriginRequest, reason: str, *, was_sent: bool) -> AmberioError:
-    """The error for a request without a definite response."""
-    if was_sent and not request.is_read:
-        return OutcomeUnknown(f"{reason}, and the write may have taken effect there; read the object to find out")
-    return OriginUnavailable(f"{reason}; try again")
 
 
 def parse(document: bytes) -> Element:

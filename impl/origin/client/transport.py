@@ -15,6 +15,18 @@ class HttpRequest(msgspec.Struct, frozen=True):
     url: str
     headers: Mapping[str, str]
     body: bytes | AsyncIterator[bytes]
+    connect_timeout_s: float = 5.0
+    read_timeout_s: float = 30.0
+
+    @property
+    def silence_s(self) -> float:
+        """How long the origin may neither take nor send a byte."""
+        return 2 * self.read_timeout_s
+
+    @property
+    def response_timeout_s(self) -> float:
+        """How long the origin may take to begin its response, once it has the request."""
+        return self.read_timeout_s if self.method in ("GET", "HEAD") else self.silence_s
 
 
 class HttpResponse(Protocol):

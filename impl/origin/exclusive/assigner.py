@@ -1,7 +1,7 @@
 """Gives a head the origin that its path has now, which queues it for shipping there on every replica.
 
 A head without an origin gets one in place. An object that has one moves by a new generation, which no record calls
-archived, and which a replica accepts only with the whole body on its disk (impl/node/replica/part_pinning.py).
+shipped, and which a replica accepts only with the whole body on its disk (impl/node/replica/part_pinning.py).
 """
 
 from collections.abc import Awaitable, Callable
@@ -52,9 +52,7 @@ class Assigner:
             head = await self._reader.head(path)  # before the route, which then is not older than the head's origin
             if head is None or head.is_only_at_origin:
                 return
-            if (
-                origin := await self._wanted(path, head, on_demand or follows.startswith(DEFAULT_START))
-            ) == head.origin:
+            if (origin := await self._wanted(path, head, on_demand, follows)) == head.origin:
                 return
             if head.origin and not head.deleted:
                 await self._move(path, head, origin)
@@ -91,12 +89,15 @@ class Assigner:
         """Let shipments of a path replace the origin's object with this etag. Raises what a write does."""
         await self._coordinator.run(path, Admit(etag))
 
-    async def _wanted(self, path: str, head: Head, on_demand: bool) -> str:
+    async def _wanted(self, path: str, head: Head, on_demand: bool, follows: str = "") -> str:
         """A deletion stays with the origin that has the object: at another, the key may be somebody else's."""
         route = await self._resolver.route(path)
         if head.deleted and await self._resolver.find(path, head) is not None:
             return head.origin
-        if on_demand and route.target is not None:
+        is_following = follows.startswith(DEFAULT_START) or (
+            follows and not head.deleted and route.origin_for(path, follows)
+        )
+        if (on_demand or is_following) and route.target is not None:
             return route.target.id
         return "" if head.deleted else route.origin_for(path, head.origin)
 

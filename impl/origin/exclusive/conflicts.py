@@ -13,7 +13,7 @@ from impl.base.errors import (
     ChecksumMismatch,
     Conflict,
     NeverWritten,
-    NotInArchive,
+    NotAtOrigin,
     OriginConflict,
 )
 from impl.base.model import (
@@ -91,7 +91,7 @@ class Conflicts:
     async def take_theirs(self, path: str) -> int:
         """Make the origin's object, or its absence, the current version; returns the new generation.
 
-        A version of ours that has an id is kept. Raises NeverWritten if there is no conflict, Locked, ArchiveError.
+        A version of ours that has an id is kept. Raises NeverWritten if there is no conflict, Locked, OriginError.
         """
         head, seen = await self._in_conflict(path)
         is_versioned = head.version != NULL_VERSION
@@ -99,8 +99,8 @@ class Conflicts:
             deletion = Mark(versioned=True) if is_versioned else Delete(version=WHOLE_OBJECT)
             return await self._run(path, head, deletion)
         tier = await self._resolver.holding(path, head)
-        about = await tier.archive.head(tier.key_of(path))
-        theirs = await labels.imported(tier.archive, about.key, about)
+        about = await tier.origin_bucket.head(tier.key_of(path))
+        theirs = await labels.imported(tier.origin_bucket, about.key, about)
         change = (Put if has_history(head) else Import)(
             etag=theirs.etag,
             size_bytes=theirs.size_bytes,
@@ -112,7 +112,7 @@ class Conflicts:
         )
         if has_history(head):  # the version needs a record of its own
             size_bytes = theirs.stored_bytes
-            fetched = await tier.archive.get(about.key, 0, size_bytes or None, if_match=about.etag)
+            fetched = await tier.origin_bucket.get(about.key, 0, size_bytes or None, if_match=about.etag)
             stored = await self._uploads.store(StreamedBody(fetched.chunks, size_bytes), *self._locate(path), 0, path)
             change = replace(change, body=stored.body, parts=stored.parts)
         return await self._run(path, head, change)
@@ -135,7 +135,7 @@ class Conflicts:
         with suppress(AmberioError):  # the next read reports it again
             await self.quarantine.quarantined(path, head.generation, reason, is_conflict=True)
         message = f"{path!r} is not cached, and {reason}; an operator can accept that: amberio origin take-theirs"
-        raise OriginConflict(message) if seen.is_present else NotInArchive(message)
+        raise OriginConflict(message) if seen.is_present else NotAtOrigin(message)
 
     async def _in_conflict(self, path: str) -> tuple[Head, Seen]:
         head = await self._reader.head(path)

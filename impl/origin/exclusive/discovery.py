@@ -39,7 +39,8 @@ class Discovery:
         self._tier = tier
         self._reader = reader
         self._coordinator = coordinator
-        self.is_done = not context.settings.init_scan.enabled or context.settings.site.epoch > 0
+        self._is_enabled = tier is not None and tier.origin.lookups == "all"
+        self.is_done = not self._is_enabled or context.settings.site.epoch > 0
 
     def job(self, on_bucket: OnBucket) -> Job | None:
         """Return the task that runs the search or waits for it, or None if no search is needed."""
@@ -49,15 +50,15 @@ class Discovery:
     @property
     def state(self) -> DiscoveryState:
         """The progress, as far as this node knows."""
-        if not self._context.settings.init_scan.enabled:
+        if not self._is_enabled:
             return "off"
         return "done" if self.is_done else "running"
 
     async def may_find(self, prefix: str) -> bool:
-        """Whether the search is unfinished, and the origin has an object with this prefix. Raises ArchiveError."""
+        """Whether the search is unfinished, and the origin has an object with this prefix. Raises OriginError."""
         if self.is_done or self._tier is None:
             return False
-        return bool((await self._tier.archive.list(self._tier.key_of(prefix), None, 1)).objects)
+        return bool((await self._tier.origin_bucket.list(self._tier.key_of(prefix), None, 1)).objects)
 
     async def run_pass(self, on_bucket: OnBucket) -> None:
         """Search if that is not done, and this node is responsible. Raises AmberioError."""
@@ -72,9 +73,9 @@ class Discovery:
 
     async def _search(self, tier: OriginTier, on_bucket: OnBucket) -> int:
         """Returns the latest Last-Modified that it has seen, as the origin's clock may be ahead."""
-        settings, start, token, latest_ms = self._context.settings, tier.settings.key_prefix, None, 0
+        settings, start, token, latest_ms = self._context.settings, tier.prefix, None, 0
         while True:
-            page = await tier.archive.list(start, token, settings.init_scan.page_size)
+            page = await tier.origin_bucket.list(start, token, settings.init_scan.page_size)
             latest_ms = max([latest_ms, *(each.modified_at_ms for each in page.objects)])
             paths = [each.key.removeprefix(start) for each in page.objects]
             for name in dict.fromkeys(path.partition("/")[0] for path in paths if "/" in path):

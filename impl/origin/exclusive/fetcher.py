@@ -16,17 +16,17 @@ from prometheus_client.registry import Collector
 
 from impl.base import metrics
 from impl.base.errors import (
-    ArchiveChanged,
-    ArchiveCorrupted,
-    ArchiveRefused,
-    ArchiveUnavailable,
-    NotInArchive,
+    NotAtOrigin,
+    OriginChanged,
+    OriginCorrupted,
+    OriginRefused,
+    OriginUnavailable,
     RangeNotSatisfiable,
     ReplacedMeanwhile,
 )
-from impl.base.model import ARCHIVED_ETAG, Head, PartRef, is_version, object_of, version_path
+from impl.base.model import ORIGIN_ETAG, Head, PartRef, is_version, object_of, version_path
 from impl.base.requester import note_miss
-from impl.node.parts.uploads import Source
+from impl.node.interface import Source
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import Fetched
 from impl.origin.exclusive.resolver import Resolver
@@ -66,7 +66,7 @@ class Fetcher(Collector):
         yield metrics.FETCHES_SHARED.of(self._shared)
 
     async def fetch_range(self, body: Body, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        """The page cache's `FetchRange` for exclusive origins. Also raises what Archive does."""
+        """The page cache's `FetchRange` for exclusive origins. Also raises what OriginBucket does."""
         tiers = filter(None, (*(await self._resolver.route(body.path)).tiers, self._resolver.default))
         replaced = ReplacedMeanwhile(f"{body.path!r} was replaced at the origin while it was read; try again")
         if (tier := next((each for each in tiers if each.id == body.origin_id), None)) is None:
@@ -77,9 +77,9 @@ class Fetcher(Collector):
             async for chunk in fetched.chunks:
                 self._size_bytes += len(chunk)
                 yield chunk
-        except (ArchiveChanged, NotInArchive, RangeNotSatisfiable):
+        except (OriginChanged, NotAtOrigin, RangeNotSatisfiable):
             raise replaced from None
-        except (ArchiveUnavailable, ArchiveRefused) as error:
+        except (OriginUnavailable, OriginRefused) as error:
             tier.monitor.failed(error)
             raise
 
@@ -87,7 +87,7 @@ class Fetcher(Collector):
         """Read the origin's copy of a head's current version, past all caches, and keep nothing of it.
 
         An imported body has no digest here; it is checked by its etag, and by the origin's checksum if it has one.
-        Raises NotInArchive, ArchiveChanged or ArchiveCorrupted if it is not intact; other ArchiveErrors if unknown.
+        Raises NotAtOrigin, OriginChanged or OriginCorrupted if it is not intact; other OriginErrors if unknown.
         """
         tier = await self._resolver.holding(path, head)
         key = tier.key_of(path)
@@ -97,7 +97,7 @@ class Fetcher(Collector):
         if head.is_indexed and not head.is_imported:  # its register is, and has no digests
             _, record, _ = await tier.read_record(tier.key_of(version_path(path, head.version)))
             head = replace(head, parts=record.parts)
-        fetched = await tier.archive.get(key, if_match=archived_etag(head) if head.is_imported else None)
+        fetched = await tier.origin_bucket.get(key, if_match=etag_at_origin(head) if head.is_imported else None)
         if head.is_imported:
             async for _ in fetched.chunks:
                 pass
@@ -105,9 +105,9 @@ class Fetcher(Collector):
         rest = (head.body or b"") + labels.trailer(head)
         expected = (*head.parts, PartRef(sha256([rest]), len(rest)))
         if fetched.about.size_bytes != (size_bytes := sum(ref.size_bytes for ref in expected)):
-            raise ArchiveCorrupted(f"{key} has {fetched.about.size_bytes} bytes instead of {size_bytes}")
+            raise OriginCorrupted(f"{key} has {fetched.about.size_bytes} bytes instead of {size_bytes}")
         if not labels.is_marked_as(head, fetched.about):
-            raise ArchiveCorrupted(f"{key} has lost the metadata that an import needs to decrypt it")
+            raise OriginCorrupted(f"{key} has lost the metadata that an import needs to decrypt it")
         await _check_digests(fetched, expected)
 
     async def close(self) -> None:
@@ -118,7 +118,7 @@ class Fetcher(Collector):
 
     async def _part(self, path: str, head: Head, offsets: Mapping[str, int], ref: PartRef) -> bytes:
         if ref.digest not in offsets:
-            raise NotInArchive(f"part {ref.digest} is not of the current version of {path!r}")
+            raise NotAtOrigin(f"part {ref.digest} is not of the current version of {path!r}")
         note_miss()
         offset = offsets[ref.digest]
         return await self._once((path, f"{ref.digest} {offset}"), self._fetch, path, head, ref, offset)
@@ -138,7 +138,7 @@ class Fetcher(Collector):
     def _fetched(self, key: tuple[str, str], task: asyncio.Task[bytes]) -> None:
         del self._fetching[key]
         error = None if task.cancelled() else task.exception()  # the readers got it, if any were left
-        if isinstance(error, ArchiveUnavailable | ArchiveRefused):
+        if isinstance(error, OriginUnavailable | OriginRefused):
             self._resolver.failed(key[0], error)
 
     async def _fetch(self, path: str, head: Head, ref: PartRef, offset: int) -> bytes:
@@ -147,20 +147,20 @@ class Fetcher(Collector):
         key, span = tier.key_of(object_of(path)), range(offset, offset + ref.size_bytes)
         if is_version(path) or has_history(head):
             name = path if is_version(path) else version_path(path, head.version)
-            with suppress(NotInArchive, ArchiveCorrupted):
+            with suppress(NotAtOrigin, OriginCorrupted):
                 opening = tier.get_body(name, records.name_of(head), head.stored_bytes, span)
                 return await self._checked(opening, key, ref, offset)
-        return await self._checked(tier.archive.get(key, span.start, span.stop), key, ref, offset)
+        return await self._checked(tier.origin_bucket.get(key, span.start, span.stop), key, ref, offset)
 
     async def _checked(self, opening: Awaitable[Fetched], key: str, ref: PartRef, offset: int) -> bytes:
         """The origin may hold a newer object by now, so the digest is checked."""
         try:
             fetched = await opening
         except RangeNotSatisfiable as error:  # the range is ours, not the client's
-            raise NotInArchive(f"{key} ends before byte {offset}, where part {ref.digest} was") from error
+            raise NotAtOrigin(f"{key} ends before byte {offset}, where part {ref.digest} was") from error
         chunks = [chunk async for chunk in fetched.chunks]
         if await asyncio.to_thread(sha256, chunks) != ref.digest:
-            raise ArchiveCorrupted(f"{key} does not have part {ref.digest} at byte {offset}")
+            raise OriginCorrupted(f"{key} does not have part {ref.digest} at byte {offset}")
         self._parts += 1
         self._size_bytes += ref.size_bytes
         return b"".join(chunks)
@@ -168,14 +168,14 @@ class Fetcher(Collector):
 
 def body_at(tier: OriginTier, path: str, version: str, stored_bytes: int, *, is_labelled: bool = False) -> Body:
     """The name of a path's bytes in the page cache."""
-    key = object_of(path).partition("/")[2] if tier.bucket else object_of(path)
+    key = tier.relative_key(object_of(path))
     return Body(tier.bucket, tier.id, key, version, stored_bytes, path, is_labelled)
 
 
 def body_of(tier: OriginTier, path: str, head: Head) -> Body:
     """The same for those of a head."""
     if head.is_imported and not is_version(path):
-        return body_at(tier, path, archived_etag(head), head.stored_bytes)
+        return body_at(tier, path, etag_at_origin(head), head.stored_bytes)
     version = records.name_of(head) if is_version(path) else labels.body_id(head)
     return body_at(tier, path, version, head.stored_bytes, is_labelled=True)
 
@@ -184,16 +184,16 @@ async def _open(tier: OriginTier, body: Body, start: int, stop: int) -> Fetched:
     if is_version(body.path):
         return await tier.get_body(body.path, body.etag, body.size_bytes, range(start, stop))
     if_match = None if body.is_labelled else body.etag
-    fetched = await tier.archive.get(tier.key_of(body.path), start, stop, if_match=if_match)
+    fetched = await tier.origin_bucket.get(tier.key_of(body.path), start, stop, if_match=if_match)
     if body.etag != (labels.body_id_in(fetched.about) if body.is_labelled else fetched.about.etag):
-        raise ArchiveChanged(f"{body.path!r} was replaced")
+        raise OriginChanged(f"{body.path!r} was replaced")
     return fetched
 
 
 async def _verify_version(tier: OriginTier, path: str, head: Head) -> None:
     about, record, _ = await tier.read_record(tier.key_of(path))
     if replace(record, digests=(), link="") != replace(records.record_of(path, head), digests=()):
-        raise ArchiveCorrupted(f"{about.key} is not the record of this version")
+        raise OriginCorrupted(f"{about.key} is not the record of this version")
     if records.is_separate(head.stored_bytes):
         fetched = await tier.get_body(path, record.name, head.stored_bytes, range(head.stored_bytes))
         await _check_digests(fetched, record.parts)
@@ -205,12 +205,12 @@ async def _check_digests(fetched: Fetched, expected: Sequence[PartRef]) -> None:
         while len(pending) < ref.size_bytes and (chunk := await anext(fetched.chunks, None)) is not None:
             pending += chunk
         if await asyncio.to_thread(sha256, [bytes(pending[: ref.size_bytes])]) != ref.digest:
-            raise ArchiveCorrupted(f"{fetched.about.key} does not have the bytes of this version")
+            raise OriginCorrupted(f"{fetched.about.key} does not have the bytes of this version")
         del pending[: ref.size_bytes]
 
 
-def archived_etag(head: Head) -> str:
+def etag_at_origin(head: Head) -> str:
     """The origin's etag of an imported body."""
     if head.is_indexed:  # its attributes are those of its record
         return head.origin_etag
-    return dict(head.attributes).get(ARCHIVED_ETAG, head.etag or "")
+    return dict(head.attributes).get(ORIGIN_ETAG, head.etag or "")

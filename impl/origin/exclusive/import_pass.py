@@ -12,7 +12,7 @@ import msgspec
 import structlog
 
 from impl.base.background import BackgroundTask, Job, every
-from impl.base.errors import AmberioError, ArchiveCorrupted, ArchiveRefused
+from impl.base.errors import AmberioError, OriginCorrupted, OriginRefused
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.origin.bucket import records
@@ -69,12 +69,12 @@ class ImportPass(Job):
         if (before := await self._lookup.importer.progress(tier)).is_done:
             return False
         advanced, before = self._context.settings.advanced, before if before.after else ImportProgress()
-        page = await tier.archive.list(tier.folder("versions"), before.after, advanced.job_page_rows)
+        page = await tier.origin_bucket.list(tier.folder("versions"), before.after, advanced.job_page_rows)
         keys, failure = [each.key for each in page.objects if records.id_in(each.key) is not None], before.failure
         for first in range(0, len(keys), advanced.job_concurrency):
             imports = (self._import(tier, key) for key in keys[first : first + advanced.job_concurrency])
             for error in filter(None, await asyncio.gather(*imports, return_exceptions=True)):
-                if not isinstance(error, ArchiveCorrupted | ArchiveRefused):
+                if not isinstance(error, OriginCorrupted | OriginRefused):
                     raise error
                 failure = failure or str(error)
         count, is_last = before.records + len(keys), page.next_token is None

@@ -14,10 +14,10 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from impl.base.errors import ArchiveCorrupted, ArchiveUnavailable, LookupExpired, NotInArchive, NotReady
+from impl.base.errors import LookupExpired, NotAtOrigin, NotReady, OriginCorrupted, OriginUnavailable
 from impl.base.model import (
-    ARCHIVED_SHA256,
     NULL_VERSION,
+    ORIGIN_SHA256,
     SYSTEM_START,
     Head,
     Pending,
@@ -34,7 +34,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels, records
-from impl.origin.bucket.interface import PAGE_MAX, ArchivedObject
+from impl.origin.bucket.interface import PAGE_MAX, OriginObject
 from impl.origin.bucket.records import Record
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
@@ -60,7 +60,7 @@ class ImportProgress(msgspec.Struct, frozen=True):
 
 
 class Importer:
-    """Imports for one node. Each method raises NoQuorum and ArchiveError."""
+    """Imports for one node. Each method raises NoQuorum and OriginError."""
 
     def __init__(
         self, context: NodeContext, resolver: Resolver, reader: Reader, coordinator: Coordinator, uploads: Uploads
@@ -134,13 +134,13 @@ class Importer:
 
     async def import_record(self, tier: OriginTier, key: str, *, with_body: bool) -> str:
         """Give the record with this key a register, unless it has one. Returns its object's path; "" if it is gone."""
-        until_s = self._clock.monotonic_s() + self._context.settings.archive.lookup_lifetime_s / 2
+        until_s = self._clock.monotonic_s() + self._context.settings.shipping.lookup_lifetime_s / 2
         try:
             about, record, body = await tier.read_record(key)
-        except NotInArchive:
+        except NotAtOrigin:
             return ""
         if tier.key_of(name := version_path(record.path, record.id)) != key:
-            raise ArchiveCorrupted(f"the record {key} is that of another version; delete it at the origin")
+            raise OriginCorrupted(f"the record {key} is that of another version; delete it at the origin")
         route = await self._resolver.route(name)
         if all(source.id != tier.id for source in route.sources) or record.stamp >= self._id_base:
             return ""
@@ -154,11 +154,11 @@ class Importer:
         try:
             await self._coordinator.run(name, with_terms(change, origin=tier.id, origin_etag=about.etag), until_s)
         except LookupExpired:
-            raise ArchiveUnavailable(f"reading {key} at the origin takes too long; try again") from None
+            raise OriginUnavailable(f"reading {key} at the origin takes too long; try again") from None
         return record.path
 
     async def head_from_records(
-        self, tier: OriginTier, path: str, about: ArchivedObject | None, plain: labels.Imported | None, is_foreign: bool
+        self, tier: OriginTier, path: str, about: OriginObject | None, plain: labels.Imported | None, is_foreign: bool
     ) -> Write | None:
         """The write that makes the head of a path which has versions at the origin; None if it has none.
 
@@ -182,10 +182,10 @@ class Importer:
         )
 
     async def _adopting(
-        self, tier: OriginTier, path: str, about: ArchivedObject, plain: labels.Imported, index: VersionIndex
+        self, tier: OriginTier, path: str, about: OriginObject, plain: labels.Imported, index: VersionIndex
     ) -> Write:
         """The ordinary object becomes the current version. It has no record yet, so its body must be on the disks."""
-        fetched = await tier.archive.get(about.key, 0, plain.stored_bytes or None, if_match=about.etag)
+        fetched = await tier.origin_bucket.get(about.key, 0, plain.stored_bytes or None, if_match=about.etag)
         body = StreamedBody(fetched.chunks, plain.stored_bytes)
         stored = await self._uploads.store(body, *self._context.topology.locate(path), path=path)
         index = replace(index, boundary=plain.version or index.stamp, pending=(Pending(plain.version, index.stamp),))
@@ -210,7 +210,7 @@ class Importer:
         return found
 
 
-async def described(tier: OriginTier, path: str, about: ArchivedObject, site: str) -> labels.Imported:
+async def described(tier: OriginTier, path: str, about: OriginObject, site: str) -> labels.Imported:
     """An ordinary object for its import; exactly as it was, if an earlier site has shipped it.
 
     One whose register this site has evicted keeps the time and the tags that it has at the origin.
@@ -218,9 +218,9 @@ async def described(tier: OriginTier, path: str, about: ArchivedObject, site: st
     seen, record = labels.seen(about, site), None
     is_own = bool(seen.labelled) and not seen.name and tier.may_be_own(about.modified_at_ms)
     if (seen.is_inherited or is_own) and seen.record:
-        with suppress(NotInArchive):  # a late request has brought back a replaced object
+        with suppress(NotAtOrigin):  # a late request has brought back a replaced object
             _, record, _ = await tier.read_record(tier.label_key(path, seen.record))
-    found = await labels.imported(tier.archive, about.key, about)
+    found = await labels.imported(tier.origin_bucket, about.key, about)
     if not (seen.is_inherited or is_own):
         return found
     shipped = labels.as_shipped(found, about, record)
@@ -265,7 +265,7 @@ def _import_of(record: Record, body: bytes | None) -> Write:
     """The write that gives a record its register."""
     digest = record.digests[0][1] if len(record.digests) == 1 else ""
     about = record.etag, record.size_bytes, record.content_type, record.updated_at_ms
-    attributes = with_attribute(record.attributes, ARCHIVED_SHA256, digest)
+    attributes = with_attribute(record.attributes, ORIGIN_SHA256, digest)
     version = Version(NULL_VERSION, record.marker, *about, body, (), attributes)
     return replace(
         _making(replace(version, marker=False), Import),
@@ -281,7 +281,7 @@ async def _listed_ids(
     """Pages of the ids that have records: the null version's, and then from the newest on."""
     token = None if after is None else tier.key_of(version_path(path, after))
     while True:
-        page = await tier.archive.list(tier.folder("versions") + records.folder_of(path), token, rows)
+        page = await tier.origin_bucket.list(tier.folder("versions") + records.folder_of(path), token, rows)
         yield [version_id for each in page.objects if (version_id := records.id_in(each.key)) is not None]
         if (token := page.next_token) is None:
             return

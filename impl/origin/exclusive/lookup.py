@@ -16,7 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, ArchiveChanged, ArchiveError, ArchiveUnavailable, LookupExpired, NotInArchive
+from impl.base.errors import AmberioError, LookupExpired, NotAtOrigin, OriginChanged, OriginError, OriginUnavailable
 from impl.base.model import (
     FOREIGN,
     INLINE_BODY_BYTES_MAX,
@@ -31,7 +31,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels
-from impl.origin.bucket.interface import ArchivedObject
+from impl.origin.bucket.interface import OriginObject
 from impl.origin.exclusive.fetcher import body_at
 from impl.origin.exclusive.importer import Importer, described
 from impl.origin.exclusive.resolver import Resolver, Route
@@ -86,7 +86,7 @@ class Lookup:
         self._missing_max = context.settings.advanced.grace_timers_max
         log_tier = context.settings.external_log
         self._reserved = () if log_tier is None else (log_tier.prefix,)  # its files are not objects
-        self.valid_s = context.settings.archive.lookup_lifetime_s / 2
+        self.valid_s = context.settings.shipping.lookup_lifetime_s / 2
         """For how long a response counts, from before its request. The other half allows for the rates of clocks."""
         self._missing_since_s: OrderedDict[tuple[str, str], float] = OrderedDict()
         self._asking: dict[str, asyncio.Event] = {}
@@ -96,7 +96,7 @@ class Lookup:
         return tier.can_hold(path) and not path.startswith(self._reserved) and not is_version(path)
 
     async def head(self, path: str) -> Head | None:
-        """The head of a path. For a GET, a small body comes with it. Raises NoQuorum, ArchiveError."""
+        """The head of a path. For a GET, a small body comes with it. Raises NoQuorum, OriginError."""
         if is_version(path):
             return await self.importer.register(path)
         head = None if self._resolver.is_in_memory(path) else await self._reader.head(path)
@@ -147,7 +147,7 @@ class Lookup:
         return await self._coordinator.run(path, with_terms(change, is_blind=is_for_tier))
 
     async def may_forget(self, path: str, tombstone: Register) -> bool:
-        """Would a lookup find nothing without this tombstone? Raises NoQuorum, ArchiveError.
+        """Would a lookup find nothing without this tombstone? Raises NoQuorum, OriginError.
 
         One that is shipped to the origin is forgotten only once it is finalized there (impl/protocol/garbage.py).
         """
@@ -161,14 +161,14 @@ class Lookup:
             return True
         return not self.may_have(tier, path) or (not tier.monitor.trouble and await _ask(tier, path, 0) is None)
 
-    def too_slow(self, path: str) -> ArchiveUnavailable:
+    def too_slow(self, path: str) -> OriginUnavailable:
         """The error for a path or prefix whose responses keep expiring."""
-        return ArchiveUnavailable(f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again")
+        return OriginUnavailable(f"looking up {path!r} at its origin takes longer than {self.valid_s:g} s; try again")
 
     async def try_to_find(self, tier: OriginTier, path: str) -> tuple[Head | None, float] | None:
         """As `_find`, for a write that must go on in an outage: None if the origin does not respond."""
         if tier.monitor.trouble is None:
-            with suppress(ArchiveError):
+            with suppress(OriginError):
                 return await self._find(path, is_optional=True)
         return None
 
@@ -204,7 +204,7 @@ class Lookup:
                 body_bytes = min(body_bytes, INLINE_BODY_BYTES_MAX)
             asking = self._asking.setdefault(path, asyncio.Event())
             try:
-                with suppress(LookupExpired, ArchiveChanged):
+                with suppress(LookupExpired, OriginChanged):
                     if not (body_bytes == FIRST_BYTES and may_forward and await self._forward(tier, path)):
                         await self._import(tier, path, head, body_bytes, admits, is_optional)
                 # other lookups may displace the entry before the next attempt
@@ -281,7 +281,7 @@ class Lookup:
             return tier
         return tier if tier and await tier.find(tier.deletion_key(path)) else None
 
-    async def _is_foreign(self, tier: OriginTier, path: str, about: ArchivedObject) -> bool:
+    async def _is_foreign(self, tier: OriginTier, path: str, about: OriginObject) -> bool:
         since_ms = 0 if tier.mode_of(path) == "none" else await tier.exclusive_since_ms(self._reader)
         return is_foreign(labels.seen(about, self._site), since_ms)
 
@@ -304,17 +304,17 @@ def _import_of(plain: labels.Imported, body: bytes | None, is_theirs: bool) -> W
 
 async def _ask(
     tier: OriginTier, path: str, body_bytes: int, timeout_s: float | None = None
-) -> tuple[ArchivedObject, bytes | None] | None:
+) -> tuple[OriginObject, bytes | None] | None:
     """A path's object, and up to `body_bytes` of it unless that is 0; None if there is no object."""
     try:
         async with asyncio.timeout(timeout_s):
             if not body_bytes:
-                return await tier.archive.head(tier.key_of(path)), None
-            fetched = await tier.archive.get(tier.key_of(path), 0, body_bytes)
+                return await tier.origin_bucket.head(tier.key_of(path)), None
+            fetched = await tier.origin_bucket.get(tier.key_of(path), 0, body_bytes)
             return fetched.about, b"".join([chunk async for chunk in fetched.chunks])
-    except NotInArchive:
+    except NotAtOrigin:
         return None
-    except (ArchiveUnavailable, TimeoutError) as error:
-        failure = ArchiveUnavailable(str(error) or f"no response within {timeout_s} s")
+    except (OriginUnavailable, TimeoutError) as error:
+        failure = OriginUnavailable(str(error) or f"no response within {timeout_s} s")
         tier.monitor.failed(failure)
         raise failure from error

@@ -6,10 +6,10 @@ from contextlib import aclosing
 import structlog
 
 from impl.base.errors import (
-    ArchiveChanged,
-    ArchiveCorrupted,
     ChecksumMismatch,
-    NotInArchive,
+    NotAtOrigin,
+    OriginChanged,
+    OriginCorrupted,
     RangeNotSatisfiable,
     ReplacedMeanwhile,
 )
@@ -29,17 +29,17 @@ async def watching(path: str, head: Head, body: Body, report: Callable[[str, Hea
     """Yield a body that may come from the origin, and have `report` find out why if that does not have it.
 
     Raises ReplacedMeanwhile after a write of this cluster. If someone else has replaced the object, raises
-    OriginConflict, and if deleted, NotInArchive.
+    OriginConflict, and if deleted, NotAtOrigin.
     """
     try:
         async with aclosing(body):
             async for piece in body:
                 yield piece
-    except (ArchiveChanged, NotInArchive, RangeNotSatisfiable, ReplacedMeanwhile) as error:
+    except (OriginChanged, NotAtOrigin, RangeNotSatisfiable, ReplacedMeanwhile) as error:
         if head.is_imported:
             await report(path, head)
         raise replaced_meanwhile(path) from error
-    except (ChecksumMismatch, ArchiveCorrupted):
+    except (ChecksumMismatch, OriginCorrupted):
         await report(path, head)
         raise
 

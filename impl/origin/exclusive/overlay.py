@@ -14,7 +14,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import ArchiveUnavailable
+from impl.base.errors import OriginUnavailable
 from impl.base.model import (
     BUCKETS_START,
     SYSTEM_START,
@@ -29,7 +29,7 @@ from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
 from impl.node.interface import Listing
-from impl.origin.bucket.interface import PAGE_MAX, ArchiveEntry
+from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
 from impl.origin.definition import origin_of
 from impl.origin.exclusive.lookup import Lookup, decides
 from impl.origin.exclusive.resolver import Resolver
@@ -42,7 +42,7 @@ _IN_BUCKET: Final = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]/.", re.DOTALL)
 _AFTER_RESERVED: Final = "~"
 """Sorts after the name of every reserved folder."""
 
-Entries = dict[str, tuple[OriginTier, ArchiveEntry]]
+Entries = dict[str, tuple[OriginTier, OriginEntry]]
 
 
 class Overlay:
@@ -58,7 +58,7 @@ class Overlay:
     async def page(
         self, prefix: str, limit: int, after: str | None, include_deleted: bool, with_older: bool, is_abridged: bool
     ) -> Listing | None:
-        """As `Lister.page`; None if no origin adds to it. Raises NoQuorum, ArchiveError.
+        """As `Lister.page`; None if no origin adds to it. Raises NoQuorum, OriginError.
 
         Listed objects without a register are imported. If `is_abridged`, those of a bucket's own origin are not: their
         heads have the generation 0, and only what the origin lists.
@@ -128,19 +128,19 @@ class Overlay:
                 del entries[path]
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
 
-    async def _belongs(self, tier: OriginTier, path: str, entry: ArchiveEntry) -> bool:
+    async def _belongs(self, tier: OriginTier, path: str, entry: OriginEntry) -> bool:
         if not _is_addressable(path) or tier.is_probe(path) or not self._lookup.may_have(tier, path):
             return False
         if self._settings.site.epoch and (await self._resolver.route(path)).inherited is tier:
             return self._may_be_inherited(tier, entry)
         return bool(tier.bucket) or (await self._resolver.route(path)).lookup is tier
 
-    def _may_be_inherited(self, tier: OriginTier, entry: ArchiveEntry) -> bool:
+    def _may_be_inherited(self, tier: OriginTier, entry: OriginEntry) -> bool:
         """Only a lookup shows the size, ETag and time that an object had at a site that this one replaces."""
-        site, since_ms = self._settings.site, tier.origin.exclusive_since_ms if tier.origin else 0
+        site, since_ms = self._settings.site, tier.origin.exclusive_since_ms
         return since_ms < entry.modified_at_ms and site.may_precede(entry.modified_at_ms)
 
-    async def _needs_lookup(self, tier: OriginTier, path: str, entry: ArchiveEntry, opaque: set[str]) -> bool:
+    async def _needs_lookup(self, tier: OriginTier, path: str, entry: OriginEntry, opaque: set[str]) -> bool:
         """A site that was lost during a move may also have deleted what it had not written."""
         if self._may_be_inherited(tier, entry):
             return True
@@ -173,7 +173,7 @@ class Overlay:
 
 async def _list(
     tier: OriginTier, prefix: str, rows: int, after: str | None
-) -> tuple[dict[str, ArchiveEntry], str | None]:
+) -> tuple[dict[str, OriginEntry], str | None]:
     """A page of an origin by path, and its last path if there may be more."""
     start = f"{tier.bucket}/" if tier.bucket else ""
     prefix = max(prefix, start, key=len)
@@ -187,11 +187,11 @@ async def _list(
     while True:
         try:
             async with asyncio.timeout(LIST_S):
-                page = await tier.archive.list(tier.key_of(prefix), token, rows)
+                page = await tier.origin_bucket.list(tier.key_of(prefix), token, rows)
         except TimeoutError:
-            tier.monitor.failed(failure := ArchiveUnavailable(f"no response to a list within {LIST_S:g} s"))
+            tier.monitor.failed(failure := OriginUnavailable(f"no response to a list within {LIST_S:g} s"))
             raise failure from None
-        by_path = ((start + each.key.removeprefix(tier.settings.key_prefix), each) for each in page.objects)
+        by_path = ((start + each.key.removeprefix(tier.prefix), each) for each in page.objects)
         found = {path: each for path, each in by_path if path > (after or start) and not tier.is_reserved(path)}
         if (token := page.next_token) is None or found:
             return found, None if token is None else max(found)
@@ -199,7 +199,7 @@ async def _list(
             token = max(token, tier.reserved_prefix + _AFTER_RESERVED)
 
 
-def _abridged(entry: ArchiveEntry) -> Head:
+def _abridged(entry: OriginEntry) -> Head:
     return Head(0, False, entry.etag, entry.size_bytes, "", entry.modified_at_ms, None, (), (), is_imported=True)
 
 

@@ -9,8 +9,8 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import Final
 
-from impl.base.errors import ArchiveCorrupted, ChecksumMismatch, NoQuorum, ReplacedMeanwhile
-from impl.base.model import ARCHIVED_SHA256, Head, PartRef, attribute
+from impl.base.errors import ChecksumMismatch, NoQuorum, OriginCorrupted, ReplacedMeanwhile
+from impl.base.model import ORIGIN_SHA256, Head, PartRef, attribute
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import Uploads
 from impl.origin.exclusive.fetcher import Fetcher, body_of
@@ -31,7 +31,7 @@ class PagedBodies:
         self, context: NodeContext, resolver: Resolver, fetcher: Fetcher, uploads: Uploads, pages: Pages
     ) -> None:
         self._locate = context.topology.locate
-        self._is_cache = context.settings.archive.is_cache
+        self._is_cache = context.settings.shipping.is_cache
         self._resolver = resolver
         self._fetcher = fetcher
         self._uploads = uploads
@@ -67,7 +67,7 @@ class PagedBodies:
             return
         except ReplacedMeanwhile:
             pass
-        except (ChecksumMismatch, ArchiveCorrupted):
+        except (ChecksumMismatch, OriginCorrupted):
             if start > first:  # the wrong bytes may be among those sent
                 raise
         source = self._fetcher.source(path, head)
@@ -86,7 +86,7 @@ class PagedBodies:
 def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
     """The spans within [start, end) whose digests are known."""
     parts = head.parts
-    if head.is_imported and (digest := attribute(head.attributes, ARCHIVED_SHA256)):
+    if head.is_imported and (digest := attribute(head.attributes, ORIGIN_SHA256)):
         parts = (PartRef(digest, head.stored_bytes),)
     spans, offset = [], 0
     for ref in parts:
@@ -99,7 +99,7 @@ def _whole_parts(head: Head, start: int, end: int) -> list[tuple[range, str]]:
 async def _verified(
     path: str, pieces: AsyncGenerator[bytes, None], at: int, parts: Sequence[tuple[range, str]]
 ) -> Pieces:
-    """The pieces from the offset `at` on. Raises ArchiveCorrupted in place of the end of a part that is corrupt."""
+    """The pieces from the offset `at` on. Raises OriginCorrupted in place of the end of a part that is corrupt."""
     index, digest = 0, hashlib.sha256()
     held: list[bytes] = []
     async for piece in pieces:
@@ -110,7 +110,7 @@ async def _verified(
             if span.stop > at:
                 break
             if digest.hexdigest() != wanted:
-                raise ArchiveCorrupted(f"the origin's copy of {path!r} is corrupt between {span.start} and {span.stop}")
+                raise OriginCorrupted(f"the origin's copy of {path!r} is corrupt between {span.start} and {span.stop}")
             index, digest = index + 1, hashlib.sha256()
             while held:
                 yield held.pop(0)

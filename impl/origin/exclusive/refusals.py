@@ -17,9 +17,6 @@ import structlog
 
 from impl.base.errors import (
     AmberioError,
-    ArchiveError,
-    ArchiveRefused,
-    ArchiveThrottled,
     DiskFailed,
     DiskFull,
     InternalError,
@@ -28,6 +25,9 @@ from impl.base.errors import (
     NotReady,
     ObjectRefused,
     OriginConflict,
+    OriginError,
+    OriginRefused,
+    OriginThrottled,
     Overloaded,
     PeerError,
 )
@@ -74,7 +74,7 @@ class OriginQuarantine:
         """
         if not await self._is_for_good(path, error):
             return False
-        is_ambiguous = isinstance(error, ArchiveRefused) and not isinstance(error, ObjectRefused)
+        is_ambiguous = isinstance(error, OriginRefused) and not isinstance(error, ObjectRefused)
         if is_ambiguous and self._failures[path] < REFUSALS_MAX:
             return True
         reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
@@ -83,9 +83,9 @@ class OriginQuarantine:
         return True
 
     async def _is_for_good(self, path: str, error: Exception) -> bool:
-        if isinstance(error, (*OF_THE_CLUSTER, ArchiveThrottled)):
+        if isinstance(error, (*OF_THE_CLUSTER, OriginThrottled)):
             return False
-        if isinstance(error, ObjectRefused) or not isinstance(error, ArchiveError):
+        if isinstance(error, ObjectRefused) or not isinstance(error, OriginError):
             return True
         if not await self._takes_writes(path):
             origin = self._origin_of(path)
@@ -94,14 +94,14 @@ class OriginQuarantine:
         if len(self._failures) >= WATCHED_MAX:
             self._failures.clear()
         self._failures[path] = self._failures.get(path, 0) + 1
-        return isinstance(error, ArchiveRefused) or self._failures[path] >= FAILURES_MAX
+        return isinstance(error, OriginRefused) or self._failures[path] >= FAILURES_MAX
 
     async def _takes_writes(self, path: str) -> bool:
         if (tier := self._resolver.latest(path)) is None:
             return False
         try:
             await tier.monitor.try_write()
-        except ArchiveError:
+        except OriginError:
             return False
         return True
 
@@ -147,7 +147,7 @@ class OriginQuarantine:
         return shipped
 
     async def drop(self, path: str) -> int:
-        """Give up archiving a path's head permanently; returns its generation.
+        """Give up shipping a path's head permanently; returns its generation.
 
         Raises NeverWritten if it is not quarantined here, and what `quarantined` does.
         """
@@ -181,7 +181,7 @@ class OriginQuarantine:
             if why.is_conflict and await self._check_if_shipped(path):
                 return True
             shipped = await self._shipper.ship(path, may_send)
-        except ArchiveError as error:
+        except OriginError as error:
             return isinstance(error, ObjectRefused) or await self._takes_writes(path)
         except AmberioError as error:
             return not isinstance(error, OF_THE_CLUSTER)

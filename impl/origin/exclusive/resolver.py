@@ -1,6 +1,6 @@
 """Resolves a path to its exclusive origin.
 
-A bucket's own origin wins. The section `archive` defines the default origin, that of all other paths. A bucket is read
+A bucket's own origin wins. All other paths belong to the default origin, if there is one. A bucket is read
 from memory under a lease, so resolving costs no message.
 
 A `Route` says where a path belongs now, and `Head.origin` where a head is. They differ after an origin was attached,
@@ -8,25 +8,22 @@ changed or detached, until the head is assigned again (assigner.py).
 """
 
 import asyncio
+import dataclasses
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 import msgspec
 import structlog
-from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, ArchiveError, NotInArchive
+from impl.base.errors import AmberioError, NotAtOrigin, OriginError
 from impl.base.model import BUCKETS_START, CONTROL_START, SYSTEM_START, Head, object_of
-from impl.config.tiers import DEFAULT_START, ArchiveSettings
+from impl.config.tiers import DEFAULT_START
 from impl.node.context import NodeContext
 from impl.origin.bucket.fence import OriginFence
-from impl.origin.bucket.interface import Archive
-from impl.origin.bucket.retries import ArchiveLimits
-from impl.origin.client.client import OriginClient
-from impl.origin.definition import Origin, Transfer, origin_of
+from impl.origin.connections import Origins
+from impl.origin.definition import ALL_BUCKETS, Origin, Transfer, origin_of
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginMonitor, OriginTier
 from impl.protocol.tiering import Seen
@@ -69,11 +66,12 @@ class Route:
     def origin_for(self, path: str, current: str = "") -> str:
         """The origin that a head should have, given its `current` one; "" for none.
 
-        In the mode `none`, a path that was shipped on demand is still kept up to date.
+        In the mode `none`, a path that was shipped on demand is still kept up to date, until its origin is detached.
         """
-        if self.target is None or (self.target.mode_of(path) == "none" and not current.startswith(DEFAULT_START)):
+        if self.target is None:
             return ""
-        return self.target.id
+        was_shipped = bool(current) if self.target.bucket else current.startswith(DEFAULT_START)
+        return self.target.id if was_shipped or self.target.mode_of(path) != "none" else ""
 
 
 NO_ROUTE: Final = Route()
@@ -95,11 +93,8 @@ def cutoff_in(head: Head | None) -> Cutoff:
 
 
 @dataclass
-class _Client:
-    archive: Archive
-    fence: OriginFence
-    monitor: OriginMonitor
-    origin: Origin
+class _Opened:
+    tier: OriginTier
     used_s: float
 
 
@@ -109,36 +104,36 @@ class Resolver:
     def __init__(
         self,
         context: NodeContext,
-        default: OriginTier | None,
+        origins: Origins,
         read_bucket: Callable[[str], Awaitable[Head | None]],
-        connect: Callable[[str, Origin], Awaitable[OriginClient]],
         site: SiteRegister,
         is_leased: Callable[[str], bool],
-        limits: ArchiveLimits,
+        *,
+        default_was_there: bool,
     ) -> None:
         self._context = context
         self._read_bucket = read_bucket
-        self.default = default
-        self._default_route = Route(default, default if context.settings.looks_up_archive else None)
         self.attached: dict[str, tuple[Origin, Route]] = {}
         """The buckets that had an exclusive origin of their own when they were last resolved."""
         self._followers: list[Callable[[str], None]] = []
-        self._clients: dict[object, _Client] = {}
-        self._connect = connect
+        self._opened: dict[object, _Opened] = {}
+        self._origins = origins
         self.site = site
-        self._limits = limits
         self._is_leased = is_leased
+        default = None if origins.default is None else self._open("", origins.default, was_there=default_was_there)
+        self.default = default
+        self.default_route = Route(default, default if default and default.origin.lookups != "none" else None)
 
     async def route(self, path: str) -> Route:
         """Where a path belongs now; a version, where its object does. Raises NoQuorum."""
         if object_of(path).startswith(SYSTEM_START):
             return NO_ROUTE
         if not (bucket := self.bucket_of(path)):
-            return self._default_route
+            return self.default_route
         origin = origin_of(await self._read_bucket(BUCKETS_START + bucket))
         if origin is None or origin.is_shared:
             self.attached.pop(bucket, None)
-            return self._default_route if origin is None else NO_ROUTE
+            return self.default_route if origin is None else NO_ROUTE
         known = self.attached.get(bucket)
         if known is None or known[0] != origin:
             known = self.attached[bucket] = origin, self._route_of(bucket, origin)
@@ -151,8 +146,8 @@ class Resolver:
         self._followers.append(on_attached)
 
     def hides(self, tier: OriginTier, seen: Seen) -> bool:
-        """Is this object neither to be read nor replaced? Without `init_scan`, a recovery adopts no foreign ones."""
-        return not (tier.bucket or self._context.settings.init_scan.enabled or seen.write)
+        """Return whether an object is neither to be read nor replaced, because only our own ones are looked up."""
+        return tier.origin.lookups != "all" and not seen.write
 
     async def is_stale(self, tier: OriginTier, path: str, seen: Seen) -> bool:
         """Has a lost site shipped this object or record before its bucket left the default origin? Raises NoQuorum."""
@@ -176,9 +171,9 @@ class Resolver:
         return next((tier for tier in (await self.route(path)).tiers if tier.id == head.origin), None)
 
     async def holding(self, path: str, head: Head) -> OriginTier:
-        """As `find`, but raises NotInArchive if there is none."""
+        """As `find`, but raises NotAtOrigin if there is none."""
         if (tier := await self.find(path, head)) is None:
-            raise NotInArchive(f"{path!r} has no origin, or one that was detached")
+            raise NotAtOrigin(f"{path!r} has no origin, or one that was detached")
         return tier
 
     async def may_release(self, path: str, head: Head) -> bool:
@@ -193,7 +188,7 @@ class Resolver:
         known = self.attached.get(bucket) if slash else None
         return self.default if known is None else next((tier for tier in known[1].tiers if tier.bucket), self.default)
 
-    def failed(self, path: str, error: ArchiveError) -> None:
+    def failed(self, path: str, error: OriginError) -> None:
         """Record that a path's origin does not respond, or refuses all requests."""
         if (tier := self.latest(path)) is not None:
             tier.monitor.failed(error)
@@ -206,7 +201,7 @@ class Resolver:
     def endangered(self) -> list[str]:
         """A line for each origin that may delete the bodies of versions."""
         return [
-            f"the origin of {tier.bucket or 'the archive'} has the only copies of old versions, and may not keep them; "
+            f"{tier.title} has the only copies of old versions, and may not keep them; "
             "enable its versioning, remove its lifecycle rules for noncurrent versions, and let the cluster read them"
             for tier in self.tiers()
             if tier.monitor.endangers_links
@@ -214,52 +209,47 @@ class Resolver:
 
     def fenced(self) -> list[str]:
         """A line for each origin to which this site may not write, as far as this node has noticed."""
-        refusals = ((tier.bucket or "the archive", tier.fence.refusal) for tier in self.tiers() if tier.fence)
-        return [f"{name} is fenced: {refusal}" for name, refusal in refusals if refusal]
+        fenced = (tier for tier in self.tiers() if tier.fence.refusal)
+        return [f"{tier.bucket or tier.title} is fenced: {tier.fence.refusal}" for tier in fenced]
+
+    def is_any_silent(self) -> bool:
+        """Return whether the circuit breaker of any exclusive origin is open."""
+        return any(self._origins.link(tier.bucket or ALL_BUCKETS).breaker.is_open for tier in self.tiers())
 
     @asynccontextmanager
     async def fence_of(self, bucket: str, origin: Origin) -> AsyncIterator[OriginFence]:
         """The fence of an origin that is being attached or detached."""
-        from impl.origin.bucket.origin import open_origin  # lazy import, as below
 
-        archive = open_origin(
-            origin,
-            partial(self._connect, bucket, origin),
-            self._limits,
-            self._context.clock,
-            self._context.random,
-        )
+        origin_bucket = self._origins.open(bucket, lambda: origin)
         try:
-            with closing(self.site.fence(archive, origin.location.prefix, may_claim=True)) as fence:
+            with closing(self.site.fence(origin_bucket, origin.location.prefix, may_claim=True)) as fence:
                 yield fence
         finally:
-            await archive.close()
+            await origin_bucket.close()
 
     async def run_pass(self) -> None:
         """Probe the origins that have failed, and close those that are no longer attached. Raises AmberioError."""
         for bucket in list(self.attached):
             with suppress(AmberioError):  # it stays as it was
                 await self.route(f"{bucket}/")
-        for key, client in list(self._clients.items()):
+        for key, opened in list(self._opened.items()):
             now_s = self._context.clock.monotonic_s()
-            if any(tier.archive is client.archive for tier in self.tiers()):
-                client.used_s = now_s
-            elif now_s - client.used_s > UNUSED_S:
-                await self._clients.pop(key).archive.close()
-        # a bucket's own origin was tested when it was attached
-        due = [tier.monitor for tier in self.tiers() if not tier.bucket or tier.monitor.trouble]
-        await asyncio.gather(*(monitor.run_pass() for monitor in due))
+            if any(tier.origin_bucket is opened.tier.origin_bucket for tier in self.tiers()):
+                opened.used_s = now_s
+            elif now_s - opened.used_s > UNUSED_S:
+                await self._opened.pop(key).tier.origin_bucket.close()
+        await asyncio.gather(*(tier.monitor.run_pass() for tier in self.tiers()))
         for tier in self.tiers():
             await tier.monitor.watch_features()
 
     async def close(self) -> None:
         """Close all origins."""
-        opened = [each for each in (self.default, *self._clients.values()) if each is not None]
-        for fence in filter(None, (each.fence for each in opened)):
-            fence.close()
+        opened = [each.tier for each in self._opened.values()]
+        for tier in opened:
+            tier.fence.close()
         try:
             async with asyncio.timeout(CLOSE_S):
-                await asyncio.gather(*(each.archive.close() for each in opened))
+                await asyncio.gather(*(each.origin_bucket.close() for each in opened))
         except TimeoutError:
             log.warning("the origin does not respond; abandoning requests in progress", waited_s=CLOSE_S)
 
@@ -278,32 +268,21 @@ class Resolver:
         is_inherited = former is not None and self._context.settings.site.may_precede(origin.exclusive_since_ms)
         return Route(own, former or own, former, origin.transfer, own if is_inherited else None)
 
-    def _open(self, bucket: str, origin: Origin) -> OriginTier:
-        from impl.origin.bucket.origin import (
-            open_origin,  # lazy import: botocore is slow, and a node may have no origin
-        )
-
+    def _open(self, bucket: str, origin: Origin, *, was_there: bool = True) -> OriginTier:
+        """Return the tier of an origin. Its fence and monitor outlast most changes of the record, such as a new key."""
         context = self._context
-        key = (origin.id, origin.is_read_only, origin.upload_bytes_per_s, origin.download_bytes_per_s)
-        settings = _settings_of(origin, context.settings.archive)
-        if key not in self._clients:
-            archive = open_origin(
-                origin,
-                lambda: self._connect(bucket, client.origin),
-                self._limits,
-                context.clock,
-                context.random,
-            )
-            fence = self.site.fence(archive, settings.key_prefix, writes=not origin.is_read_only)
-            archive = archive.guarded(fence.guard)
-            monitor = OriginMonitor(archive, settings, context.store.records, was_there=True)
-            self._clients[key] = _Client(archive, fence, monitor, origin, context.clock.monotonic_s())
-        client: _Client = self._clients[key]
-        client.origin = origin
-        return OriginTier(origin.id, client.archive, settings, client.monitor, bucket, origin, client.fence)
+        key = (origin.id, origin.location, origin.is_read_only, origin.upload_bytes_per_s, origin.download_bytes_per_s)
+        if (opened := self._opened.get(key)) is not None:
+            opened.tier = dataclasses.replace(opened.tier, origin=origin)
+            return opened.tier
 
+        def current() -> Origin:
+            return self._opened[key].tier.origin if key in self._opened else origin
 
-def _settings_of(origin: Origin, limits: ArchiveSettings) -> ArchiveSettings:
-    """The limits and times of the section `archive` apply to each origin."""
-    prefix = origin.location.prefix
-    return replace(limits, kind="s3", mode=origin.mode, rules=(), s3=None, directory=None, key_prefix=prefix)
+        unguarded = self._origins.open(bucket or ALL_BUCKETS, current, was_there=was_there)
+        # attaching has claimed the fence of a bucket's origin; nobody does that for the default origin
+        fence = self.site.fence(unguarded, origin.location.prefix, may_claim=not bucket, writes=not origin.is_read_only)
+        guarded, is_cache = unguarded.guarded(fence.guard), context.settings.shipping.is_cache(origin.id)
+        monitor = OriginMonitor(guarded, origin, context.store.records, was_there=was_there, is_cache=is_cache)
+        self._opened[key] = _Opened(OriginTier(origin, bucket, guarded, monitor, fence), context.clock.monotonic_s())
+        return self._opened[key].tier

@@ -5,7 +5,7 @@ from typing import Final, Protocol
 import msgspec
 from msgspec.structs import replace
 
-from impl.base.errors import ArchiveChanged, ArchiveCorrupted, ChecksumMismatch, NeverWritten, NotInArchive, Overloaded
+from impl.base.errors import ChecksumMismatch, NeverWritten, NotAtOrigin, OriginChanged, OriginCorrupted, Overloaded
 from impl.base.model import NULL_VERSION, Head, StreamedBody, WholeBody, version_path
 from impl.node.context import NodeContext
 from impl.node.interface import BodySource
@@ -136,14 +136,14 @@ class Restorer:
         """Read the origin's copy of this generation of a path. False if the path has been changed or deleted since.
 
         If its register was evicted meanwhile, the same object is back as an import with a later generation.
-        Raises ChecksumMismatch if the copy is missing or damaged, and ArchiveError or NoQuorum if that is unknown.
+        Raises ChecksumMismatch if the copy is missing or damaged, and OriginError or NoQuorum if that is unknown.
         """
         head = await self._lookup.head(path)
         if head is None or head.deleted or (head.generation != generation and not head.is_imported):
             return False
         try:
             await self._fetcher.verify(path, await self._with_body(path, head))
-        except (NotInArchive, ArchiveChanged, ArchiveCorrupted) as error:
+        except (NotAtOrigin, OriginChanged, OriginCorrupted) as error:
             if (now := await self._lookup.head(path)) is None or now.recent != head.recent:
                 return False
             raise ChecksumMismatch(f"the origin has no intact copy: {error}") from error

@@ -18,13 +18,13 @@ import msgspec
 
 from impl.base.errors import (
     AmberioError,
-    ArchiveChanged,
-    ArchiveUnavailable,
     DiskFailed,
     DiskFull,
-    NotInArchive,
+    NotAtOrigin,
     ObjectRefused,
+    OriginChanged,
     OriginConflict,
+    OriginUnavailable,
     ReplacedMeanwhile,
 )
 from impl.base.model import Head, attribute, is_version, present
@@ -33,7 +33,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.origin.bucket import labels, records
-from impl.origin.bucket.interface import ArchiveCondition
+from impl.origin.bucket.interface import OriginCondition
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.staging.records import StagedUpload
@@ -120,7 +120,7 @@ class Shipper:
         self._locate = context.topology.locate
         self._is_replica = context.is_replica
         self._site = context.site_name
-        self._settings = context.settings.archive
+        self._settings = context.settings.shipping
         self._resolver = resolver
         self._assigner = assigner
         self._registers = context.store.registers
@@ -146,7 +146,7 @@ class Shipper:
 
         With `trusts_record`, a head that is recorded as shipped takes no request.
 
-        Raises what Archive does, and what reading the head and the body does. After ArchiveUnavailable the head may
+        Raises what OriginBucket does, and what reading the head and the body does. After OriginUnavailable the head may
         have been stored, or may still arrive. Raises OriginConflict if another writer's object is in its place.
         """
         for _ in range(PROBES_MAX):
@@ -158,7 +158,7 @@ class Shipper:
                     return ShipResult(known.head.generation, "")
                 if (shipped := await self._ship(path, known, may_send, may_delete=may_delete)) or may_delete:
                     return shipped
-        raise ArchiveUnavailable(f"{path!r} keeps changing; try again")
+        raise OriginUnavailable(f"{path!r} keeps changing; try again")
 
     async def ship_version(self, path: str) -> Head | None:
         """For `order`: as `ship`, with nothing before it. Returns the register's head; None if it has no version."""
@@ -196,7 +196,7 @@ class Shipper:
             )
 
     async def finalize(self, path: str, archived: int, waited_s: float) -> bool | None:
-        """Check again what was recorded as archived `waited_s` ago, and record the result (spec: Finalize, Invalidate).
+        """Check again what was recorded as shipped `waited_s` ago, and record the result (spec: Finalize, Invalidate).
 
         True if the origin still holds it. False if not: then it is shipped again. None if there is a newer head.
         """
@@ -230,11 +230,11 @@ class Shipper:
             return True
 
     async def is_held(self, path: str, head: Head) -> bool:
-        """Does the origin hold this very head now? Nothing is recorded. Raises what Archive does."""
+        """Does the origin hold this very head now? Nothing is recorded. Raises what OriginBucket does."""
         return is_held_as(head, await self.seen(path, head))
 
     async def seen(self, path: str, head: Head) -> Seen:
-        """What the origin holds now in the place of this head. Nothing is recorded. Raises what Archive does."""
+        """What the origin holds now in the place of this head. Nothing is recorded. Raises what OriginBucket does."""
         return as_ours(head, await self._seen(path, head))
 
     async def _ship(
@@ -310,14 +310,14 @@ class Shipper:
                 return await self._send(tier, path, probed, upload, link)
             except UploadLost:
                 upload = None
-            except (ArchiveChanged, ReplacedMeanwhile):
+            except (OriginChanged, ReplacedMeanwhile):
                 pass
-            except ArchiveUnavailable:
+            except OriginUnavailable:
                 # perhaps only the response was lost: probe again
                 if is_in_doubt:
                     raise
                 is_in_doubt = True
-        raise ArchiveUnavailable(f"{path!r} keeps changing in the origin; try again")
+        raise OriginUnavailable(f"{path!r} keeps changing in the origin; try again")
 
     async def _prepare(self, path: str, head: Head, may_send: bool) -> str:
         """Give the origin what it must have before this head. Returns the link for a record, or ""."""
@@ -341,7 +341,7 @@ class Shipper:
         if await tier.find(tier.deletion_key(path)):
             return True
         if may_send:
-            await tier.archive.put(tier.deletion_key(path), b"")
+            await tier.origin_bucket.put(tier.deletion_key(path), b"")
         return may_send
 
     async def _may_admit(self, tier: OriginTier, path: str, head: Head, seen: Seen) -> bool:
@@ -434,15 +434,15 @@ class Shipper:
         if not tier.can_hold(path):
             return NOTHING  # and it never will hold anything, so a deletion needs no request
         try:
-            return labels.seen(await tier.archive.head(tier.key_of(path)), self._site)
-        except NotInArchive:
+            return labels.seen(await tier.origin_bucket.head(tier.key_of(path)), self._site)
+        except NotAtOrigin:
             return NOTHING
 
     async def _send(
         self, tier: OriginTier, path: str, probed: ProbeResult, upload: StagedUpload | None, link: str = ""
     ) -> ShipResult:
         head, seen = probed.head, probed.seen
-        condition = ArchiveCondition(seen.etag, not seen.is_present)
+        condition = OriginCondition(seen.etag, not seen.is_present)
         if labels.needs_record(head, self._site, with_checksum=bool(tier.bucket)):
             await self.records.put_label(tier, path, head)
         left_s = self._left_s(probed.began_s)
@@ -468,7 +468,7 @@ class Shipper:
         try:
             async with asyncio.timeout(left_s):
                 if way_of(head, seen) == "delete":
-                    await tier.archive.delete(tier.key_of(path), if_match=seen.etag)
+                    await tier.origin_bucket.delete(tier.key_of(path), if_match=seen.etag)
                 elif upload is not None:
                     await self.stager.complete(tier, upload, condition)
                 elif is_version(path):
@@ -486,15 +486,15 @@ class Shipper:
         await self.records.delete_replaced(tier, path, head, seen)
         return msgspec.structs.replace(shipped, sent=head)
 
-    def _too_slow(self, path: str) -> ArchiveUnavailable:
-        return ArchiveUnavailable(
+    def _too_slow(self, path: str) -> OriginUnavailable:
+        return OriginUnavailable(
             f"{path!r} took longer to ship than {self._settings.request_lifetime_s / 2:g} s; is the origin slow? "
             "raise archive.request_lifetime_s if one request takes this long"
         )
 
-    async def _put(self, tier: OriginTier, path: str, head: Head, condition: ArchiveCondition, ship: str) -> None:
+    async def _put(self, tier: OriginTier, path: str, head: Head, condition: OriginCondition, ship: str) -> None:
         label = labels.label(head, self._site, ship, with_checksum=bool(tier.bucket), key=tier.key_of(path))
-        await tier.archive.put(
+        await tier.origin_bucket.put(
             tier.key_of(path),
             await self.stager.read(path, head, range(labels.object_bytes(head))),
             content_type=label.content_type,

@@ -5,12 +5,12 @@ from typing import Final
 
 import msgspec
 
-from impl.base.errors import AmberioError, ArchiveThrottled, Fenced, NotReady
+from impl.base.errors import AmberioError, Fenced, NotReady, OriginThrottled
 from impl.base.model import CONTROL_START
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
 from impl.origin.bucket.fence import OriginFence, SiteIdentity
-from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.interface import OriginBucket
 from impl.protocol.operations import Condition
 
 SITE_PATH: Final = CONTROL_START + "site"
@@ -34,11 +34,13 @@ class SiteRegister:
         self.may_take = asyncio.Event()
         """Until it is set, a recovered site leaves its origins alone."""
 
-    def fence(self, archive: Archive, prefix: str, *, may_claim: bool = False, writes: bool = True) -> OriginFence:
+    def fence(
+        self, origin_bucket: OriginBucket, prefix: str, *, may_claim: bool = False, writes: bool = True
+    ) -> OriginFence:
         """The fence of an origin. One to which the cluster never `writes` has none."""
         settings = self._context.settings
         return OriginFence(
-            archive,
+            origin_bucket,
             prefix,
             self.identity if writes and settings.is_recoverable else None,
             self._context.clock,
@@ -48,14 +50,14 @@ class SiteRegister:
         )
 
     async def identity(self) -> SiteIdentity:
-        """A site of epoch 0 chooses it now if it has none; others have it from their recovery. Raises ArchiveError."""
+        """A site of epoch 0 chooses it now if it has none; others have it from their recovery. Raises OriginError."""
         if self._epoch:
             await self.may_take.wait()
         if self._identity is None:
             try:
                 record = await self.read() or (None if self._epoch else await self.begin())
             except AmberioError as error:  # nothing was sent, and the origin is not at fault
-                raise ArchiveThrottled(f"this site's identity cannot be read: {error}") from error
+                raise OriginThrottled(f"this site's identity cannot be read: {error}") from error
             if record is None:
                 raise Fenced("this site has lost its identity with its disks; empty all, and run `amberio recover`")
             self._identity = record.identity

@@ -110,7 +110,7 @@ class OriginStore:
                 context.random.token(), same, context.clock.now_ms(), version=head.version, attributes=head.attributes
             )
             await self.apply(path, unchanged)
-        return (await self.tiering.archive(path))[0]
+        return (await self.tiering.ship_now(path))[0]
 
     async def await_origin(self, path: str, head: Head, applied: Applied) -> None:
         """See `TieredNode.await_origin`."""
@@ -139,11 +139,11 @@ class OriginStore:
         tiering = self.tiering
         if (of_object := await self.head(object_of(path))) is not None:
             await tiering.queue_versions(object_of(path), of_object)
-        generation, _ = await tiering.archive(path)
+        generation, _ = await tiering.ship_now(path)
         with suppress(ChecksumMismatch):
             await tiering.verify(path, generation)
             return generation
         if (head := await self.head(path)) is not None and not head.deleted:
             await tiering.replace_body(path, head)
             await tiering.restorer.write_again(path, head)
-        return (await tiering.archive(path))[0]
+        return (await tiering.ship_now(path))[0]

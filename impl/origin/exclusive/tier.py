@@ -4,16 +4,13 @@ A node starts and serves without its origin. Writes wait on disk, and only bodie
 probes the origin at the start until that responds, and again after a failure.
 """
 
-import os
 from contextlib import suppress
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Final
-from zlib import crc32
 
 import structlog
 
-from impl.base.errors import ArchiveChanged, ArchiveError, ArchiveRefused, Fenced, NotInArchive
+from impl.base.errors import Fenced, NotAtOrigin, OriginChanged, OriginError, OriginRefused
 from impl.base.model import (
     ENVELOPE,
     SYSTEM_START,
@@ -26,17 +23,15 @@ from impl.base.model import (
     version_id_of,
     version_path,
 )
-from impl.config.tiers import DEFAULT_START, KEY_BYTES_MAX, ArchiveSettings, Mode
+from impl.config.tiers import KEY_BYTES_MAX, Mode, mode_by_rules
 from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.fence import OriginFence
-from impl.origin.bucket.interface import Archive, ArchivedObject, ArchiveEntry, Fetched
+from impl.origin.bucket.interface import Fetched, OriginBucket, OriginEntry, OriginObject
 from impl.origin.bucket.native import NO_FEATURES, NativeFeatures, read_features
 from impl.origin.client import probe
 from impl.origin.definition import RESERVED, Origin, is_reserved
-from impl.origin.environment import OriginEnvironment
-from impl.origin.exclusive.site import SiteRegister
 from impl.protocol.lineage import PUT, is_md5
 from impl.storage.records import NodeRecords
 
@@ -56,62 +51,87 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True)
 class OriginTier:
-    """An origin, and the settings that say which paths go there, how soon, and under which keys.
+    """An exclusive origin that a node has opened. `bucket` is the bucket that it serves, or "" for all buckets."""
 
-    `origin` is that of `bucket`. The default origin has neither, and its keys begin with the names of their buckets.
-    """
-
-    id: str
-    archive: Archive
-    settings: ArchiveSettings
+    origin: Origin
+    bucket: str
+    origin_bucket: OriginBucket
     monitor: "OriginMonitor"
-    bucket: str = ""
-    origin: Origin | None = None
-    fence: OriginFence | None = None
-    """It guards `archive`."""
+    fence: OriginFence
+    """The fence that guards the requests of `origin_bucket`."""
+
+    @property
+    def id(self) -> str:
+        """The id that heads have in `Head.origin` if they belong to this origin."""
+        return self.origin.id
+
+    @property
+    def prefix(self) -> str:
+        """The beginning of all of this cluster's keys at the origin."""
+        return self.origin.location.prefix
+
+    @property
+    def is_directory(self) -> bool:
+        """Whether the origin is a directory, and not an S3 store."""
+        return bool(self.origin.location.directory)
+
+    @property
+    def title(self) -> str:
+        """How messages name the origin."""
+        return f"the origin of {self.bucket}" if self.bucket else "the default origin"
 
     @property
     def trouble(self) -> str | None:
         """Why nothing can be shipped there; None if all is well."""
-        return (self.fence and self.fence.refusal) or self.monitor.trouble
+        return self.fence.refusal or self.monitor.trouble
 
     async def refuse_if_fenced(self, *, renews: bool = False) -> None:
         """See `OriginFence.check`."""
-        if self.fence is not None:
-            await self.fence.check(renews=renews and self.monitor.trouble is None)
+        await self.fence.check(renews=renews and self.monitor.trouble is None)
 
     async def hold_fence(self) -> None:
-        """Call this before a client learns that the origin has its write (spec: Acknowledge). Raises ArchiveError."""
-        if self.fence is not None:
-            await self.fence.hold()
+        """Call this before a client learns that the origin has its write (spec: Acknowledge). Raises OriginError."""
+        await self.fence.hold()
 
     def mode_of(self, path: str) -> Mode:
-        """When a write to this path is shipped."""
-        return self.settings.mode_of(path)
+        """Return when a write to this path is shipped. The cluster's own registers, such as buckets, never are."""
+        path, mode = object_of(path), self.origin.mode
+        if path.startswith(SYSTEM_START) or mode == "shared":
+            return "none"
+        return mode_by_rules(self.origin.rules, self.relative_key(path), mode)
+
+    def modes_below(self, prefix: str) -> set[Mode]:
+        """Return the modes that paths with this prefix can have."""
+        inner = (rule.mode for rule in self.origin.rules if rule.prefix.startswith(self.relative_key(prefix)))
+        return {self.mode_of(prefix), *inner}
+
+    def relative_key(self, path: str) -> str:
+        """Return the key of an object's path at the origin, without `prefix`."""
+        return path.partition("/")[2] if self.bucket else path
 
     def checks_conditions(self, operations: set[str]) -> bool:
         """Does it check all conditions of these S3 operations?
 
-        The default origin is tested only with PutObject.
+        An origin that was not tested in advance is tested by the monitor, and only with PutObject.
         """
-        if self.origin is None:
-            return self.settings.kind != "s3" or operations <= ({PUT} if self.monitor.checks_puts else set())
+        if not self.origin.is_tested:
+            return self.is_directory or operations <= ({PUT} if self.monitor.checks_puts else set())
         return operations.isdisjoint(name.split()[0] for name in self.origin.ignored_conditions)
 
     def key_of(self, path: str) -> str:
         """The key of a path at the origin; for a version's register, that of its record."""
         if is_version(path):
             return self.version_key("versions", path)
-        return self.settings.key_prefix + (path.partition("/")[2] if self.bucket else path)
+        return self.prefix + self.relative_key(path)
 
     @property
     def reserved_prefix(self) -> str:
         """The beginning of the keys at the origin that are no objects."""
-        return self.settings.key_prefix + RESERVED
+        return self.prefix + RESERVED
 
     def folder(self, name: records.Folder) -> str:
         """The beginning of such keys. What an earlier attachment has left may have been deleted since."""
-        return self.settings.key_prefix + records.folder(name, self.id if self.bucket else records.DEFAULT_ATTACHMENT)
+        return self.prefix + records.folder(name, self.id if self.bucket else records.DEFAULT_ATTACHMENT)
 
     def version_key(self, name: records.Folder, path: str) -> str:
         """The place of a version's register in one of these folders."""
@@ -128,7 +148,7 @@ class OriginTier:
 
     def label_key(self, path: str, name: str) -> str:
         """The key of the record that the label of a path's object refers to."""
-        return f"{self.settings.key_prefix}{records.LABELS}{records.folder_of(path)}{name}"
+        return f"{self.prefix}{records.LABELS}{records.folder_of(path)}{name}"
 
     def deletion_key(self, path: str) -> str:
         """The key of the note that an object or a version was deleted while its bucket moved here."""
@@ -136,24 +156,24 @@ class OriginTier:
             return self.version_key("deleted", path)
         return f"{self.folder('deleted')}{records.folder_of(path)}object"
 
-    async def find(self, key: str, version: str = "") -> ArchivedObject | None:
-        """An object, or a native version of it, if it exists. Raises ArchiveError."""
-        with suppress(NotInArchive):
-            return await self.archive.head(key, version)
+    async def find(self, key: str, version: str = "") -> OriginObject | None:
+        """An object, or a native version of it, if it exists. Raises OriginError."""
+        with suppress(NotAtOrigin):
+            return await self.origin_bucket.head(key, version)
         return None
 
     async def links(self, head: Head) -> bool:
-        """Is a version's record to link to the ordinary object, which must then come first? Raises ArchiveError."""
+        """Is a version's record to link to the ordinary object, which must then come first? Raises OriginError."""
         features = await self.monitor.features()
         return features.keeps_old if records.is_separate(head.stored_bytes) else features.has_versioning
 
     async def link_of(self, path: str, name: str) -> str | None:
-        """The link in the record of a version's register; None unless that has this body. Raises ArchiveError."""
+        """The link in the record of a version's register; None unless that has this body. Raises OriginError."""
         record = await self.find(self.key_of(path))
         return record.metadata.get(labels.LINK, "") if record and record.metadata.get(labels.VERSION) == name else None
 
-    async def separate_body(self, path: str, head: Head) -> ArchiveEntry | None:
-        """The object or native version that has a large body, for a head as in `body_key`. Raises ArchiveError."""
+    async def separate_body(self, path: str, head: Head) -> OriginEntry | None:
+        """The object or native version that has a large body, for a head as in `body_key`. Raises OriginError."""
         path, name = path if is_version(path) else version_path(path, head.version), records.name_of(head)
         about, link = await self.find(self.body_key(path, head)), None
         if about is None and (link := await self.link_of(path, name)):
@@ -162,44 +182,46 @@ class OriginTier:
             link or (about.size_bytes, about.metadata.get(labels.VERSION)) == (head.stored_bytes, name)
         ):
             return None
-        return ArchiveEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms, link or "")
+        return OriginEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms, link or "")
 
     async def get_body(self, path: str, name: str, stored_bytes: int, span: range) -> Fetched:
-        """These bytes of the body in a version's register, wherever that is. Raises NotInArchive, ArchiveError."""
+        """These bytes of the body in a version's register, wherever that is. Raises NotAtOrigin, OriginError."""
         key = self.named_body_key(path, name, stored_bytes)
         is_likely_linked = self.monitor.known_features.keeps_old and records.is_separate(stored_bytes)
         for is_linked in (is_likely_linked, not is_likely_linked):
-            with suppress(NotInArchive):
+            with suppress(NotAtOrigin):
                 if not is_linked:
-                    fetched = await self.archive.get(key, span.start, span.stop)
+                    fetched = await self.origin_bucket.get(key, span.start, span.stop)
                     if fetched.about.metadata.get(labels.VERSION) == name:
                         return fetched
                 elif link := await self.link_of(path, name):
-                    return await self.archive.get(self.key_of(object_of(path)), span.start, span.stop, version=link)
-        raise NotInArchive(f"the origin does not have the body {name} of {object_of(path)!r}")
+                    return await self.origin_bucket.get(
+                        self.key_of(object_of(path)), span.start, span.stop, version=link
+                    )
+        raise NotAtOrigin(f"the origin does not have the body {name} of {object_of(path)!r}")
 
-    async def read_record(self, key: str) -> tuple[ArchivedObject, records.Record, bytes]:
-        """An object, and the record and the body in it. Raises NotInArchive, ArchiveCorrupted, ArchiveError."""
-        fetched = await self.archive.get(key, 0, records.RECORD_BYTES_MAX)
+    async def read_record(self, key: str) -> tuple[OriginObject, records.Record, bytes]:
+        """An object, and the record and the body in it. Raises NotAtOrigin, OriginCorrupted, OriginError."""
+        fetched = await self.origin_bucket.get(key, 0, records.RECORD_BYTES_MAX)
         return fetched.about, *records.decode(key, b"".join([chunk async for chunk in fetched.chunks]))
 
     def is_reserved(self, path: str) -> bool:
         """Would a client's path have such a key?"""
-        return is_reserved(path.partition("/")[2] if self.bucket else path)
+        return is_reserved(self.relative_key(path))
 
     def escapes(self, path: str) -> bool:
         """Could an S3 store that normalises URLs take this path's key for another, even outside its bucket?"""
         key = path.partition("/")[2]
-        if self.origin and self.origin.merges_slashes and self.origin.may_mistake(key):
+        if self.origin.merges_slashes and self.origin.may_mistake(key):
             return True
-        return (self.settings.kind == "s3" and ".." in key and not stays_in_bucket(key)) or not self.key_of(path)
+        return (not self.is_directory and ".." in key and not stays_in_bucket(key)) or not self.key_of(path)
 
     async def exclusive_since_ms(self, reader: Reader) -> int:
         """The time after which only this cluster should have written there; 0 until then. Raises NoQuorum.
 
         For the default origin, that is the end of the search for its buckets (discovery.py).
         """
-        if self.origin is not None:
+        if self.bucket:
             return self.origin.exclusive_since_ms
         if not self.monitor.discovered_at_ms and (record := await reader.head(DISCOVERED_START + self.id)):
             self.monitor.discovered_at_ms = record.updated_at_ms
@@ -207,11 +229,11 @@ class OriginTier:
 
     def may_be_own(self, modified_at_ms: int) -> bool:
         """May an object with this time have been shipped under this attachment?"""
-        return self.origin is None or 0 < self.origin.exclusive_since_ms < modified_at_ms
+        return not self.bucket or 0 < self.origin.exclusive_since_ms < modified_at_ms
 
     def has_other_bytes(self, origin_etag: str, etag: str, attributes: Attributes) -> bool:
         """Does the origin's ETag show that an object is not the body with this etag and these attributes?"""
-        has_md5_etags = (self.origin is None or self.origin.has_md5_etags) and not attribute(attributes, ENVELOPE)
+        has_md5_etags = self.origin.may_have_md5_etags and not attribute(attributes, ENVELOPE)
         return has_md5_etags and is_md5(origin_etag) and is_md5(etag) and origin_etag != etag
 
     async def has_opaque_entries(self, reader: Reader) -> bool:
@@ -226,7 +248,7 @@ class OriginTier:
 
     def may_be_directory(self, path: str) -> bool:
         """May the store keep this key as a directory? It then drops a body, or stores it under another key."""
-        return bool(self.origin and self.origin.merges_slashes) and path.endswith("/")
+        return self.origin.merges_slashes and path.endswith("/")
 
     def is_folder(self, path: str, etag: str | None) -> bool:
         """Is this object an empty folder marker, in a store that may keep it as a directory and drop its label?"""
@@ -254,26 +276,20 @@ class OriginTier:
         )
 
 
-def default_id(settings: ArchiveSettings) -> str:
-    """The id of the default origin. It leaves out the endpoint, which may differ between nodes."""
-    place = settings.s3.bucket if settings.s3 else os.path.normpath(Path(settings.directory or "/").absolute())
-    return f"{DEFAULT_START}{crc32(f'{place} {settings.key_prefix}'.encode()):08x}"
-
-
-def key_of(settings: ArchiveSettings) -> str:
-    """The key under which a node remembers that this origin has answered before."""
-    return f"archive {settings.directory or ''}"
-
-
 class OriginMonitor:
     """Whether the origin is reachable; `trouble` says why it does not answer, None if it does."""
 
-    def __init__(self, archive: Archive, settings: ArchiveSettings, records: NodeRecords, was_there: bool) -> None:
-        self._settings = settings
-        self._archive = archive
+    def __init__(
+        self, origin_bucket: OriginBucket, origin: Origin, records: NodeRecords, *, was_there: bool, is_cache: bool
+    ) -> None:
+        """`was_there` is as in `was_there_before`. If `is_cache` is true, bodies are evicted once they are shipped."""
+        self._prefix = origin.location.prefix
+        self._record_key = _record_key(origin)
+        self._tests_puts = is_cache and not origin.is_tested and not origin.location.directory
+        self._origin_bucket = origin_bucket
         self._records = records
-        self._was_there = was_there
-        self._has_responded = False
+        self.was_there = was_there
+        self._has_responded = origin.is_tested
         self.trouble: str | None = None
         self.discovered_at_ms = 0
         self.has_opaque_entries = False
@@ -288,34 +304,36 @@ class OriginMonitor:
         """Probe the origin, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
         if not self._has_responded or self.trouble is not None:
             await self._try_list()
-        if self._settings.s3 and self._settings.evict and self.checks_puts is None and self.trouble is None:
+        if self._tests_puts and self.checks_puts is None and self.trouble is None:
             try:
                 await self.try_write()
-            except ArchiveError as error:
-                self.checks_puts = False if isinstance(error, ArchiveRefused) else None
+            except OriginError as error:
+                self.checks_puts = False if isinstance(error, OriginRefused) else None
 
     async def features(self) -> NativeFeatures:
-        """What the origin has switched on, as of a minute ago at most. Raises ArchiveError."""
+        """What the origin has switched on, as of a minute ago at most. Raises OriginError."""
         if self._features_passes <= 0:
-            prefix = self._settings.key_prefix
-            found = await read_features(self._archive.native, prefix, lambda: self._archive.list(prefix, None, 1))
+            prefix = self._prefix
+            found = await read_features(
+                self._origin_bucket.native, prefix, lambda: self._origin_bucket.list(prefix, None, 1)
+            )
             if found.has_versioning and not self._has_links:
-                with suppress(NotInArchive):
-                    self._has_links = bool(await self._archive.head(self._settings.key_prefix + LINKED_KEY))
+                with suppress(NotAtOrigin):
+                    self._has_links = bool(await self._origin_bucket.head(self._prefix + LINKED_KEY))
             self.known_features, self._features_passes = found, FEATURES_PASSES
         return self.known_features
 
     async def note_link(self) -> None:
-        """Call this before a record first relies on a native version. Raises ArchiveError."""
+        """Call this before a record first relies on a native version. Raises OriginError."""
         if not self._has_links:
-            await self._archive.put(self._settings.key_prefix + LINKED_KEY, b"")
+            await self._origin_bucket.put(self._prefix + LINKED_KEY, b"")
             self._has_links = True
 
     async def watch_features(self) -> None:
         """Call this in every pass. Where bodies are linked, it notices a new lifecycle rule within an hour."""
         self._features_passes -= 1
         if self._has_links and self._features_passes < -WATCH_PASSES:
-            with suppress(ArchiveError):
+            with suppress(OriginError):
                 await self.features()
 
     @property
@@ -324,50 +342,53 @@ class OriginMonitor:
         return self._has_links and not self.known_features.keeps_old
 
     async def try_write(self) -> None:
-        """Write with a condition that never holds. Raises ArchiveError unless the origin takes writes."""
-        key = self._settings.key_prefix + PROBE_KEY
+        """Write with a condition that never holds. Raises OriginError unless the origin takes writes."""
+        key = self._prefix + PROBE_KEY
         try:
-            await self._archive.put(key, b"", if_match="no object has this etag")
-        except ArchiveChanged:
+            await self._origin_bucket.put(key, b"", if_match="no object has this etag")
+        except OriginChanged:
             self.checks_puts = True
             return
         self.checks_puts = False
-        with suppress(ArchiveError):
-            await self._archive.delete(key)
+        with suppress(OriginError):
+            await self._origin_bucket.delete(key)
 
     async def _try_list(self) -> None:
         try:
-            await self._archive.list(self._settings.key_prefix, None, 1)
-        except ArchiveError as error:
+            await self._origin_bucket.list(self._prefix, None, 1)
+        except OriginError as error:
             self.failed(error)
             return
         if self.trouble is not None:
             log.info("the origin is reachable again")
         self._has_responded, self.trouble = True, None
-        if not self._was_there:
-            await self._records.set_counter(key_of(self._settings), 1)
-            self._was_there = True
+        if not self.was_there:
+            await self._records.set_counter(self._record_key, 1)
+            self.was_there = True
 
-    def failed(self, error: ArchiveError) -> None:
+    def failed(self, error: OriginError) -> None:
         """Record that a request got no response, or that the origin refuses all requests."""
         if isinstance(error, Fenced):  # it answers, and the fence reports this
             return
         if self.trouble is None:
-            log.error("the origin does not answer; writes wait for it on the disks", reason=str(error))
-        self.trouble = str(error)
+            log.error("the origin does not answer; writes wait for it on the disks", reason=error.detail)
+        self.trouble = error.detail
 
 
-async def open_tier(context: NodeContext, environment: OriginEnvironment, site: SiteRegister) -> OriginTier:
-    """Open the default origin. Raises ConfigError."""
-    wanted, store, topology = context.settings.archive, context.store, context.topology
-    was_there = bool(await store.records.counter(key_of(wanted)))
+async def was_there_before(context: NodeContext, origin: Origin) -> bool:
+    """Return whether the cluster may have used an untested origin, so that an empty directory is a missing mount.
+
+    A node remembers that an origin has answered. A node that has joined later or lost a disk must assume that it has.
+    """
+    store, topology = context.store, context.topology
+    was_there = bool(await store.records.counter(_record_key(origin)))
     is_added = context.settings.node(topology.node_id).is_added
     is_joining = not topology.is_serving or (is_added and store.records.incarnation == 1)
-    if not was_there and (store.disks.behind or is_joining):  # only a founding node begins an origin
-        await store.records.set_counter(key_of(wanted), 1)
+    if not was_there and (store.disks.behind or is_joining):
+        await store.records.set_counter(_record_key(origin), 1)
         was_there = True
-    archive = await environment.open_archive(wanted, was_there)
-    fence = site.fence(archive, wanted.key_prefix, may_claim=True)
-    archive = archive.guarded(fence.guard)
-    monitor = OriginMonitor(archive, wanted, store.records, was_there)
-    return OriginTier(default_id(wanted), archive, wanted, monitor, fence=fence)
+    return was_there
+
+
+def _record_key(origin: Origin) -> str:
+    return f"archive {origin.location.directory}"

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Coroutine, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from msgspec.structs import replace
 from prometheus_client import Metric
@@ -13,17 +13,17 @@ from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import (
     AmberioError,
-    ArchiveCorrupted,
-    ArchiveRefused,
-    ArchiveThrottled,
-    ArchiveUnavailable,
     ChecksumMismatch,
     Fenced,
     NoQuorum,
     NoSuchRoute,
-    NotInArchive,
+    NotAtOrigin,
     NotShipped,
     OriginConflict,
+    OriginCorrupted,
+    OriginRefused,
+    OriginThrottled,
+    OriginUnavailable,
     OutcomeUnknown,
     ReplacedMeanwhile,
 )
@@ -40,14 +40,15 @@ from impl.base.model import (
     present,
     version_path,
 )
-from impl.config.tiers import ArchiveSettings
+from impl.config.tiers import ShippingSettings
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import ChosenHead
-from impl.node.parts.uploads import Source
+from impl.node.interface import Source
 from impl.node.register_store import RegisterStore
 from impl.node.versions.flusher import Flusher
 from impl.origin.bucket import labels
+from impl.origin.definition import ALL_BUCKETS
 from impl.origin.disk.file import Usage
 from impl.origin.disk.store import CacheStore
 from impl.origin.exclusive.assigner import Assigner
@@ -88,7 +89,7 @@ THROUGH_S: Final = 30.0
 class ObjectBodies:
     """The `BodyReader` for clients. If the origin no longer has a body, it finds out whether that is a conflict."""
 
-    def __init__(self, settings: ArchiveSettings, paged: PagedBodies, conflicts: Conflicts, limit: CacheLimit) -> None:
+    def __init__(self, settings: ShippingSettings, paged: PagedBodies, conflicts: Conflicts, limit: CacheLimit) -> None:
         self._settings = settings
         self._paged = paged
         self._limit = limit
@@ -115,7 +116,7 @@ class Tiering(Job):
         totals: ShipmentTotals,
         before_removal: BeforeRemoval,
     ) -> None:
-        settings, clock, requests = context.settings.archive, context.clock, registers.requests
+        settings, clock, requests = context.settings.shipping, context.clock, registers.requests
         reader, coordinator, lister, uploads = requests.reader, requests.coordinator, requests.lister, requests.uploads
         self._settings = settings
         self.resolver = resolver
@@ -128,7 +129,7 @@ class Tiering(Job):
         self.overlay = Overlay(context, resolver, lookup, lister)
         self.discovery = Discovery(context, resolver.default, reader, coordinator)
         self.assigner = assigner = Assigner(context, resolver, reader, coordinator, uploads, fetcher)
-        self.writer = OriginWriter(context, resolver, assigner, lookup)
+        self.writer = OriginWriter(resolver, assigner, lookup)
         paged = PagedBodies(context, resolver, fetcher, uploads, pages)
         restorer_with = partial(Restorer, context, resolver, lookup, self.writer, fetcher, uploads)
         self.versions = VersionRegisters(
@@ -195,9 +196,10 @@ class Tiering(Job):
     async def check_free_space(self, path: str) -> None:
         """Raises KeyTooLong if the path can never be shipped, Overloaded while its origin's backlog is too large."""
         tier = (await self.writer.writable_route(path)).target
+        if tier is not None and (tier.bucket or tier.mode_of(path) != "none"):
+            require_key(tier, path)
         if tier is None or tier.mode_of(path) == "none":
             return
-        require_key(tier, path)
         await self.check_backlog(path)
         if self._settings.is_cache(tier.id):
             await self.limit.admit_write()
@@ -278,19 +280,19 @@ class Tiering(Job):
             await self._hold_fence(path)
         except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
             if isinstance(error, ChecksumMismatch):  # an amended head needs its evicted body
-                with suppress(NoQuorum, ArchiveUnavailable, ArchiveThrottled, ArchiveRefused, ReplacedMeanwhile):
+                with suppress(NoQuorum, OriginUnavailable, OriginThrottled, OriginRefused, ReplacedMeanwhile):
                     await self.conflicts.report(path, head)
             if isinstance(error, OriginConflict):
                 await self._is_refused(path, head.generation, error)
                 raise OriginConflict(f"{path!r} is written here, but {error}; an operator must choose") from error
-            if isinstance(error, ArchiveRefused) and await self._is_refused(path, head.generation, error):
+            if isinstance(error, OriginRefused) and await self._is_refused(path, head.generation, error):
                 raise NotShipped(
                     f"{path!r} is written, but the origin refuses this particular object: {error}"
                 ) from error
             reason = str(error) or f"it did not answer within {THROUGH_S:g} s"
             raise OutcomeUnknown(
                 f"{path!r} is written, but not yet in the origin: {reason}; it is shipped as soon as possible: "
-                "retry with the same x-amberio-write-id to find out"
+                "repeat the request (in the native API, with the same x-amberio-write-id)"
             ) from error
 
     async def _hold_fence(self, path: str) -> None:
@@ -318,9 +320,9 @@ class Tiering(Job):
         if not task.cancelled():
             task.exception()  # mark it as retrieved: the caller got it, and the write-back scheduler retries
 
-    async def archive(self, path: str) -> tuple[int, str]:
+    async def ship_now(self, path: str) -> tuple[int, str]:
         """Ship a path's head now; returns its generation and key. Raises NeverWritten, and what Shipper does."""
-        if (tier := (await self.resolver.route(path)).target) is None:
+        if (tier := (await self.writer.writable_route(path)).target) is None:
             raise NoSuchRoute(f"{path[:200]!r} has no exclusive origin; see docs/operate/origins.md")
         await self.lookup.head(path)
         await self.assigner.assign(path, on_demand=True)
@@ -328,7 +330,7 @@ class Tiering(Job):
         return shipped.generation, tier.key_of(path)
 
     async def is_held(self, path: str, head: Head) -> bool:
-        """Whether the origin's copy of a path is labelled as this head's. Raises ArchiveError."""
+        """Whether the origin's copy of a path is labelled as this head's. Raises OriginError."""
         return bool(head.origin) and await self._shipper.is_held(path, head)
 
     async def verify(self, path: str, generation: int) -> bool:
@@ -338,7 +340,7 @@ class Tiering(Job):
     async def has_amended_body(self, path: str) -> bool:
         """Return whether a path's last write changed only attributes, and the origin has all parts of its body intact.
 
-        Raises ArchiveError or NoQuorum if that is unknown.
+        Raises OriginError or NoQuorum if that is unknown.
         """
         head = await self.lookup.head(path)
         if head is None or has_history(head) or not self._settings.is_cache(head.origin):
@@ -348,12 +350,12 @@ class Tiering(Job):
         try:
             for ref in head.parts:
                 await source(ref)
-        except (NotInArchive, ArchiveCorrupted):
+        except (NotAtOrigin, OriginCorrupted):
             return False
         return True
 
     async def envelope(self, path: str) -> str:
-        """The envelope of the origin's copy of a path; "" unless there is an encrypted one. Raises ArchiveError."""
+        """The envelope of the origin's copy of a path; "" unless there is an encrypted one. Raises OriginError."""
         tier = (await self.resolver.route(path)).target
         if tier is None or not tier.can_hold(path):
             return ""
@@ -361,8 +363,8 @@ class Tiering(Job):
         try:
             if is_version(path):
                 return attribute((await tier.read_record(key))[1].attributes, ENVELOPE)
-            found = await labels.imported(tier.archive, key, await tier.archive.head(key))
-        except NotInArchive:
+            found = await labels.imported(tier.origin_bucket, key, await tier.origin_bucket.head(key))
+        except NotAtOrigin:
             return ""
         return attribute(found.attributes, ENVELOPE)
 
@@ -422,21 +424,23 @@ class Tiering(Job):
             oldest_s=max(lane.oldest_s for lane in self._lanes.schedulers()),
             quarantined=self._backlog.quarantined,
             shipping_failures=self._lanes.total(lambda lane: lane.failures),
-            circuit=self._circuit(),
+            circuit="open" if self.resolver.is_any_silent() else "closed",
             trouble=next(filter(None, (tier.trouble for tier in self.resolver.tiers())), None),
-            mode=self._settings.mode,
+            mode=self.resolver.default.origin.mode if self.resolver.default else "none",
             discovery=self.discovery.state,
         )
 
     async def lag_of(self, bucket: str) -> OriginLag | None:
-        """The backlog for a bucket's own exclusive origin; None without one. Raises NoQuorum."""
-        tier = (await self.resolver.route(prefix := f"{bucket}/")).target
-        if bucket not in self.resolver.attached:
+        """Return the backlog for the exclusive origin of a bucket or of ALL_BUCKETS, or None. Raises NoQuorum."""
+        prefix = "" if bucket == ALL_BUCKETS else f"{bucket}/"
+        tier = (await self.resolver.route(prefix)).target
+        if prefix and bucket not in self.resolver.attached:
             return None
         quarantined: dict[str, str] = {}
         for start in (VERSIONS_START + prefix, prefix) if self._backlog.quarantined else ():
             named = await self.refusals.named(start, NAMED_MAX)
-            quarantined |= {object_of(path): why.reason for path, why in named if path.startswith(start)}
+            own = ((path, why) for path, why in named if prefix or self.resolver.latest(path) is tier)
+            quarantined |= {object_of(path): why.reason for path, why in own if path.startswith(start)}
         lag = OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s, quarantined)
         try:
             if tier is not None:
@@ -445,20 +449,12 @@ class Tiering(Job):
             return replace(lag, fenced=str(error))
         return lag
 
-    def _request_metrics(self) -> Any:
-        """Those of the default origin."""
-        return self.resolver.default and getattr(self.resolver.default.archive, "metrics", None)
-
-    def _circuit(self) -> str:
-        metrics = self._request_metrics()
-        return "closed" if metrics is None else str(metrics.source.circuit)
-
     def collect(self) -> Iterator[Metric]:
         """The metrics of tiering, for Prometheus."""
         if not self.resolver.tiers():
             return
         lag = self.lag()
-        yield metrics.ARCHIVE_UP.of(float(lag.trouble is None))
+        yield metrics.SHIPPING_UP.of(float(lag.trouble is None))
         yield metrics.UNSHIPPED.of(lag.pending)
         yield metrics.UNSHIPPED_BYTES.of(lag.pending_bytes)
         yield metrics.UNSHIPPED_OLDEST_SECONDS.of(lag.oldest_s)
@@ -468,7 +464,7 @@ class Tiering(Job):
         yield metrics.SHIPPING_FAILURES.of(lag.shipping_failures)
         yield metrics.FINALIZED.of(self._lanes.total(lambda lane: lane.finalized))
         yield metrics.INVALIDATED.of(self._lanes.total(lambda lane: lane.invalidated))
-        for each in filter(None, (self._fetcher, self.limit, self._request_metrics())):
+        for each in (self._fetcher, self.limit):
             yield from each.collect()
 
 

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 import structlog
 
-from impl.base.errors import AmberioError, ArchiveError, ArchiveThrottled, ArchiveUnavailable, NoQuorum, Overloaded
+from impl.base.errors import AmberioError, NoQuorum, OriginError, OriginThrottled, OriginUnavailable, Overloaded
 from impl.base.model import NOTHING_AFTER, Register, Unshipped
 from impl.node.context import NodeContext
 from impl.node.replica.records import OriginRecords
@@ -79,7 +79,7 @@ class WriteBackScheduler:
         self._advanced = context.settings.advanced
         self._node_id = context.topology.node_id
         self._locate = context.topology.locate
-        self._settings = settings = context.settings.archive
+        self._settings = settings = context.settings.shipping
         self._store = context.store
         self._shipper = shipper
         self._refusals = refusals
@@ -287,8 +287,8 @@ class WriteBackScheduler:
         """
         if await self._refusals.refused(path, generation, error):
             return
-        if isinstance(error, (ArchiveError, NoQuorum)):
-            if isinstance(error, ArchiveError):
+        if isinstance(error, (OriginError, NoQuorum)):
+            if isinstance(error, OriginError):
                 self._resolver.failed(path, error)
             self._pause(error)
         else:
@@ -316,7 +316,7 @@ class WriteBackScheduler:
         return min(self._settings.request_lifetime_s / 4, 60.0)
 
     async def finalize_due(self) -> None:
-        """Check again what was recorded as archived more than a request lifetime ago. Raises AmberioError."""
+        """Check again what was recorded as shipped more than a request lifetime ago. Raises AmberioError."""
         after = ""
         seen: set[str] = set()
         while True:
@@ -344,7 +344,7 @@ class WriteBackScheduler:
     async def _finalize_all(self, due: list[tuple[str, int, float]]) -> None:
         errors = await asyncio.gather(*(self._finalize(*each) for each in due), return_exceptions=True)
         for (path, _, _), error in zip(due, errors, strict=True):
-            if isinstance(error, ArchiveUnavailable | ArchiveThrottled):
+            if isinstance(error, OriginUnavailable | OriginThrottled):
                 raise error
             if error is not None:  # a failure of one path must not block the others
                 unexpected = None if isinstance(error, AmberioError) else error

@@ -1,7 +1,6 @@
 """Gives each write the origin of its path, and has the cluster choose it. Shipping comes afterwards."""
 
 from impl.base.errors import InvalidArgument, KeyTooLong, OriginReadOnly
-from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.lookup import Lookup
@@ -14,8 +13,7 @@ from impl.protocol.operations import Write, with_terms
 class OriginWriter:
     """Runs the writes of one node on paths that may have an exclusive origin."""
 
-    def __init__(self, context: NodeContext, resolver: Resolver, assigner: Assigner, lookup: Lookup) -> None:
-        self._has_init_scan = context.settings.init_scan.enabled
+    def __init__(self, resolver: Resolver, assigner: Assigner, lookup: Lookup) -> None:
         self._resolver = resolver
         self._assigner = assigner
         self._lookup = lookup
@@ -35,21 +33,22 @@ class OriginWriter:
     async def writable_route(self, path: str) -> Route:
         """Return the route of a path. Raises OriginReadOnly or Fenced if the cluster may not write to its origin."""
         route = await self._resolver.route(path)
-        if (tier := route.target) and tier.origin and tier.origin.is_read_only:
+        if (tier := route.target) and tier.origin.is_read_only:
             raise OriginReadOnly(f"the origin of {tier.bucket} is read-only; nothing was written")
         if tier and tier.mode_of(path) != "none":
             await tier.refuse_if_fenced(renews=tier.mode_of(path) == "write_through")
         return route
 
     async def _inherited_origin(self, route: Route, path: str, change: Write) -> str:
-        """In the mode `none`, the origin to which a lost site has shipped a path on demand, or "".
+        """Return the origin of a write in the mode `none`: that which already has the key, or else "".
 
-        The successor of an import inherits no origin. But without `init_scan`, no import is another writer's.
+        The successor of an imported head inherits no origin by itself. What `init_scan` imports is left as it is.
         """
-        if route.lookup is None or route.lookup.bucket or self._has_init_scan:
+        tier = route.lookup
+        if tier is None or tier is not route.target or (not tier.bucket and tier.origin.lookups == "all"):
             return ""
-        if is_overwrite(change):  # it goes on in an outage
-            head, _ = await self._lookup.try_to_find(route.lookup, path) or (None, 0)
+        if is_overwrite(change) and not tier.bucket:  # a recovered site goes on in an outage
+            head, _ = await self._lookup.try_to_find(tier, path) or (None, 0)
         else:
             head = await self._lookup.head(path)
         return route.origin_for(path, head.origin) if head else ""

@@ -10,8 +10,7 @@ from contextlib import aclosing
 from itertools import groupby
 from typing import Final
 
-from impl.base.errors import AmberioError, OriginUnavailable, Overloaded, ReplacedMeanwhile
-from impl.base.s3_errors import OriginRefusal
+from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable, Overloaded, ReplacedMeanwhile
 from impl.config.limits import AdvancedSettings
 from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
@@ -38,8 +37,8 @@ async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pi
     replaced = ReplacedMeanwhile(f"{body.key!r} was replaced at the origin while it was read; try again")
     try:
         response = await client.open(OriginRequest("GET", body.key, headers=headers))
-    except OriginRefusal as refusal:
-        raise (replaced if refusal.status in (404, 412, 416) else refusal) from None
+    except NegativeResponse as refusal:
+        raise (replaced if refusal.reply.status in (404, 412, 416) else refusal) from None
     if response.etag != body.etag or response.extent() != (range(start, stop), body.size_bytes):  # it ignores a header
         response.close()
         raise replaced

@@ -7,11 +7,11 @@ from typing import Any, Final, Generic, TypeVar, cast
 import msgspec
 
 from impl.base import errors
-from impl.base.errors import AmberioError, OriginUnavailable
-from impl.base.s3_errors import OriginRefusal, Pairs
+from impl.base.errors import AmberioError, OriginError, OriginReply, OriginUnavailable
+from impl.base.s3_errors import Pairs
 from impl.cluster import wire
 from impl.node.context import NodeContext
-from impl.origin.client.client import Traffic
+from impl.origin.client.link import Traffic
 from impl.origin.disk.file import Usage
 from impl.protocol.cache import Description, Note, ranked
 
@@ -219,11 +219,26 @@ _decode_call: Final = msgspec.msgpack.Decoder(OriginCall).decode
 
 
 class _Failure(msgspec.Struct, frozen=True, array_like=True):
+    """The class and text of an error. The other fields are those of its `OriginReply`, if it has one."""
+
     kind: str
     status: int
     code: str
     text: str
     headers: Pairs
+    message: str = ""
+    is_relayed: bool = False
+
+    @classmethod
+    def of(cls, error: AmberioError) -> "_Failure":
+        status, code, message, headers, is_relayed = error.reply if isinstance(error, OriginError) else OriginReply()
+        return cls(type(error).__name__, status, code, str(error), headers, message, is_relayed)
+
+    def error(self) -> AmberioError:
+        kind: type[AmberioError] = getattr(errors, self.kind, OriginUnavailable)
+        if issubclass(kind, OriginError):
+            return kind(self.text, OriginReply(self.status, self.code, self.message, self.headers, self.is_relayed))
+        return kind(self.text)
 
 
 class NodeCalls(Generic[Call]):
@@ -260,9 +275,7 @@ class NodeCalls(Generic[Call]):
         if failure is None:
             result = wire.decode(response, type=response_type)
             return cast(T, PagesRead(pages, result.is_hit)) if isinstance(result, PagesRead) else result
-        if failure.kind == OriginRefusal.__name__:
-            raise OriginRefusal(failure.status, failure.code, failure.text, failure.headers)
-        raise getattr(errors, failure.kind, OriginUnavailable)(failure.text)
+        raise failure.error()
 
     async def ask_each(self, calls: Mapping[str, Call], response_type: type[T]) -> tuple[dict[str, T], dict[str, str]]:
         """Ask several nodes concurrently. Returns the responses, and why the others have none, by node."""
@@ -285,9 +298,7 @@ class NodeCalls(Generic[Call]):
         except (errors.NotReady, errors.NoQuorum, errors.DiskFailed, errors.KeyUnavailable):
             raise  # this node cannot serve: the caller gets a PeerError, and turns to another
         except AmberioError as error:
-            headers = error.headers if isinstance(error, OriginRefusal) else ()
-            failure = _Failure(type(error).__name__, error.status, error.code, str(error), headers)
-            return wire.encode((failure, None)), b""
+            return wire.encode((_Failure.of(error), None)), b""
         if isinstance(result, PagesRead):
             return wire.encode((None, PagesRead(b"", result.is_hit))), result.content
         return wire.encode((None, result)), b""

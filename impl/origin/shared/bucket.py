@@ -6,11 +6,11 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
 
-from impl.base.errors import AmberioError, OutcomeUnknown, ReplacedMeanwhile
+from impl.base.errors import AmberioError, NegativeResponse, OriginOutcomeUnknown, OutcomeUnknown, ReplacedMeanwhile
 from impl.base.requester import note_miss
-from impl.base.s3_errors import OriginRefusal
-from impl.origin.client.client import OriginResponse, Traffic
+from impl.origin.client.link import Traffic
 from impl.origin.client.requests import OriginRequest
+from impl.origin.client.responses import OriginResponse
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin
 from impl.origin.pages.calls import Found, Key, Lookup, Publish, TakeNote, Wanted
@@ -45,7 +45,7 @@ class SharedBucket:
     @property
     def traffic(self) -> Traffic:
         """This node's counters."""
-        return self.origins.links[self.name].traffic
+        return self.origins.link(self.name).traffic
 
     async def call(self, request: OriginRequest) -> tuple[OriginResponse, bytes]:
         """Pass on a request that changes no object. If it shows current ones, call `observed` before answering."""
@@ -58,8 +58,8 @@ class SharedBucket:
         is_current = "versionId" not in request.query
         try:
             response = await (await self.origins.client(self.name, self.origin)).open(request)
-        except OriginRefusal as refusal:
-            if is_current and refusal.status in _ABOUT_OBJECT:
+        except NegativeResponse as refusal:
+            if is_current and refusal.reply.status in _ABOUT_OBJECT:
                 await self.observed({request.key: None})
             raise
         with ExitStack() as on_failure:
@@ -138,11 +138,11 @@ class SharedBucket:
     async def _ask(self, keys: list[str], request: OriginRequest) -> tuple[OriginResponse, bytes]:
         try:
             return await self.call(request)
-        except OutcomeUnknown:
+        except OriginOutcomeUnknown:
             await _after_write(self._invalidate(keys))
             raise
-        except OriginRefusal as refusal:
-            if refusal.status in _ABOUT_OBJECT:
+        except NegativeResponse as refusal:
+            if refusal.reply.status in _ABOUT_OBJECT:
                 await self._invalidate(keys)
             raise
 

@@ -166,7 +166,7 @@ class Entries:
 
     async def _is_unavailable(self, key: Key, miss: asyncio.Task[Found]) -> bool:
         """Wait briefly for a miss. A refusal is an answer: revoked access must not be served from the cache."""
-        is_outage = self._origins.links[key.bucket].traffic.trouble is not None
+        is_outage = self._origins.link(key.bucket).traffic.trouble is not None
         await asyncio.wait((miss,), timeout=STALE_IN_OUTAGE_AFTER_S if is_outage else STALE_AFTER_S)
         return not miss.done() or (isinstance(error := miss.exception(), AmberioError) and error.status == 503)
 

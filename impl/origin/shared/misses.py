@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 from typing import Final
 
-from impl.base.errors import OriginUnavailable
-from impl.base.s3_errors import OriginRefusal
-from impl.origin.client.client import OriginClient, OriginResponse
+from impl.base.errors import NegativeResponse, OriginUnavailable
+from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest
+from impl.origin.client.responses import OriginResponse
 from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import Body, Found, Key, Wanted
 from impl.origin.pages.pages import Pages
@@ -44,7 +44,7 @@ class Misses:
         self._arriving: dict[OriginResponse, int] = {}
 
     async def ask(self, client: OriginClient, key: Key, wanted: Wanted | None, hint: Description | None) -> Found:
-        """What the origin has under a key now. `hint` is what it had. Raises OriginUnavailable, OriginRefusal.
+        """What the origin has under a key now. `hint` is what it had. Raises OriginUnavailable, NegativeResponse.
 
         A large object that was cached is revalidated by HEAD, not by If-None-Match: metadata can change under one ETag.
         """
@@ -53,10 +53,10 @@ class Misses:
         headers = _WITH_CHECKSUM | ({"range": f"bytes={span}"} if span else {})
         try:
             response = await client.open(OriginRequest("GET" if span else "HEAD", key.key, headers=headers))
-        except OriginRefusal as refusal:
-            if refusal.code == "NoSuchKey":
-                return Found(Description(None, 0, object_headers(dict(refusal.headers))))
-            if refusal.status == 416 and span:
+        except NegativeResponse as refusal:
+            if refusal.reply.code == "NoSuchKey":
+                return Found(Description(None, 0, object_headers(dict(refusal.reply.headers))))
+            if refusal.reply.status == 416 and span:
                 return await self.ask(client, key, None, None)
             raise
         description = _described(response)

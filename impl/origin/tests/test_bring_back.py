@@ -149,6 +149,6 @@ def test_a_write_that_is_refused_for_the_backlog_adds_nothing_to_it() -> None:
     assert register.head_now == before
 
 
-def test_a_delete_is_taken_however_much_waits_for_the_archive() -> None:
+def test_a_delete_is_taken_however_much_waits_for_the_origin() -> None:
     register = Register(1)
     assert write(node(register, Bodies(register), lags=True), "mark", Condition()).outcome == "applied"

@@ -24,7 +24,7 @@ def test_a_head_that_hits_a_bug_does_not_keep_later_ones_from_being_retried() ->
 
 
 @pytest.mark.parametrize(("first", "is_dropped"), [("n1", True), ("n2", False)])
-def test_a_head_that_this_node_must_not_send_is_looked_up_in_the_archive(first: str, is_dropped: bool) -> None:
+def test_a_head_that_this_node_must_not_send_is_looked_up_in_the_origin(first: str, is_dropped: bool) -> None:
     store = Mock(queries=Mock(quarantined=AsyncMock(side_effect=[[("a", Quarantine("denied", 0, is_dropped))], []])))
     topology, liveness = seen_by("n1", ReplicaSet(("n1", "n2"), 2)), Mock(first_live=lambda _: first)
     context = context_of(topology=topology, store=store, peers=Mock(), liveness=liveness, clock=Mock())

@@ -7,14 +7,13 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
-from impl.base.errors import AmberioError, ArchiveRefused, ArchiveUnavailable, DiskFull, NotShipped, OutcomeUnknown
+from impl.base.errors import AmberioError, DiskFull, NotShipped, OriginRefused, OriginUnavailable, OutcomeUnknown
 from impl.base.model import NO_BALLOT, Head
-from impl.config.tiers import ArchiveSettings
 from impl.node.coordinator.coordinator import Chosen
 from impl.node.coordinator.reader import ChosenHead
 from impl.node.tests.rig import SETTINGS
+from impl.origin.definition import Location, Origin
 from impl.origin.exclusive import resolver
-from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.tiering import Tiering
 from impl.protocol.change import Result
 from impl.protocol.operations import Put
@@ -43,33 +42,36 @@ def _context() -> MagicMock:
     return context
 
 
-def tiering_over(tier: OriginTier, fetcher: Any) -> Tiering:
-    origins = resolver.Resolver(_context(), tier, AsyncMock(), Mock(), Mock(), Mock(), Mock())
-    return Tiering(_context(), Mock(), origins, fetcher, Mock(), Mock(), Mock(), AsyncMock())
+def tiering_over(origin_bucket: Any, fetcher: Any) -> Tiering:
+    """Return a Tiering whose default origin is this bucket, with write-through."""
+    origins, site = Mock(default=Origin("o", Location("b"), scope="all", mode="write_through")), Mock()
+    origins.open().guarded.return_value, site.fence().hold = origin_bucket, AsyncMock()
+    resolving = resolver.Resolver(_context(), origins, AsyncMock(), site, Mock(), default_was_there=True)
+    return Tiering(_context(), Mock(), resolving, fetcher, Mock(), Mock(), Mock(), AsyncMock())
 
 
 def tiered(closed: list[str], *, is_silent: bool) -> Tiering:
     """A Tiering with only those parts that have to be closed."""
     parts: list[Any] = [
-        Part(name, closed, is_silent=is_silent and name == "archive") for name in ("archive", "write-back", "fetcher")
+        Part(name, closed, is_silent=is_silent and name == "origin") for name in ("origin", "write-back", "fetcher")
     ]
-    archive, write_back, fetcher = parts
-    built = tiering_over(OriginTier("o", archive, ArchiveSettings(), Mock()), fetcher)
+    origin_bucket, write_back, fetcher = parts
+    built = tiering_over(origin_bucket, fetcher)
     built._lanes = write_back
     return built
 
 
-def test_an_archive_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_origin_that_does_not_answer_does_not_keep_the_node(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(resolver, "CLOSE_S", 0.05)
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=True).close(), WAIT_S))
     assert closed == ["write-back", "fetcher"]
 
 
-def test_what_uses_the_archive_ends_before_it() -> None:
+def test_what_uses_the_origin_ends_before_it() -> None:
     closed: list[str] = []
     run_in_idle_time(asyncio.wait_for(tiered(closed, is_silent=False).close(), WAIT_S))
-    assert closed == ["write-back", "fetcher", "archive"]
+    assert closed == ["write-back", "fetcher", "origin"]
 
 
 # -- write-through
@@ -79,7 +81,7 @@ CHANGE = Put("w")
 
 
 class Refusing:
-    """A shipper whose archive answers with `error`, and what decides whether it means this object only."""
+    """A shipper whose origin answers with `error`, and what decides whether it means this object only."""
 
     def __init__(self, error: AmberioError, is_of_object: bool | AmberioError) -> None:
         self._error = error
@@ -98,13 +100,13 @@ class Refusing:
 @pytest.mark.parametrize(
     ("error", "is_of_object", "expected", "outcome"),
     [
-        (ArchiveRefused("403 AccessDenied"), True, NotShipped, "unknown"),
-        (ArchiveRefused("403 InvalidAccessKeyId"), False, OutcomeUnknown, "unknown"),
-        (ArchiveRefused("403 AccessDenied"), DiskFull("here"), OutcomeUnknown, "unknown"),
-        (ArchiveUnavailable("no answer"), True, OutcomeUnknown, "unknown"),
+        (OriginRefused("403 AccessDenied"), True, NotShipped, "unknown"),
+        (OriginRefused("403 InvalidAccessKeyId"), False, OutcomeUnknown, "unknown"),
+        (OriginRefused("403 AccessDenied"), DiskFull("here"), OutcomeUnknown, "unknown"),
+        (OriginUnavailable("no answer"), True, OutcomeUnknown, "unknown"),
     ],
 )
-def test_a_write_through_is_not_worth_a_retry_only_if_the_archive_refuses_this_very_object(
+def test_a_write_through_is_not_worth_a_retry_only_if_the_origin_refuses_this_very_object(
     error: AmberioError, is_of_object: bool | AmberioError, expected: type[AmberioError], outcome: str
 ) -> None:
     refusing = Refusing(error, is_of_object)
@@ -126,8 +128,7 @@ def test_a_write_through_waits_beyond_its_timeout_only_while_parts_are_sent(monk
 
 async def written_through(shipper: Mock, refusals: Any = None) -> None:
     absent: Any = SimpleNamespace()
-    tier = OriginTier("o", absent, ArchiveSettings(kind="s3", mode="write_through"), absent)
-    tiering = tiering_over(tier, absent)
+    tiering = tiering_over(absent, absent)
     tiering._shipper = shipper
     tiering.refusals = refusals
     await tiering.through("b/k", CHANGE, Chosen(Result(HEAD, "applied", None), "applied", None, 2, NO_BALLOT, ""), 0.0)

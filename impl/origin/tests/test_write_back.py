@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from impl.base.errors import AmberioError, ArchiveRefused, ArchiveThrottled, ArchiveUnavailable, DiskFull, NoQuorum
+from impl.base.errors import AmberioError, DiskFull, NoQuorum, OriginRefused, OriginThrottled, OriginUnavailable
 from impl.base.model import Unshipped
 from impl.config.limits import AdvancedSettings
 from impl.config.tiers import ArchiveSettings
@@ -83,7 +83,7 @@ LIFETIME_S = ArchiveSettings().request_lifetime_s
 
 
 class Finalizer(Others):
-    """A node whose archive holds everything, but for the paths in `errors`, of which it reports these errors."""
+    """A node whose origin holds everything, but for the paths in `errors`, of which it reports these errors."""
 
     def __init__(self, store: Store, errors: dict[str, Exception]) -> None:
         super().__init__(UNSHIPPED)
@@ -104,7 +104,7 @@ class Finalizer(Others):
         return (await self._store.registers.apply(path, SLOT, finalize)).taken
 
 
-async def archive(store: Store, *paths: str) -> None:
+async def ship_now(store: Store, *paths: str) -> None:
     """Write a second generation of each path, and record that the origin holds it."""
     for path in paths:
         await store.registers.apply(path, SLOT, accepting(path, 2))
@@ -115,10 +115,10 @@ async def unfinalized(store: Store) -> list[str]:
     return [path for path, _ in await store.queries.unfinalized("", 100)]
 
 
-@pytest.mark.parametrize("error", [ArchiveRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
+@pytest.mark.parametrize("error", [OriginRefused("access denied"), NoQuorum("two are down"), ValueError("a bug")])
 def test_a_path_that_cannot_be_finalized_keeps_no_other_from_it(tmp_path: Path, error: Exception) -> None:
     async def scenario(store: Store) -> None:
-        await archive(store, "a", "b", "c")
+        await ship_now(store, "a", "b", "c")
         here = Finalizer(store, {"a": error})
         finalizer = write_back(store, here, here)
         await finalizer.finalize_due()
@@ -133,11 +133,11 @@ def test_a_path_that_cannot_be_finalized_keeps_no_other_from_it(tmp_path: Path, 
     run(tmp_path, scenario)
 
 
-@pytest.mark.parametrize("error", [ArchiveUnavailable("no answer"), ArchiveThrottled("slow down")])
-def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
+@pytest.mark.parametrize("error", [OriginUnavailable("no answer"), OriginThrottled("slow down")])
+def test_an_origin_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path, error: AmberioError) -> None:
     async def scenario(store: Store) -> None:
         concurrent = ["a" * (1 + number) for number in range(ArchiveSettings().ship_concurrency)]
-        await archive(store, *concurrent, "b", "c")
+        await ship_now(store, *concurrent, "b", "c")
         here = Finalizer(store, {"a": error})
         finalizer = write_back(store, here, here)
         await finalizer.finalize_due()
@@ -152,7 +152,7 @@ def test_an_archive_in_trouble_is_not_asked_about_the_other_paths(tmp_path: Path
 def test_however_many_paths_are_to_be_finalized_few_wait_at_once_and_all_are(tmp_path: Path) -> None:
 
     async def scenario(store: Store) -> None:
-        await archive(store, *"abcde")
+        await ship_now(store, *"abcde")
         here = Finalizer(store, {})
         finalizer = write_back(store, here, here, AdvancedSettings(grace_timers_max=2))
         while await unfinalized(store):

@@ -66,7 +66,7 @@ def test_only_what_nothing_is_left_of_is_forgotten() -> None:
         (3, True, True, True),
     ],
 )
-def test_a_deletion_is_forgotten_when_the_archive_has_it_for_good(
+def test_a_deletion_is_forgotten_when_the_origin_has_it_for_good(
     archived: int, is_finalized: bool, is_tiered: bool, may: bool
 ) -> None:
     tombstone = apply(Delete("w2", terms=OriginTerms(origin="o" if is_tiered else "")), OBJECT).head
@@ -79,7 +79,7 @@ def test_a_deletion_is_forgotten_when_the_archive_has_it_for_good(
 
 @pytest.mark.parametrize("archived", [0, 1, 7])
 @pytest.mark.parametrize("floor", [0, 7])
-def test_what_found_nothing_needs_no_archive_to_be_forgotten(floor: int, archived: int) -> None:
+def test_what_found_nothing_needs_no_origin_to_be_forgotten(floor: int, archived: int) -> None:
     assert is_forgettable(Register(OLD, OLD, vacant(floor), archived))
 
 

@@ -26,7 +26,7 @@ from impl.config.settings import Settings
 from impl.config.tls import peer_context
 from impl.node.runtime import NodeRuntime
 from impl.node.topology import addresses
-from impl.origin.client.transport import Transport, TransportError
+from impl.origin.configured import configured_key, default_origin
 from impl.origin.connections import Origins
 from impl.origin.definition import Origin, origin_of
 from impl.server.components import COMPONENTS
@@ -107,11 +107,11 @@ def _of_any_node(
     yield DISKS.in_thread("devices", partial(machine.check_devices, disks))
     yield machine.FILES.in_thread("limit", lambda: [machine.check_file_limit(settings.limits.connections_max)])
     yield CERTIFICATES.in_thread("files", partial(check_certificates, settings, me, expiries_s))
-    if (archive := settings.archive.directory) is not None:
-        yield ORIGINS.in_thread("the archive", partial(origins.check_directory_archive, archive))
-    if settings.archive.s3 is not None:
-        check = partial(origins.check_s3_archive, settings.archive, is_read_only=settings.is_follower(node_id))
-        yield ORIGINS.bounded("the archive", _with_transport(check))
+    if (default := default_origin(settings)) is not None:
+        default = replace(default, is_read_only=settings.is_follower(node_id))
+        yield ORIGINS.bounded(
+            "the default origin", origins.check_origin("the default origin", default, configured_key(settings))
+        )
     if (registry := registry_of(settings.registry)) is not None:
         yield REGISTRY.in_thread(registry.name, partial(origins.check_registry, registry, wanted_cluster(settings)))
     for component in COMPONENTS:
@@ -174,39 +174,23 @@ async def _check_buckets(runtime: NodeRuntime, origins_in_use: Origins) -> list[
     """The origins of all buckets, with this node's credentials and network."""
     turn = asyncio.Semaphore(ORIGINS_CONCURRENCY)
 
-    async def test(name: str, origin: Origin, transport: Transport) -> list[Finding]:
+    async def test(name: str, origin: Origin) -> Sequence[Finding]:
         try:
-            key = await origins_in_use.credentials(origin)
+            key = await origins_in_use.key_of(origin)
         except AmberioError as error:
             return list(ORIGINS.of_error(f"{name}: {error}", "set its credentials again"))
-        return await origins.check_origin(name, origin, key, transport)
+        return await origins.check_origin(name, origin, key)
 
     async def check(path: str, origin: Origin) -> list[Finding]:
         name = f"the origin of {path.removeprefix(START)}"
         async with turn:
-            return await ORIGINS.bounded(name, _with_transport(partial(test, name, origin)))
+            return await ORIGINS.bounded(name, test(name, origin))
 
     try:
         attached = {path: origin async for path, head in walk(runtime.node, START) if (origin := origin_of(head))}
     except AmberioError as error:
         return [ORIGINS("unchecked", f"the buckets cannot be listed: {error}", "bring back the nodes that are down")]
     return list(chain(*await asyncio.gather(*map(check, attached, attached.values()))))
-
-
-async def _with_transport(check: Callable[[Transport], Checking]) -> Sequence[Finding]:
-    def open_transport() -> Transport:
-        from impl.origin.client.http import HttpTransport  # lazy import: it is slow, and a node may have no origin
-
-        return HttpTransport()
-
-    try:
-        transport = await asyncio.to_thread(open_transport)
-    except TransportError as error:
-        return [ORIGINS("error", str(error), "name a PEM file with authorities")]
-    try:
-        return await check(transport)
-    finally:
-        await transport.close()
 
 
 async def _gathered(*checks: Checking) -> list[Finding]:

@@ -18,7 +18,7 @@ from impl.base.model import Attributes, Head, Stored
 from impl.config.settings import Settings
 from impl.host.anonymous_files import anonymous_file
 from impl.keys.master import MasterKeys
-from impl.origin.client.client import Traffic
+from impl.origin.client.link import Traffic
 from impl.origin.definition import Origin
 from impl.origin.pages.calls import Found, Wanted
 from impl.protocol.operations import Condition

@@ -133,8 +133,9 @@ class HttpWorkers(Job):
         self._counted_by_ended: Samples = []
         self._refreshing = asyncio.Lock()
         self._refreshed_s = -inf
-        server.runtime.leases.on_release = partial(self._raise_counter, RELEASES)
-        self.reconfigure = server.rate_limits.on_change = partial(self._raise_counter, RELOADS)
+        server.runtime.leases.released.subscribe(partial(self._raise_counter, RELEASES))
+        self.reconfigure = partial(self._raise_counter, RELOADS)
+        server.rate_limits.changed.subscribe(self.reconfigure)
         self.tasks = (
             *map(self._task_of, self._delays_s),
             BackgroundTask("reports of HTTP workers", self._supervise, every(clock, REPORT_EVERY_S), waits_first=True),

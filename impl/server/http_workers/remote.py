@@ -15,7 +15,7 @@ from impl.base.environment import Clock
 from impl.base.model import NULL_VERSION, Attributes, Head, Stored
 from impl.job_processes.frames import pickled
 from impl.node.interface import ObjectListing, Written
-from impl.origin.client.client import Traffic
+from impl.origin.client.link import Traffic
 from impl.origin.definition import Origin
 from impl.origin.pages.calls import Found, Wanted
 from impl.protocol.messages import LEASED

@@ -44,7 +44,7 @@ from impl.host.event_loop import run, tune_garbage_collector
 from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
-from impl.origin.client.client import Traffic
+from impl.origin.client.link import Traffic
 from impl.server import logging as logs
 from impl.server.http_workers import messages, remote
 from impl.server.http_workers.bodies import Bodies

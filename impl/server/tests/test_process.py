@@ -8,7 +8,7 @@ from impl.server.process import ServerProcess
 def test_urls_are_cut_down_to_their_hosts() -> None:
     urls = ["redis://user:p@ss@db:6379/0", "https://hooks.example/T0/token?key=1", "http://[::1]:80?token=1"]
     found = (
-        ServerProcess({"urls": urls}, MagicMock(), MagicMock(), MagicMock(), int, list, MagicMock())
+        ServerProcess({"urls": urls}, MagicMock(), MagicMock(), MagicMock(), int, list, MagicMock(), bool)
         .diagnostics()
         .configuration
     )

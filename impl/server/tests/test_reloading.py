@@ -5,6 +5,7 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import structlog
@@ -15,7 +16,7 @@ from impl.access.keys_file import KeysFile
 from impl.base.errors import ConfigError
 from impl.config.settings import Settings
 from impl.server.config_file import load
-from impl.server.process import Reloads
+from impl.server.process import Reloads, ServerProcess
 from impl.tests.waiting import WAIT_S
 
 NODE = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "/data/n1"}]}
@@ -64,6 +65,7 @@ def test_a_part_takes_over_what_changed_in_the_configuration(operator: Operator)
 
 def test_what_needs_a_restart_is_named_and_values_are_not_shown(operator: Operator) -> None:
     operator.reloads.register("level", lambda settings: settings.logging.level, lambda _: None, ("logging.level",))
+    ServerProcess({}, operator.reloads, Mock(), Mock(), int, list, Mock(), has_new_disk=lambda _: False)
     operator.write(auth={"cluster_secret": "another secret"}, logging={"level": "debug"}, limits={"idle_s": 5})
     is_accepted, (line,) = operator.reload()
     assert is_accepted and "'auth.cluster_secret, limits.idle_s'" in line and "another" not in line

@@ -16,16 +16,28 @@ from impl.base.errors import (
     AttachmentConflict,
     Fenced,
     InvalidArgument,
+    OriginDenied,
+    OriginError,
+    OriginReply,
     OriginUnavailable,
     OutcomeUnknown,
 )
 from impl.base.model import Head, Stored
-from impl.base.s3_errors import BucketNotEmpty, OriginRefusal
+from impl.base.s3_errors import BucketNotEmpty
 from impl.keys.cluster_keys import ClusterKeys
-from impl.node.interface import ObjectNode, Written
-from impl.origin.client.client import OriginLink
+from impl.node.interface import Written
 from impl.origin.client.probe import probe, region_of
-from impl.origin.definition import SEALED_KEY, AccessKey, Detachment, Location, Origin, StoredKey, origin_of
+from impl.origin.connections import without_links
+from impl.origin.definition import (
+    ALL_BUCKETS,
+    SEALED_KEY,
+    AccessKey,
+    Detachment,
+    Location,
+    Origin,
+    StoredKey,
+    origin_of,
+)
 from impl.origin.exclusive.transfer.transferrer import Transferrer
 from impl.origin.pages.calls import Key
 from impl.origin.service import CacheService
@@ -51,9 +63,15 @@ class Attachments:
 
     async def get(self, name: str) -> tuple[Bucket, Origin]:
         """A bucket and its origin. Raises NeverWritten if there is no such bucket."""
+        if name == ALL_BUCKETS:
+            raise AttachmentConflict(
+                "the section `archive` of the configuration defines the default origin; name a bucket"
+            )
         bucket = await self._buckets.get(name)
         if bucket.origin is None:
-            raise AttachmentConflict(f"the bucket {name} has no origin; attach it to one first")
+            has_default = self._caches.cache.origins.default is not None
+            remedy = " of its own; the default origin is named '*'" if has_default else "; attach it to one first"
+            raise AttachmentConflict(f"the bucket {name} has no origin{remedy}")
         return bucket, bucket.origin
 
     async def attach(self, name: str, wanted: Origin, credentials: NewCredentials, owner: str) -> Origin:
@@ -61,14 +79,17 @@ class Attachments:
 
         Raises InvalidArgument if the origin refuses the test, OriginUnavailable if it does not answer.
         """
+        wanted = replace(wanted, location=without_links(wanted.location))
         found = await self._buckets.find(check_bucket_name(name))
         bucket = found or Bucket(name, self._buckets.clock.now_ms(), owner, self._buckets.region)
         if self._node.is_logged(path_of(name)):
             raise AttachmentConflict(f"the bucket {name} is in log.buckets; use another name")
         self._attached(bucket, wanted)
         if await self._transferrer.is_in_default_origin(name):
-            raise AttachmentConflict(f"the archive has objects of {name}, which an origin would hide; use another name")
-        await require_unused(self._node, wanted, name)
+            raise AttachmentConflict(
+                f"the default origin has objects of {name}, which this would hide; use another name"
+            )
+        await self.require_unused(wanted, name)
         may_fill = found is not None and not wanted.is_read_only  # clients write while the origin is tested
         if not wanted.is_shared and (may_fill or await self._transferrer.has_registers(name)):
             wanted = replace(wanted, transfer="attach")
@@ -94,6 +115,8 @@ class Attachments:
         """Change the settings of an attachment. It is tested again if they concern access. Raises as `attach`."""
         bucket, before = await self.get(name)
         origin = edit(before)
+        if origin.location != before.location:
+            origin = replace(origin, location=without_links(origin.location))
         if origin.is_shared != before.is_shared:
             raise AttachmentConflict(
                 f"{name} cannot change from {before.mode} to {origin.mode} while it serves; detach it, leaving its "
@@ -101,12 +124,22 @@ class Attachments:
             )
         if _place(origin.location) != _place(before.location):
             origin = self._renamed(origin if origin.is_shared else _moving(name, before, origin))
-            await require_unused(self._node, origin, name)
-        if origin.location.endpoint_url != before.location.endpoint_url and credentials is None:
+            await self.require_unused(origin, name)
+        if _on_demand(origin) != _on_demand(before):
+            if before.transfer:
+                raise _busy(name, before)
+            if origin.is_read_only:
+                raise AttachmentConflict(
+                    f"the origin of {name} is read-only, so nothing can be shipped; keep its modes"
+                )
+            origin = replace(origin, transfer=origin.transfer or "attach")  # ship what has so far stayed here
+        is_elsewhere = origin.location.endpoint_url != before.location.endpoint_url or before.location.directory
+        if is_elsewhere and credentials is None and not origin.location.directory:
             raise InvalidArgument("credentials are not sent to another endpoint unless you give them again")
         if credentials or origin.location != before.location or (before.is_read_only and not origin.is_read_only):
             origin = await self._tested(origin, credentials)
             await self.claim(name, origin)
+        _check_mode(origin)
         await self._replace(bucket, before, origin)
         await self._announce(name, origin)
         return origin
@@ -133,6 +166,23 @@ class Attachments:
                 bucket, before, None if before.is_detaching else replace(before, transfer="", previous=None)
             )
 
+    async def require_unused(self, origin: Origin, name: str) -> None:
+        """Raises AttachmentConflict if, with the bucket `name`, an exclusive origin had two writers in this cluster."""
+        for owner, location in self._caches.cache.origins.taken_locations():
+            if location.overlaps(origin.location) and not (origin.is_shared and origin.is_read_only):
+                raise AttachmentConflict(
+                    f"{origin.location.url} overlaps {owner}, {location.url}; use another location"
+                )
+        async for path, head in walk(self._node, START):
+            for other in _with_previous(origin_of(head)) if path != path_of(name) else ():
+                pairs = ((origin, other), (other, origin))
+                is_disturbed = any(not one.is_shared and not writer.is_read_only for one, writer in pairs)
+                if is_disturbed and other.location.overlaps(origin.location):
+                    raise AttachmentConflict(
+                        f"{path.removeprefix(START)} is attached to {other.location.url}, and an exclusive origin "
+                        "has only one writer; use another prefix"
+                    )
+
     def _renamed(self, origin: Origin) -> Origin:
         return replace(origin, id=self._buckets.random.token()[:16], exclusive_since_ms=0)
 
@@ -144,22 +194,43 @@ class Attachments:
 
     async def _tested(self, origin: Origin, credentials: NewCredentials | None) -> Origin:
         """The origin with what it supports, and with these credentials, which are stored."""
-        origins, link = self._caches.cache.origins, OriginLink(self._buckets.clock)
+        origins, token = self._caches.cache.origins, self._buckets.random.token
+        if origin.location.directory:
+            return await self._tested_directory(origin)
         if isinstance(credentials, AccessKey):
-            origin = replace(origin, credentials=StoredKey(credentials.access_key_id, self._buckets.random.token()))
+            origin = replace(origin, credentials=StoredKey(credentials.access_key_id, token()))
         elif credentials is not None:
             origin = replace(origin, credentials=credentials)
-        key = credentials if isinstance(credentials, AccessKey) else await origins.credentials(origin)
+        key = credentials if isinstance(credentials, AccessKey) else await origins.key_of(origin)
         try:
-            region = await region_of(await origins.client_with(origin, key, link))
+            region = await region_of(await origins.connector.client(origin, key))
             origin = replace(origin, location=replace(origin.location, region=region))
-            origin = await probe(await origins.client_with(origin, key, link), self._buckets.random.token())
-        except (OriginRefusal, OriginUnavailable, OutcomeUnknown) as error:
-            raise _failed_test(origin, error, link.traffic.trouble) from error
+            origin = await probe(await origins.connector.client(origin, key), token())
+        except OriginError as error:
+            raise _failed_test(origin, error) from error
         _check_mode(origin)
         if isinstance(credentials, AccessKey) and isinstance(origin.credentials, StoredKey):
             await self._store_key(origin.credentials, credentials)
         return origin
+
+    async def _tested_directory(self, origin: Origin) -> Origin:
+        """A directory needs no key, and checks all conditions. Listing an empty one makes it an origin."""
+        clock, is_new = self._buckets.clock, not origin.exclusive_since_ms and not origin.is_read_only
+        origin_bucket = self._caches.cache.origins.connector.open(origin, None, was_there=not is_new)
+        try:
+            await origin_bucket.list("", None, 1)
+        except OriginError as error:
+            raise InvalidArgument(f"{origin.location.url} cannot be used: {error}") from error
+        finally:
+            await origin_bucket.close()
+        return replace(
+            origin,
+            credentials="environment",
+            ignored_conditions=(),
+            merges_slashes=False,
+            has_md5_etags=False,
+            exclusive_since_ms=clock.now_ms() if is_new else origin.exclusive_since_ms,
+        )
 
     def _attached(self, bucket: Bucket, origin: Origin) -> Bucket:
         """With a new creation id, so that no write to the bucket's registers is acknowledged any more."""
@@ -209,7 +280,7 @@ class Attachments:
                     await self._caches.drop(Key(bucket.name, former.id, ""), with_pages=True)
 
     async def claim(self, name: str, origin: Origin) -> None:
-        """Set the fence of an origin that a bucket is about to write to. Raises ArchiveError."""
+        """Set the fence of an origin that a bucket is about to write to. Raises OriginError."""
         if origin.is_shared or origin.is_read_only:
             return
         async with self._transferrer.resolver.fence_of(name, origin) as fence:
@@ -245,19 +316,6 @@ class Attachments:
                 await self._node.delete(origin.credentials.path, condition=NO_CONDITION, write_id=None)
 
 
-async def require_unused(node: ObjectNode, origin: Origin, name: str) -> None:
-    """Raises AttachmentConflict if, with the bucket `name`, an exclusive origin had two writers in this cluster."""
-    async for path, head in walk(node, START):
-        for other in _with_previous(origin_of(head)) if path != path_of(name) else ():
-            pairs = ((origin, other), (other, origin))
-            is_disturbed = any(not one.is_shared and not writer.is_read_only for one, writer in pairs)
-            if is_disturbed and other.location.overlaps(origin.location):
-                raise AttachmentConflict(
-                    f"{path.removeprefix(START)} is attached to {other.location.url}, and an exclusive origin "
-                    "has only one writer; use another prefix"
-                )
-
-
 def _with_previous(origin: Origin | None) -> list[Origin]:
     return [] if origin is None else [origin, *_with_previous(origin.previous)]
 
@@ -266,11 +324,18 @@ def _place(location: Location) -> tuple[str | None, str]:
     return location.endpoint_url, location.url
 
 
+def _on_demand(origin: Origin) -> object:
+    """Return a value that changes whenever the set of keys that are shipped only on demand does."""
+    return "none" in origin.modes and (origin.mode, origin.rules)
+
+
 def _moving(name: str, before: Origin, origin: Origin) -> Origin:
     if before.transfer:
         raise _busy(name, before)
     if origin.is_read_only:
         raise AttachmentConflict(f"the objects of {name} cannot move to a read-only origin; detach it, and attach that")
+    if "none" in origin.modes | before.modes:
+        raise AttachmentConflict(f"a move ships all objects, but {name} has the mode none; change its modes first")
     if origin.location.overlaps(before.location):
         raise InvalidArgument(f"{origin.location.url} overlaps {before.location.url}; move to a prefix beside it")
     return replace(origin, transfer="move", previous=replace(before, pins=()))
@@ -290,11 +355,13 @@ def _check_mode(origin: Origin) -> None:
         )
 
 
-def _failed_test(origin: Origin, error: AmberioError, trouble: str | None) -> AmberioError:
+def _failed_test(origin: Origin, error: OriginError) -> AmberioError:
     where = f"{origin.location.url} at {origin.location.endpoint_url or 'AWS'}"
     if error.status == 503:
-        return OriginUnavailable(f"{where} cannot be reached: {trouble or error}; check the endpoint")
+        remedy = "; check the endpoint" if error.reply != OriginReply() else ""
+        return OriginUnavailable(f"{where} cannot be reached: {error.detail}{remedy}")
     remedy = "check its name and the credentials"
-    if error.status == 403 and not origin.is_read_only:
+    if isinstance(error, OriginDenied) and not origin.is_read_only:
         remedy += "; if they may only read, attach it read-only"
-    return InvalidArgument(f"{where} answers {error.code} ({str(error).rstrip('.')}); {remedy}")
+    message = f" ({error.reply.message.rstrip('.')})" if error.reply.message else ""
+    return InvalidArgument(f"{where} answers {error.reply.code}{message}; {remedy}")

@@ -75,7 +75,7 @@ class Buckets:
         return bucket
 
     async def require_or_adopt(self, name: str) -> Bucket:
-        """The same during an import, which may not have reached the bucket's objects yet. Raises ArchiveError, too."""
+        """The same during an import, which may not have reached the bucket's objects yet. Raises OriginError, too."""
         if (bucket := await self.find(name)) is not None:
             return bucket
         if len(name) <= registers.NAME_CHARS_MAX and await self.node.awaits_import(f"{name}/"):

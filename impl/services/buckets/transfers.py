@@ -81,7 +81,7 @@ class TransferStatus:
     def _default_goal(self) -> str:
         if (tier := self._resolver.default) is None:
             return ""
-        return f"{tier.id} {crc32(msgspec.json.encode((tier.settings.mode, tier.settings.rules))):08x}"
+        return f"{tier.id} {crc32(msgspec.json.encode((tier.origin.mode, tier.origin.rules))):08x}"
 
 
 class Transfers(Job):

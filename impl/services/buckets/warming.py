@@ -6,8 +6,7 @@ from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.base.errors import AmberioError, ReplacedMeanwhile
-from impl.base.s3_errors import OriginRefusal
+from impl.base.errors import AmberioError, NegativeResponse, ReplacedMeanwhile
 from impl.node.interface import ObjectNode
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import Origin
@@ -97,7 +96,7 @@ async def _fetch(bucket: SharedBucket, key: str, span: range, listed_bytes: int,
     try:
         found = await bucket.lookup(key, Wanted(span.start, span.stop) if span else None, bucket.origin.ttl_s)
         await bucket.prefetch(key, found, span.start, min(span.stop, found.description.size_bytes))
-    except (OriginRefusal, ReplacedMeanwhile) as error:
+    except (NegativeResponse, ReplacedMeanwhile) as error:
         step.skipped[key] = str(error)
     else:
         step.objects += span.stop == listed_bytes

@@ -57,7 +57,7 @@ def envelope_of(attributes: Attributes) -> Envelope | None:
 
 
 def _decoded(text: str) -> Envelope:
-    """Checked like any input, as that of an imported object comes from the archive."""
+    """Checked like any input, as that of an imported object comes from the origin."""
     try:
         envelope = msgspec.json.decode(text, type=Envelope)
     except (msgspec.DecodeError, RecursionError):

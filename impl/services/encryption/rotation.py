@@ -4,7 +4,7 @@ A rotation reseals every data key and credential; bodies stay as they are. Its o
 node can resume it, and several may run it concurrently.
 
 A key is retired only after a pass over all stores (impl/services/stores.py) in which every path, and its copy in the
-archive, was found not to need it. A path that fails is named and retried, and does not hold up the others.
+origin, was found not to need it. A path that fails is named and retried, and does not hold up the others.
 """
 
 import asyncio
@@ -197,7 +197,7 @@ class Rotation(Job):
                 await self._requested.wait()
 
     async def _record_imported(self) -> bool:
-        """Add the keys of the archive's objects to the canary, or they would count as unused. False: not yet."""
+        """Add the keys of the origin's objects to the canary, or they would count as unused. False: not yet."""
         lag = self._node.lag()
         if lag is not None and lag.discovery == "running":
             return False
@@ -246,7 +246,7 @@ class Rotation(Job):
     async def _reseal_page(self, work: _Pass, store: TieredNode, prefix: str) -> None:
         page = await store.list(prefix, store.advanced.job_page_rows, work.left[store, prefix], True, with_older=True)
         for path, head in page.items:
-            # under any key: the archive's copy of a head that is resealed already may not be
+            # under any key: the origin's copy of a head that is resealed already may not be
             if head.index or any(sealed_in(path, version.attributes) for version in head.versions):
                 await self._try_path(work, store, path)
         work.left[store, prefix] = page.next_after
@@ -275,17 +275,17 @@ class Rotation(Job):
             if _sealed_by(key_ids, path, version.attributes):
                 if head.older or head.index:  # many amends would push an unconfirmed change out of the recent writes
                     await self._outboxes.update(path)
-                with suppress(NotShipped):  # it is written, and what the archive has is checked next
+                with suppress(NotShipped):  # it is written, and what the origin has is checked next
                     await self._reseal(store, path, version.id, key_ids)
             if has_history(head) and sealed_in(path, version.attributes):
                 await self._renew_archived(store, version_path(path, version.id), key_ids)
         await self._renew_archived(store, path, key_ids)
 
     async def _renew_archived(self, store: TieredNode, path: str, key_ids: Collection[str]) -> None:
-        if await _is_needed_by_archive(store, path, key_ids):
-            await store.rearchive(path)
-            if await _is_needed_by_archive(store, path, key_ids):
-                raise Conflict("its copy in the archive still needs the key; write the object again, or delete it")
+        if await _is_needed_by_origin(store, path, key_ids):
+            await store.ship_again(path)
+            if await _is_needed_by_origin(store, path, key_ids):
+                raise Conflict("its copy in the origin still needs the key; write the object again, or delete it")
 
     async def _reseal(self, store: TieredNode, path: str, version_id: int, key_ids: Collection[str]) -> None:
         async def edit(attributes: Attributes) -> Attributes | None:
@@ -304,8 +304,8 @@ class Rotation(Job):
         return tuple((name, new.get(name, value)) for name, value in attributes)
 
 
-async def _is_needed_by_archive(store: TieredNode, path: str, key_ids: Collection[str]) -> bool:
-    return not key_ids_in(ENVELOPE, await store.archived_envelope(path)).isdisjoint(key_ids)
+async def _is_needed_by_origin(store: TieredNode, path: str, key_ids: Collection[str]) -> bool:
+    return not key_ids_in(ENVELOPE, await store.envelope_at_origin(path)).isdisjoint(key_ids)
 
 
 def _sealed_by(key_ids: Collection[str], path: str, attributes: Attributes) -> Attributes:

@@ -202,7 +202,7 @@ class Lifecycle(Job):
             return "object lock"
         if bucket.documents.replication and attribute(attributes, STATUS) in ("PENDING", "FAILED"):
             return "not replicated"
-        return "no archive" if step.action == "transition" and not can_transition(self._node, bucket) else ""
+        return "no origin" if step.action == "transition" and not can_transition(self._node, bucket) else ""
 
     async def _pace(self, schedule: Schedule, attributes: Attributes) -> None:
         """Count the work for one version or upload. Decoding 32 bytes of tags costs about as much as a rule."""
@@ -222,7 +222,7 @@ class Lifecycle(Job):
         if step.action != "transition":
             return await node.delete(path, condition=unchanged, write_id=None, version=step.version)
         assert self._node.cold_tier is not None
-        await self._node.cold_tier.archive(path)  # from now on the archive follows the path, whatever its mode
+        await self._node.cold_tier.ship_now(path)  # from now on the origin follows the path, whatever its mode
         attributes = (await version_of(self._node, path, step.version) or head).attributes  # else the amend is refused
         cold = with_attribute(attributes, EVICT_AFTER, attribute(attributes, EVICT_AFTER) or "0")
         cold = with_attribute(cold, STORAGE_CLASS, step.storage_class)

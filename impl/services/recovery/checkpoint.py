@@ -10,7 +10,7 @@ from impl.base.errors import BadSeal, CheckpointDamaged, KeyUnavailable, Unrecov
 from impl.base.model import BUCKETS_START, VOLUME_OBJECTS_START, attribute
 from impl.keys.cluster_keys import CANARY, Canary
 from impl.keys.master import MasterKeys
-from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.interface import OriginBucket
 from impl.origin.definition import ATTRIBUTE, Origin
 from impl.services.recovery import layout
 from impl.services.recovery.layout import CONFIGURATION, MANIFEST, VOLUMES, Configuration, Manifest, SavedRegister
@@ -49,12 +49,14 @@ class Checkpoint:
         return _origins(self.registers)
 
 
-async def read_checkpoint(archive: Archive, prefix: str, keys: MasterKeys, stored: bytes | None = None) -> Checkpoint:
+async def read_checkpoint(
+    origin_bucket: OriginBucket, prefix: str, keys: MasterKeys, stored: bytes | None = None
+) -> Checkpoint:
     """The current checkpoint below a prefix, or the one with the manifest `stored`.
 
-    Of the objects of volumes, only presence and size are checked. Raises Unrecoverable, ArchiveError.
+    Of the objects of volumes, only presence and size are checked. Raises Unrecoverable, OriginError.
     """
-    store = SiteStore(archive, prefix)
+    store = SiteStore(origin_bucket, prefix)
     if stored is not None:
         return await _read(store, stored, keys)
     stored = await _stored_manifest(store)

@@ -18,7 +18,6 @@ from impl.origin.definition import SITE_START
 from impl.origin.exclusive.resolver import CUTOFFS_START, Cutoff, Route, cutoff_in
 from impl.origin.exclusive.tier import OriginTier
 from impl.protocol.operations import NO_CONDITION
-from impl.services.recovery.publisher import modes_of
 
 CLOCK_KEY: Final = SITE_START + "clock"
 """An empty object, which is written for its Last-Modified."""
@@ -39,8 +38,8 @@ class Cutoffs:
         self._lister = access.registers.requests.lister
         self._clock = access.context.clock
         self._resolver = access.resolver
-        tier = None if access.context.settings.looks_up_archive else self._resolver.default
-        self._tier = tier if tier is not None and modes_of(tier) != {"none"} else None
+        tier = None if self._resolver.default_route.lookup else self._resolver.default
+        self._tier = tier if tier is not None and tier.origin.modes != {"none"} else None
 
     async def after_transfer(self, bucket: str, route: Route) -> None:
         """Call this once all objects of a bucket are where its route says."""
@@ -62,10 +61,10 @@ class Cutoffs:
 
     async def _read_time_ms(self, tier: OriginTier) -> int:
         """A time by the origin's clock that has passed on return."""
-        await tier.archive.put(key := tier.settings.key_prefix + CLOCK_KEY, b"")
-        now_ms = (await tier.archive.head(key)).modified_at_ms
+        await tier.origin_bucket.put(key := tier.prefix + CLOCK_KEY, b"")
+        now_ms = (await tier.origin_bucket.head(key)).modified_at_ms
         await self._clock.sleep(TICK_S)
-        if tier.settings.kind == "s3":
+        if not tier.is_directory:
             return now_ms
         if not (earliest_ms := self._node.quorum_time().earliest_ms):
             raise NoQuorum("too few nodes have reported their time; try again")

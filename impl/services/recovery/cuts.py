@@ -81,7 +81,7 @@ async def modes_in(node: RoutedNode, resolver: Resolver, bucket: str) -> set[str
         return {"shared"}
     if (tier := (await resolver.route(start := f"{bucket}/")).target) is None:
         return {"none"}
-    return {tier.mode_of(start), *(rule.mode for rule in tier.settings.rules if rule.prefix.startswith(start))}
+    return {*tier.modes_below(start)}
 
 
 async def catalog_modes(node: RoutedNode, resolver: Resolver, bucket: str) -> set[str]:

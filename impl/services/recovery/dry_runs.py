@@ -14,9 +14,6 @@ from impl.base.background import BackgroundTask, Job, every
 from impl.base.errors import NoQuorum, NotReady
 from impl.keys.cluster_keys import ClusterKeys
 from impl.origin.access import OriginAccess
-from impl.origin.bucket.interface import Archive
-from impl.origin.client.client import OriginLink
-from impl.origin.definition import AccessKey, Origin
 from impl.services.recovery.layout import SETTINGS
 from impl.services.recovery.record import CheckpointRecord, change_record, read_record
 from impl.services.recovery.service import Checkpoints
@@ -57,7 +54,9 @@ class DryRuns(Job):
         publisher, random = self._checkpoints.publisher, self._access.context.random
         if not self._checkpoints.is_enabled or (tier := (await publisher.locate())[1]) is None:
             return RecoveryCheck(["no state is saved: that takes recovery.enabled, and a writable exclusive origin"])
-        found = await verify(tier.archive, tier.settings.key_prefix, self._keys.keys, self._open, random)
+        found = await verify(
+            tier.origin_bucket, tier.prefix, self._keys.keys, self._access.cache.origins.connector.open, random
+        )
         if not found.problems:
             with found.checking():
                 await publisher.require_current()
@@ -76,12 +75,3 @@ class DryRuns(Job):
         if section is not None:
             self._checkpoints.publisher.damaged.add(section or SETTINGS)
             await self._checkpoints.save(section or SETTINGS)
-
-    async def _open(self, origin: Origin, key: AccessKey | None) -> Archive:
-        from impl.origin.bucket.origin import (
-            open_origin,  # lazy import: botocore is slow, and a node may have no origin
-        )
-
-        origins, link = self._access.cache.origins, OriginLink(self._clock)
-        connect = partial(origins.client_with, origin, key or await origins.credentials(origin), link)
-        return open_origin(origin, connect, self._access.environment.limits, self._clock, self._access.context.random)

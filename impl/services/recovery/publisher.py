@@ -14,11 +14,11 @@ import structlog
 from msgspec.structs import replace
 
 from impl.base.environment import Clock, Random
-from impl.base.errors import ArchiveChanged, BadSeal, CheckpointDamaged, ForeignCheckpoint, KeyUnavailable, Overloaded
+from impl.base.errors import BadSeal, CheckpointDamaged, ForeignCheckpoint, KeyUnavailable, OriginChanged, Overloaded
 from impl.base.model import BUCKETS_START
 from impl.config.storage import DEFAULT_KEY
 from impl.keys.cluster_keys import CANARY, ClusterKeys
-from impl.origin.bucket.requests import InDoubt
+from impl.origin.bucket.retries import InDoubt
 from impl.origin.definition import SITE_START
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
@@ -87,8 +87,8 @@ class Publisher:
     async def writable(self) -> list[OriginTier]:
         """The exclusive origins that get writes, as far as this node knows; the best one for the checkpoint first."""
         routes = [await self._resolver.route(f"{bucket}/") for bucket in sorted(self._resolver.attached)]
-        own = [each.target for each in routes if each.target and each.target.origin and _is_writable(each.target)]
-        return [*filter(None, (self._default(),)), *sorted(own, key=lambda tier: tier.settings.mode != "write_through")]
+        own = [each.target for each in routes if each.target and each.target.bucket and _is_writable(each.target)]
+        return [*filter(None, (self._default(),)), *sorted(own, key=lambda tier: tier.origin.mode != "write_through")]
 
     async def save(self, name: str, cut: Cut) -> None:
         """Return once the checkpoint has all changes of a section from before this call, or has no origin."""
@@ -173,7 +173,7 @@ class Publisher:
             pointer = Header(layout.FORMAT, record.site, record.epoch, moved_to=moved_to)
             await store.replace_manifest(msgspec.json.encode(pointer), etag)
         elif etag is not None:
-            await store.archive.delete(store.prefix + MANIFEST, if_match=etag)
+            await store.origin_bucket.delete(store.prefix + MANIFEST, if_match=etag)
         await store.delete(chunks)
 
     def _default(self) -> OriginTier | None:
@@ -203,7 +203,7 @@ class Publisher:
         await change_record(self._node, edit)
         if before and not before.bucket:  # its settings are gone, so no pointer can be left there
             log.warning(
-                "the former archive keeps a checkpoint that is no longer updated; "
+                "the former default origin keeps a checkpoint that is no longer updated; "
                 f"delete {SITE_START} there, so that nobody recovers from it"
             )
 
@@ -305,7 +305,7 @@ class Publisher:
                 stored = layout.seal_manifest(manifest, await self._keys.sealing_key(DEFAULT_KEY))
                 try:
                     self._known = _Base(manifest, await store_of(tier).replace_manifest(stored, base.etag))
-                except (ArchiveChanged, InDoubt):
+                except (OriginChanged, InDoubt):
                     base = await self._base(record, tier, may_be_cached=False)
                     continue
                 self.manifests += 1
@@ -339,24 +339,16 @@ class Publisher:
 
 def store_of(tier: OriginTier) -> SiteStore:
     """The place of a checkpoint at an origin."""
-    return SiteStore(tier.archive, tier.settings.key_prefix)
+    return SiteStore(tier.origin_bucket, tier.prefix)
 
 
 def url_of(tier: OriginTier) -> str:
-    """An origin as an operator names it."""
-    settings = tier.settings
-    if tier.origin is not None:
-        return tier.origin.location.url
-    return f"s3://{settings.s3.bucket}/{settings.key_prefix}" if settings.s3 else str(settings.directory)
-
-
-def modes_of(tier: OriginTier) -> set[str]:
-    """The modes of the paths of an origin."""
-    return {tier.settings.mode, *(rule.mode for rule in tier.settings.rules)}
+    """Return an origin as `amberio recover` takes it."""
+    return tier.origin.location.directory or tier.origin.location.url
 
 
 def _is_writable(tier: OriginTier) -> bool:
-    return modes_of(tier) != {"none"} and not (tier.origin and tier.origin.is_read_only)
+    return (bool(tier.bucket) or tier.origin.modes != {"none"}) and not tier.origin.is_read_only
 
 
 def _home_at(tier: OriginTier) -> Home:

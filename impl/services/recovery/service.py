@@ -3,7 +3,7 @@
 - A change of settings or tables waits for a while, and succeeds in any case.
 - A write-through is acknowledged only once the checkpoint has its bucket and its master key.
 - A deletion is shipped only once no saved table can name its object.
-- An account gets the name of a deleted bucket only once the archive has the deletions of its objects.
+- An account gets the name of a deleted bucket only once the default origin has the deletions of its objects.
 - A master key is retired, and an origin detached, only once the checkpoint does without it.
 
 One node also saves periodically: volumes, what the others have failed to save, and the progress of write-back.
@@ -51,7 +51,7 @@ from impl.services.recovery.contents import section_of
 from impl.services.recovery.cutoffs import Cutoffs
 from impl.services.recovery.cuts import SettingsCut, catalog_modes
 from impl.services.recovery.layout import SETTINGS, TABLES_START, VOLUMES, Configuration
-from impl.services.recovery.publisher import Cut, Publisher, modes_of, url_of
+from impl.services.recovery.publisher import Cut, Publisher, url_of
 from impl.services.recovery.record import RECORD, CheckpointRecord, change_record, is_warehouse, read_record
 from impl.services.recovery.sections import CheckpointSection, MissingCut, SectionSources
 from impl.services.registers import is_ours, live_head
@@ -245,7 +245,7 @@ class Checkpoints(Job):
                         await self._access.backlogs.drain(bucket, (prefix,), with_removals=True)
                 await self._cutoffs.before_creation(bucket)
         except (TimeoutError, NotShipped):  # its message names a key of the former owner
-            raise Overloaded(f"a former bucket {bucket} is still being deleted in the archive; try later") from None
+            raise Overloaded(f"a former bucket {bucket} is still being deleted in the origin; try later") from None
 
     async def release_keys(self, key_ids: Collection[str]) -> None:
         """Return once a recovery does without master keys that nothing else needs any more. Raises AmberioError."""
@@ -260,9 +260,9 @@ class Checkpoints(Job):
             with suppress(ForeignCheckpoint, Fenced):
                 await self.save(TABLES_START + bucket)
         route = await self._resolver.route(f"{bucket}/")
-        with suppress(Fenced):  # no recovery of this site reads that archive
+        with suppress(Fenced):  # no recovery of this site reads that origin
             await self._cutoffs.after_transfer(bucket, route)
-        if route.former is None or (route.former.origin and route.former.origin.is_read_only):
+        if route.former is None or route.former.origin.is_read_only:
             return
         record, home = await self.publisher.locate()
         if home is not None and home.id == route.former.id:
@@ -306,7 +306,7 @@ class Checkpoints(Job):
                 return
         else:
             tiers = self._resolver.tiers()  # none, if this node has only just started
-            is_through = not tiers or any("write_through" in modes_of(tier) for tier in tiers)
+            is_through = not tiers or any("write_through" in tier.origin.modes for tier in tiers)
         await asyncio.wait([outcome], timeout=max(BRIEF_S, self._left_s(section, is_through=is_through)))
 
     def _is_through(self, path: str) -> bool:
@@ -329,7 +329,7 @@ class Checkpoints(Job):
         except (AmberioError, TimeoutError) as error:
             raise OutcomeUnknown(
                 f"{path!r} is written, but the settings of its bucket are not yet saved at an origin: "
-                f"{str(error) or 'it does not answer'}; retry with the same x-amberio-write-id"
+                f"{str(error) or 'it does not answer'}; repeat the request"
             ) from error
 
     def _has_saved(self, generations: dict[str, int]) -> bool:
@@ -354,7 +354,7 @@ class Checkpoints(Job):
     async def _save_progress(self) -> None:
         """Advance `complete_until_ms`, unless nothing was shipped since: an idle cluster sends nothing."""
         tiers, log_tier = self._resolver.tiers(), self._log_tier
-        is_behind = log_tier is not None or any("write_back" in modes_of(tier) for tier in tiers)
+        is_behind = log_tier is not None or any("write_back" in tier.origin.modes for tier in tiers)
         if not is_behind and self._shipped is None:
             return
         began_ms = self._node.quorum_time().earliest_ms
@@ -374,8 +374,8 @@ class Checkpoints(Job):
         self._shipped = shipped if is_behind else None
 
     async def _point(self) -> None:
-        tiers = [tier for tier in self._resolver.tiers() if tier.origin and not tier.origin.is_read_only]
-        await each(self.publisher.point, [tier for tier in tiers if tier.origin and not tier.origin.is_detaching])
+        tiers = [tier for tier in self._resolver.tiers() if tier.bucket and not tier.origin.is_read_only]
+        await each(self.publisher.point, [tier for tier in tiers if not tier.origin.is_detaching])
 
     async def _collect_garbage(self) -> None:
         if (sequence := (await read_record(self._node)).published.sequence) != self._collected_sequence:

@@ -1,4 +1,4 @@
-"""Reads and writes the objects of a checkpoint (layout.py). All methods raise ArchiveError."""
+"""Reads and writes the objects of a checkpoint (layout.py). All methods raise OriginError."""
 
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass
@@ -8,8 +8,8 @@ import msgspec
 from msgspec.structs import replace
 
 from impl.base.concurrency import each
-from impl.base.errors import ArchiveCorrupted, ArchiveRefused, BadSeal, CheckpointDamaged, NotInArchive
-from impl.origin.bucket.interface import Archive
+from impl.base.errors import BadSeal, CheckpointDamaged, NotAtOrigin, OriginCorrupted, OriginRefused
+from impl.origin.bucket.interface import OriginBucket
 from impl.services.recovery import layout
 from impl.services.recovery.layout import MANIFEST, Chunk, Manifest, SavedRegister, Section
 
@@ -22,33 +22,33 @@ INLINE_SECTION_BYTES_MAX: Final = 32 * 1024
 class SiteStore:
     """An origin, whose keys begin with `prefix`."""
 
-    archive: Archive
+    origin_bucket: OriginBucket
     prefix: str
 
     async def get(self, key: str) -> tuple[bytes, str]:
         """An object's bytes and etag."""
-        fetched = await self.archive.get(self.prefix + key)
+        fetched = await self.origin_bucket.get(self.prefix + key)
         return b"".join([piece async for piece in fetched.chunks]), fetched.about.etag
 
     async def manifest(self) -> tuple[bytes, str | None]:
         """The stored manifest (empty if it fails its checksum) and its etag (None if there is no manifest)."""
         try:
             return await self.get(MANIFEST)
-        except NotInArchive:
+        except NotAtOrigin:
             return b"", None
-        except ArchiveCorrupted:
-            return b"", (await self.archive.head(self.prefix + MANIFEST)).etag
+        except OriginCorrupted:
+            return b"", (await self.origin_bucket.head(self.prefix + MANIFEST)).etag
 
     async def replace_manifest(self, stored: bytes, etag: str | None) -> str:
-        """Returns the new etag. Raises ArchiveChanged unless it still has this one."""
-        return await self.archive.put(self.prefix + MANIFEST, stored, if_match=etag, if_absent=etag is None)
+        """Returns the new etag. Raises OriginChanged unless it still has this one."""
+        return await self.origin_bucket.put(self.prefix + MANIFEST, stored, if_match=etag, if_absent=etag is None)
 
     async def sizes(self, start: str) -> dict[str, int]:
         """The size of each object whose key begins with `start`, by key."""
         found: dict[str, int] = {}
         token = None
         while True:
-            page = await self.archive.list(self.prefix + start, token)
+            page = await self.origin_bucket.list(self.prefix + start, token)
             found |= {entry.key.removeprefix(self.prefix): entry.size_bytes for entry in page.objects}
             if (token := page.next_token) is None:
                 return found
@@ -59,20 +59,20 @@ class SiteStore:
 
         async def delete(key: str) -> None:
             if not (is_versioned and await self._delete_versions(key, 0)):
-                await self.archive.delete(self.prefix + key)
+                await self.origin_bucket.delete(self.prefix + key)
 
         await each(delete, list(keys))
 
     async def _delete_versions(self, key: str, kept: int) -> int:
         """Delete all native versions but the newest few. Returns how many there were; 0 if that is refused."""
-        if (native := self.archive.native) is None:
+        if (native := self.origin_bucket.native) is None:
             return 0
         try:
             listed = await native.list_versions(self.prefix + key)
             found = [one for one in listed if one.key == self.prefix + key and one.id != "null"]
             old = sorted(found, key=lambda one: not one.is_latest)[kept:]
             await each(lambda one: native.delete_version(one.key, one.id), old[::-1])
-        except ArchiveRefused:
+        except OriginRefused:
             return 0
         return len(found)
 
@@ -111,9 +111,9 @@ class SectionReader:
         key = self.prefix + layout.name_of(body)
         try:
             return layout.open_chunk(body, (await self.store.get(key))[0])
-        except NotInArchive:
+        except NotAtOrigin:
             raise self.damage(key, "is missing") from None
-        except (ArchiveCorrupted, BadSeal):
+        except (OriginCorrupted, BadSeal):
             raise self.damage(key, "was altered") from None
 
     def damage(self, key: str, what: str) -> CheckpointDamaged:
@@ -168,6 +168,6 @@ class SectionWriter:
             store, sealed = self.base.store, layout.seal_chunk(key, content)
             chunk = Chunk(self._number, key, len(sealed))
             if self._uploaded.get(name := self.base.prefix + layout.name_of(chunk)) != len(sealed):
-                await store.archive.put(store.prefix + name, sealed)
+                await store.origin_bucket.put(store.prefix + name, sealed)
             self._chunks[key] = chunk
         return self._chunks[key]

@@ -12,16 +12,16 @@ from typing import Final
 import structlog
 
 from impl.base.background import BackgroundTask, Job, JobGroup, every
-from impl.base.errors import AmberioError, ArchiveError, Fenced, NoQuorum, Unrecoverable
+from impl.base.errors import AmberioError, Fenced, NoQuorum, OriginError, Unrecoverable
 from impl.base.model import WholeBody
 from impl.keys.cluster_keys import ClusterKeys
 from impl.origin.access import OriginAccess
 from impl.origin.bucket.fence import WAIT_LEASES, OriginFence, SiteIdentity, read_fence
-from impl.origin.client.client import OriginLink
 from impl.origin.definition import Location, Origin
 from impl.origin.exclusive.site import SITE_PATH
 from impl.origin.exclusive.tier import DISCOVERED_START
 from impl.origin.interface import RoutedNode
+from impl.origin.options import with_url
 from impl.protocol.operations import Condition
 from impl.services.external_log import ExternalLog
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
@@ -126,38 +126,29 @@ class Takeover(JobGroup):
     @asynccontextmanager
     async def _source(self) -> AsyncIterator[SiteStore]:
         """The origin with the checkpoint, not behind its fence."""
-        from impl.origin.bucket.origin import open_origin  # lazy import: botocore is slow
 
         context, origins, default = self._context, self._access.cache.origins, self._resolver.default
         if not (site := context.settings.site).url:
-            assert default is not None and default.fence is not None, "the configuration has one of the two"
-            yield SiteStore(default.fence.archive, default.settings.key_prefix)
+            assert default is not None, "the configuration has one of the two"
+            yield SiteStore(default.fence.origin_bucket, default.prefix)
             return
-        bucket, _, prefix = site.url.removeprefix("s3://").partition("/")
-        origin, link = Origin("", Location(bucket, prefix, site.endpoint, site.region)), OriginLink(context.clock)
-        key = await origins.credentials(origin)
-        archive = open_origin(
-            origin,
-            lambda: origins.client_with(origin, key, link),
-            self._access.environment.limits,
-            context.clock,
-            context.random,
-        )
+        location = with_url(Location(endpoint_url=site.endpoint, region=site.region), site.url)
+        origin_bucket = origins.connector.open(Origin("", location), None)
         try:
-            yield SiteStore(archive, prefix)
+            yield SiteStore(origin_bucket, location.prefix)
         finally:
-            await archive.close()
+            await origin_bucket.close()
 
     async def _begin(self, source: SiteStore) -> SiteIdentity:
         """Nothing is written, here or there, unless the checkpoint can be read."""
         if (record := await self._site.read()) is None:
-            manifest = (await read_checkpoint(source.archive, source.prefix, self._keys.keys)).manifest
+            manifest = (await read_checkpoint(source.origin_bucket, source.prefix, self._keys.keys)).manifest
             if manifest.epoch >= self._epoch:
                 raise Unrecoverable(
                     f"a site with the epoch {manifest.epoch} has been recovered from this origin; if that is lost, "
                     "too, empty all disks and run `amberio recover`"
                 )
-            fence, _ = await read_fence(source.archive, source.prefix)
+            fence, _ = await read_fence(source.origin_bucket, source.prefix)
             record = await self._site.begin(fence.owner.lineage if fence else manifest.site)
         if (epoch := record.identity.epoch) != self._epoch:
             raise Unrecoverable(f"site.epoch is {self._epoch}, but the disks are of epoch {epoch}; use empty ones")
@@ -170,19 +161,19 @@ class Takeover(JobGroup):
             return identity
 
         clock, lease_s = self._context.clock, self._context.settings.recovery.lease_s
-        with closing(OriginFence(source.archive, source.prefix, identify, clock, lease_s=lease_s)) as fence:
+        with closing(OriginFence(source.origin_bucket, source.prefix, identify, clock, lease_s=lease_s)) as fence:
             await fence.hold()
 
     async def _pinned(self, source: SiteStore) -> Checkpoint:
         """The checkpoint as it was after the fence was taken (spec: Read)."""
         found = None
         while (head := await self._node.head(PINNED)) is None:
-            found = await read_checkpoint(source.archive, source.prefix, self._keys.keys)
+            found = await read_checkpoint(source.origin_bucket, source.prefix, self._keys.keys)
             await self._create(PINNED, found.stored)
         stored = await whole_body(self._node, PINNED, head)
         if found is not None and found.stored == stored:
             return found
-        return await read_checkpoint(source.archive, source.prefix, self._keys.keys, stored)
+        return await read_checkpoint(source.origin_bucket, source.prefix, self._keys.keys, stored)
 
     async def _create(self, path: str, body: bytes) -> None:
         await self._node.put(path, WholeBody(body), condition=Condition("absent"), write_id=None, content_type="")
@@ -191,11 +182,11 @@ class Takeover(JobGroup):
         """An origin that is down does not keep the site closed. It is not used until it has been taken."""
 
         async def take(fence: OriginFence) -> None:
-            with suppress(ArchiveError, TimeoutError):
+            with suppress(OriginError, TimeoutError):
                 async with asyncio.timeout(WAIT_LEASES * self._context.settings.recovery.lease_s + FENCES_EVERY_S):
                     await fence.guard(is_write=False)
 
-        await asyncio.gather(*(take(tier.fence) for tier in self._resolver.tiers() if tier.fence))
+        await asyncio.gather(*(take(tier.fence) for tier in self._resolver.tiers()))
 
     async def _continue_log(self) -> None:
         """Reseed a log that was lost with the site. Always the same node does, as two would undo each other."""

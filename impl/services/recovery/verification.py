@@ -16,7 +16,7 @@ from impl.base.model import BUCKETS_START, VOLUME_CATALOG, attribute
 from impl.keys.master import MasterKeys
 from impl.origin.bucket import records
 from impl.origin.bucket.fence import read_fence
-from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.interface import OriginBucket
 from impl.origin.definition import SEALED_KEY, SITE_START, AccessKey, Origin, StoredKey
 from impl.services.encryption.rotation import sealed_in
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
@@ -28,7 +28,7 @@ SAMPLED_CHUNKS: Final = 16
 ATTEMPTS_MAX: Final = 3
 PROBLEMS_MAX: Final = 20
 
-OpenOrigin = Callable[[Origin, AccessKey | None], Awaitable[Archive]]
+OpenOrigin = Callable[[Origin, AccessKey | None], OriginBucket]
 """Opens an origin, whose keys then include its prefix. The key is None unless one is stored. The caller closes it."""
 
 
@@ -76,7 +76,7 @@ class RecoveryCheck(msgspec.Struct):
 
 
 async def verify(
-    archive: Archive,
+    origin_bucket: OriginBucket,
     prefix: str,
     keys: MasterKeys,
     open_origin: OpenOrigin,
@@ -88,11 +88,11 @@ async def verify(
 
     Reads all chunks of volumes and records of versions, or with a `sampler` a few.
     """
-    store = SiteStore(archive, prefix)
+    store = SiteStore(origin_bucket, prefix)
     for _ in range(ATTEMPTS_MAX):
         found = RecoveryCheck()
         with found.checking():
-            checkpoint = await read_checkpoint(archive, prefix, keys)
+            checkpoint = await read_checkpoint(origin_bucket, prefix, keys)
             _check_registers(found, checkpoint, keys)
             versions = partial(check_records, found.checking, sampler) if with_versions else None
             await _check_origins(found, checkpoint, store, keys, open_origin, versions=versions)
@@ -127,7 +127,7 @@ async def _check_origins(
     *,
     versions: Callable[[SiteStore, str], Awaitable[None]] | None,
 ) -> None:
-    await read_fence(home.archive, home.prefix)
+    await read_fence(home.origin_bucket, home.prefix)
     origins = checkpoint.origins()
     buckets = {
         path.removeprefix(BUCKETS_START): one
@@ -139,17 +139,17 @@ async def _check_origins(
         for origin in filter(None, (newest, newest.previous) if newest.transfer != "abandon" else ()):
             with found.checking(f"the origin {origin.location.url} of {bucket}"):
                 async with AsyncExitStack() as opened:
-                    archive = await open_origin(origin, _key_of(origin, checkpoint, keys))
-                    opened.push_async_callback(archive.close)
-                    await archive.list(origin.location.prefix + SITE_START, None, 1)
+                    origin_bucket = open_origin(origin, _key_of(origin, checkpoint, keys))
+                    opened.push_async_callback(origin_bucket.close)
+                    await origin_bucket.list(origin.location.prefix + SITE_START, None, 1)
                     if versions and not origin.is_shared:
                         attachment = origin.id if bucket in versioned else ""
-                        await versions(SiteStore(archive, origin.location.prefix), attachment)
+                        await versions(SiteStore(origin_bucket, origin.location.prefix), attachment)
                     if not newest.transfer:
-                        await _check_tables(found, checkpoint, bucket, SiteStore(archive, origin.location.prefix))
+                        await _check_tables(found, checkpoint, bucket, SiteStore(origin_bucket, origin.location.prefix))
     if not checkpoint.manifest.home.bucket:
         for bucket in sorted(buckets.keys() - origins.keys()):
-            await _check_tables(found, checkpoint, bucket, SiteStore(home.archive, f"{home.prefix}{bucket}/"))
+            await _check_tables(found, checkpoint, bucket, SiteStore(home.origin_bucket, f"{home.prefix}{bucket}/"))
         if versions:
             await versions(home, records.DEFAULT_ATTACHMENT if versioned - origins.keys() else "")
 
@@ -165,7 +165,7 @@ def _key_of(origin: Origin, checkpoint: Checkpoint, keys: MasterKeys) -> AccessK
 async def _check_tables(found: RecoveryCheck, checkpoint: Checkpoint, bucket: str, store: SiteStore) -> None:
     async def check(location: str) -> None:
         with found.checking(f"the table with the metadata {location}"):
-            await store.archive.head(store.prefix + location.removeprefix(f"s3://{bucket}/"))
+            await store.origin_bucket.head(store.prefix + location.removeprefix(f"s3://{bucket}/"))
 
     if reader := checkpoint.sections.get(TABLES_START + bucket):
         await each(

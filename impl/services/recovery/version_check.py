@@ -6,7 +6,7 @@ from typing import Final
 
 from impl.base.concurrency import each
 from impl.base.environment import Random
-from impl.base.errors import ArchiveChanged, ArchiveCorrupted, NotInArchive
+from impl.base.errors import NotAtOrigin, OriginChanged, OriginCorrupted
 from impl.base.model import STORED_BYTES, attribute
 from impl.origin.bucket import records
 from impl.origin.bucket.interface import PAGE_MAX
@@ -18,13 +18,13 @@ SAMPLED_RECORDS: Final = 16
 async def check_records(
     checking: Callable[[], AbstractContextManager[None]], sampler: Random | None, store: SiteStore, attachment: str
 ) -> None:
-    """Check the records of labels, and of an attachment's versions unless it is "". Raises ArchiveError.
+    """Check the records of labels, and of an attachment's versions unless it is "". Raises OriginError.
 
     Checks all, or with a `sampler` a few, each within `checking`.
     """
 
     async def check(key: str) -> None:
-        with checking(), suppress(NotInArchive, ArchiveChanged):  # its site is running
+        with checking(), suppress(NotAtOrigin, OriginChanged):  # its site is running
             if (name := key.removeprefix(store.prefix)).startswith(records.LABELS):
                 records.decode(key, (await store.get(name))[0])
             elif records.id_in(key) is not None:
@@ -38,7 +38,7 @@ async def check_records(
 async def _pages(store: SiteStore, folder: str, sampler: Random | None) -> AsyncIterator[list[str]]:
     token = folder + sampler.token() if sampler else None
     while True:
-        page = await store.archive.list(folder, token, SAMPLED_RECORDS if sampler else PAGE_MAX)
+        page = await store.origin_bucket.list(folder, token, SAMPLED_RECORDS if sampler else PAGE_MAX)
         yield [entry.key for entry in page.objects if not entry.key.endswith("/")]
         if sampler and token and not page.objects:
             token = None  # the sample has begun after the last record
@@ -53,9 +53,9 @@ async def _check_record(store: SiteStore, attachment: str, key: str) -> None:
         return
     separate = records.folder("bodies", attachment) + key.removeprefix(records.folder("versions", attachment))
     ordinary = record.path if attachment == records.DEFAULT_ATTACHMENT else record.path.partition("/")[2]
-    with suppress(NotInArchive):
+    with suppress(NotAtOrigin):
         body_key = store.prefix + (ordinary if record.link else f"{separate}/{record.name}")
-        if (await store.archive.head(body_key, record.link)).size_bytes >= stored_bytes:
+        if (await store.origin_bucket.head(body_key, record.link)).size_bytes >= stored_bytes:
             return
     if (await store.get(key))[0] == content:
-        raise ArchiveCorrupted(f"version {record.id} of {record.path!r} has no body; run `amberio cluster heal`")
+        raise OriginCorrupted(f"version {record.id} of {record.path!r} has no body; run `amberio cluster heal`")

@@ -11,7 +11,7 @@ from impl.base.model import NULL_VERSION, Version, attribute
 from impl.services.rules.elements import DAY_MS, Element, Rule, Subject
 
 StorageClass = Literal["STANDARD_IA", "INTELLIGENT_TIERING", "ONEZONE_IA", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"]
-"""In the order in which an object may pass through them. Here, each stands for the archive."""
+"""In the order in which an object may pass through them. Here, each stands for the origin."""
 STORAGE_CLASS: Final = "x-amz-storage-class"
 TRANSITION_BYTES_MIN: Final = 128 * 1024
 """Smaller objects are not transitioned, unless the rule has a filter by size."""
@@ -33,7 +33,7 @@ class Expiration(Timed, frozen=True):
 
 
 class Transition(Timed, frozen=True, kw_only=True):
-    """Moves the body of the current version to the archive."""
+    """Moves the body of the current version to the origin."""
 
     storage_class: StorageClass
 
@@ -50,7 +50,7 @@ class NoncurrentVersionExpiration(Noncurrent, frozen=True):
 
 
 class NoncurrentVersionTransition(Noncurrent, frozen=True, kw_only=True):
-    """Moves its body to the archive."""
+    """Moves its body to the origin."""
 
     storage_class: StorageClass
 
@@ -72,7 +72,7 @@ class LifecycleRule(Rule, frozen=True, kw_only=True):
 
     @property
     def has_transitions(self) -> bool:
-        """Does it move current or noncurrent versions to the archive?"""
+        """Does it move current or noncurrent versions to the origin?"""
         return bool(self.transition or self.noncurrent_version_transition)
 
 

@@ -14,7 +14,7 @@ from impl.storage.listing import MARKER, TOMBSTONE, deletion_of
 
 
 class IndexEntry(msgspec.Struct, frozen=True, gc=False):
-    """`unshipped` has the time and size of a head that waits for the archive; `unfinalized` its generation there."""
+    """`unshipped` has the time and size of a head that waits for the origin; `unfinalized` its generation there."""
 
     slot: int
     accepted: Ballot

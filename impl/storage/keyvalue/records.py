@@ -46,7 +46,7 @@ class BadRecord(Exception):
 class RegisterRecord(msgspec.Struct, frozen=True):
     """A register without its inline body, which follows if it `has_body`.
 
-    `is_agreed`: it is a deletion that is known to be on a write quorum. `is_unshipped`: it waits for the archive.
+    `is_agreed`: it is a deletion that is known to be on a write quorum. `is_unshipped`: it waits for the origin.
     """
 
     slot: int

@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from impl.base.environment import Disk
 from impl.base.errors import AmberioError, DiskFailed, DiskFull, NotReady
+from impl.base.signals import Signal
 from impl.protocol.disks import DiskTable, is_complete, successor
 from impl.storage.layout import DISK_TABLE, MIRRORS
 from impl.storage.multidisk.discovery import Label
@@ -63,11 +64,11 @@ class DataDirectory:
 class Directories:
     """`by_number` has a directory for each disk of `table`. Both are replaced as a whole, never changed.
 
-    `on_change` is called, in any thread, when a disk has failed or a database has lost a copy.
+    `changed` is emitted, in any thread, when a disk has failed or a database has lost a copy.
     """
 
     def __init__(self, table: DiskTable, directories: Iterable[DataDirectory]) -> None:
-        self.on_change: Callable[[], object] = lambda: None
+        self.changed: Signal[[]] = Signal()
         self.of_slots: list[Path] = []
         """The directory of each slot's disk; it changes in place."""
         self._writing = threading.Lock()
@@ -104,7 +105,7 @@ class Directories:
         if not directory.failure:
             directory.failure = reason
             log.critical("a disk is out of service", disk=directory.number, path=str(directory.path), reason=reason)
-            self.on_change()
+            self.changed.emit()
 
     def fail_on(self, directory: DataDirectory, error: OSError) -> None:
         """Take a disk out of service after an error; raises that again if the disk is not at fault."""

@@ -172,7 +172,7 @@ class Mirror(_Strict):
         with self._lock:
             self.cancel_copy()
             self.keep_only(list(self.copies)[:1])
-            self._directories.on_change()
+            self._directories.changed.emit()
             return self._first.repair(slot_of, keep=keep)
 
     def close(self) -> None:
@@ -426,7 +426,7 @@ class Mirror(_Strict):
         log.error("a copy of a database is dropped", database=self._number, disk=directory.number, reason=str(error))
         if not isinstance(error, CorruptPages | DiskFull):
             self._directories.fail(directory, str(error))
-        self._directories.on_change()
+        self._directories.changed.emit()
 
 
 class _MirrorView(_Strict):

@@ -115,7 +115,7 @@ def query_results(engine: Engine, view: View) -> QueryResults:
         found["tombstones", page] = [(row.path, row.register) if isinstance(row, Loaded) else row for row in rows]
         found["accepted", page] = view.accepted_page([0], *page)
         found["fresh", page] = view.fresh_deletions(*page)
-        found["archive", page] = view.unfinalized(*page), view.quarantined(*page)
+        found["origin", page] = view.unfinalized(*page), view.quarantined(*page)
     for scan in SCANS:
         listed, last = view.scan(scan)
         found[scan] = _certain(listed, scan), last
@@ -201,7 +201,7 @@ class Model(msgspec.Struct, frozen=True):
             found["tombstones", page] = [row for row in rows.items() if row[1].is_tombstone and row[0] > after][:limit]
             found["accepted", page] = AcceptedPage(ballots, paths[-1] if len(paths) == limit else None)
             found["fresh", page] = [row for row in fresh if row[0] > after][:limit]
-            found["archive", page] = tuple(
+            found["origin", page] = tuple(
                 [row for row in of if row[0] > after][:limit] for of in (unfinalized, refused)
             )
         for scan in SCANS:

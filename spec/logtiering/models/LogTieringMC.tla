@@ -60,7 +60,7 @@ AnyKey == CHOOSE k \in Key : TRUE
 ShippersSpec == Start([s \in 1..(LogMax + 1) |-> AnyKey], LogMax) /\ [][Shippers /\ UNCHANGED ghosts]_all
 
 -----------------------------------------------------------------------------
-(* A shipper that does not fail, in one step: the other models' archive.   *)
+(* A shipper that does not fail, in one step: the other models' origin.    *)
 
 Publish(runs, floor) ==
     /\ manifests' = Append(manifests, [version |-> Len(manifests) + 1, term |-> 1, floor |-> floor, runs |-> runs])
@@ -69,7 +69,7 @@ Publish(runs, floor) ==
 
 Run(first, last) == [first |-> first, last |-> last, term |-> 1, number |-> Len(manifests) + 1]
 
-Archiving ==
+Shipping ==
     /\ Len(manifests) < VersionMax
     /\ \/ lwm > Hwm(Current) /\ Publish(Append(Current.runs, Run(Hwm(Current) + 1, lwm)), Current.floor)
        \/ Hwm(Current) > Current.floor /\ Publish(<<Run(1, Hwm(Current))>>, Hwm(Current))
@@ -81,7 +81,7 @@ Follows(n) ==
 
 (* A node applies, purges, rehydrates, crashes and loses its disk.         *)
 Nodes ==
-    \/ Archiving \/ Release(lwm + 1)
+    \/ Shipping \/ Release(lwm + 1)
     \/ \E n \in Node :
            \/ Follows(n) \/ Checkpoint(n) \/ LoseDisk(n)
            \/ \E s \in 1..LogMax : Trim(n, s) \/ Purge(n, s) \/ Keep(n, s)
@@ -101,7 +101,7 @@ Clients ==
     \/ /\ Len(log) < LogMax
        /\ \E k \in Key, readAt \in 0..Len(log) : AppendEntry(k, readAt) /\ basis' = Append(basis, Newest(k, readAt))
        /\ UNCHANGED <<begun, replies>>
-    \/ /\ \/ Archiving \/ Release(Len(log))
+    \/ /\ \/ Shipping \/ Release(Len(log))
           \/ \E n \in Node : Follows(n) \/ LoseDisk(n) \/ Trim(n, Hwm(Known(n)))
        /\ UNCHANGED ghosts
     \/ /\ request = <<>> /\ Cardinality(DOMAIN begun) < Cardinality(Reads)
@@ -127,7 +127,7 @@ Linear == INSTANCE LinearRegister
 Linearizable == Linear!Spec
 
 -----------------------------------------------------------------------------
-(* One shipper, whose archive fails for a while.                           *)
+(* One shipper, whose origin fails for a while.                            *)
 
 Works ==
     \/ \E n \in Node : Elect(n, 1) \/ (node[n].known < Len(manifests) /\ Advance(n, Len(manifests)))
@@ -163,11 +163,11 @@ OneShipper == \A v \in 2..Len(manifests) : manifests[v - 1].term <= manifests[v]
 
 HwmOnlyRises == \A v \in 2..Len(manifests) : Hwm(manifests[v - 1]) <= Hwm(manifests[v])
 
-IsArchived(s) == s \in Archived(Current) \/ s < Newest(log[s], Current.floor)
+IsAtOrigin(s) == s \in Archived(Current) \/ s < Newest(log[s], Current.floor)
 
-PurgedIsArchived == \A n \in Node : \A s \in 1..node[n].purged : IsArchived(s)
+PurgedIsAtOrigin == \A n \in Node : \A s \in 1..node[n].purged : IsAtOrigin(s)
 
-Recoverable == \A s \in DOMAIN log : s > trimmed \/ IsArchived(s)
+Recoverable == \A s \in DOMAIN log : s > trimmed \/ IsAtOrigin(s)
 
 (* A node that finds a run missing reads the manifest again, so the        *)
 (* current one is what counts.                                             *)
@@ -177,12 +177,12 @@ ReadsAreExact ==
 NoLostUpdate == \A s \in DOMAIN log : basis[s] = Newest(log[s], s - 1)
 
 THEOREM OnlyWhatIsReleasedIsShipped == ShippersSpec => []HwmBelowLwm
-THEOREM TheArchiveHasNoGapAndNoOverlap == ShippersSpec => [](Chained /\ NamedIsStored /\ HwmOnlyRises)
+THEOREM TheOriginHasNoGapAndNoOverlap == ShippersSpec => [](Chained /\ NamedIsStored /\ HwmOnlyRises)
 THEOREM FormerShippersAreFenced == ShippersSpec => []OneShipper
-THEOREM WhatIsPurgedCanBeReadFromTheArchive == NodesSpec => []PurgedIsArchived
+THEOREM WhatIsPurgedCanBeReadFromTheOrigin == NodesSpec => []PurgedIsAtOrigin
 THEOREM WhatIsAcknowledgedSurvivesAllNodes == NodesSpec => []Recoverable
 THEOREM ReadsAtASequenceNumberAreExact == NodesSpec => []ReadsAreExact
 THEOREM NoWriteIsDecidedOnAStaleVersion == ClientsSpec => []NoLostUpdate
 THEOREM EachKeyIsALinearizableRegister == ClientsSpec => Linearizable
-THEOREM TheLagEndsWhenTheArchiveIsBack == ProgressSpec => LagEnds
+THEOREM TheLagEndsWhenTheOriginIsBack == ProgressSpec => LagEnds
 =============================================================================

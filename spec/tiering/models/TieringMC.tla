@@ -50,7 +50,7 @@ VARIABLES
                    \* on this replica; 0 for none
     forgot,        \* [Node -> generation]: of the last head that the replica has forgotten
     ended,         \* the generations that were forgotten before the next one was written
-    archive,       \* the object, or NoObject
+    origin,        \* the object, or NoObject
     requests,      \* those in progress
     round,         \* [Node -> [generation, since]]: a head that was read; since: the nodes that
                    \* have made a record since then
@@ -62,7 +62,7 @@ VARIABLES
     early          \* whether a write-through was acknowledged before the origin had held its
                    \* generation
 
-history == <<newest, has, evicted, forgot, archive, requests, round, calm, reached, undone, early>>
+history == <<newest, has, evicted, forgot, origin, requests, round, calm, reached, undone, early>>
 allVars == <<tieringVars, history, copied, ended>>
 
 Deleted == 0
@@ -100,7 +100,7 @@ MCInit ==
     /\ copied = [n \in Node |-> 0]
     /\ forgot = [n \in Node |-> 0]
     /\ ended = {}
-    /\ archive \in Found
+    /\ origin \in Found
     /\ requests = {}
     /\ round = [n \in Node |-> NoRound]
     /\ calm = [n \in Node |-> FALSE]
@@ -115,8 +115,8 @@ Write(replicas) ==
     /\ newest' = newest + 1
     /\ has' = [n \in Node |-> IF n \in replicas THEN newest + 1 ELSE has[n]]
     /\ evicted' = [n \in Node |-> evicted[n] /\ n \notin replicas]
-    /\ reached' = IF Responses THEN Max(reached, Held(archive, newest + 1)) ELSE reached
-    /\ UNCHANGED <<tieringVars, forgot, archive, requests, round, calm, undone, early>>
+    /\ reached' = IF Responses THEN Max(reached, Held(origin, newest + 1)) ELSE reached
+    /\ UNCHANGED <<tieringVars, forgot, origin, requests, round, calm, undone, early>>
 
 (* A quorum read, or the acknowledgement of a write: it has the head that was the *)
 (* newest when it began.  A head that all nodes have forgotten cannot be read.    *)
@@ -125,7 +125,7 @@ ReadHead(n) ==
     /\ \E m \in Node : has[m] = newest
     /\ round[n] = NoRound
     /\ round' = [round EXCEPT ![n] = [generation |-> newest, since |-> {}]]
-    /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, archive,
+    /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, origin,
                    requests, calm, reached, undone, early>>
 
 Waits(n) == archived[n] > 0 /\ ~finalized[n]
@@ -138,9 +138,9 @@ AliveBefore(n) ==
 MCProbe(n) ==
     /\ round[n] # NoRound
     /\ probed[n] = NoProbe
-    /\ Probe(n, HeadOf(round[n].generation), archive)
+    /\ Probe(n, HeadOf(round[n].generation), origin)
     /\ calm' = [calm EXCEPT ![n] = Waits(n) /\ ~AliveBefore(n)]
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, requests, round, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, requests, round, reached, undone, early>>
 
 (* A round ends: there is nothing to do, it is too old, or what it was for is done. *)
 MCGiveUp(n) ==
@@ -148,7 +148,7 @@ MCGiveUp(n) ==
     /\ GiveUp(n)
     /\ round' = [round EXCEPT ![n] = NoRound]
     /\ calm' = [calm EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, requests, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, requests, reached, undone, early>>
 
 MCShip(n) ==
     /\ Cardinality(requests) < RequestMax
@@ -161,12 +161,12 @@ MCShip(n) ==
              since |-> round[n].since]}
     /\ round' = [round EXCEPT ![n] = NoRound]
     /\ calm' = [calm EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, reached, undone, early>>
 
 (* The origin carries out a request if it holds what the condition requires.  *)
 Satisfies(condition) ==
-    CASE condition.kind = "absent"  -> ~archive.present
-      [] condition.kind = "etag_is" -> archive.present /\ archive.etag = condition.etag
+    CASE condition.kind = "absent"  -> ~origin.present
+      [] condition.kind = "etag_is" -> origin.present /\ origin.etag = condition.etag
       [] condition.kind = "none"    -> TRUE
 
 SameBytes(object, other) == object.present = other.present /\ object.etag = other.etag
@@ -174,12 +174,12 @@ SameBytes(object, other) == object.present = other.present /\ object.etag = othe
 Done(r) ==
     LET object == IF r.head.deleted THEN NoObject ELSE Object(r.head.generation, r.head.etag) IN
     /\ Satisfies(r.condition)
-    /\ archive' = object
+    /\ origin' = object
     /\ requests' = requests \ {r}
     /\ reached' = IF Responses THEN Max(reached, Held(object, newest)) ELSE reached
     /\ undone' = \/ undone
-                  \/ /\ Held(archive, newest) > r.head.generation
-                     /\ ~(SameBytes(r.seen, archive) /\ r.seen.generation < r.head.generation)
+                  \/ /\ Held(origin, newest) > r.head.generation
+                     /\ ~(SameBytes(r.seen, origin) /\ r.seen.generation < r.head.generation)
     /\ UNCHANGED <<newest, has, evicted, forgot, round, calm, early>>
 
 (* The answer is lost, or arrives.  Its sender may take any time to act on it. *)
@@ -194,7 +194,7 @@ LandAndRespond(r) ==
 (* The request is refused, lost, or too old to be accepted. *)
 Expire(r) ==
     /\ requests' = requests \ {r}
-    /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, archive,
+    /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, origin,
                    round, calm, reached, undone, early>>
 
 (* Whatever is alive began before the record that n    *)
@@ -211,17 +211,17 @@ MCConfirm(n, generation, by, isFinalized) ==
     /\ by = "learned" => Notifies
     /\ Confirm(n, generation, by, isFinalized, IsFirst(generation))
     /\ NoteRecord(n, ~isFinalized)
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, reached, undone, early>>
 
 MCFinalize(n) ==
     /\ Finalize(n, archived[n], calm[n])
     /\ NoteRecord(n, FALSE)
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, reached, undone, early>>
 
 MCInvalidate(n) ==
     /\ Invalidate(n)
     /\ NoteRecord(n, FALSE)
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, reached, undone, early>>
 
 MCEvict(n) ==
     /\ has[n] > 0
@@ -229,7 +229,7 @@ MCEvict(n) ==
     /\ ~evicted[n]
     /\ Evict(n, has[n], HasReturned(has[n]), copied[n] = has[n])
     /\ evicted' = [evicted EXCEPT ![n] = TRUE]
-    /\ UNCHANGED <<newest, has, forgot, archive, requests, round, calm, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, forgot, origin, requests, round, calm, reached, undone, early>>
 
 (* A part is copied from the newest head: its bytes are read from anywhere, and stored here. *)
 CopyPart(n) ==
@@ -239,20 +239,20 @@ CopyPart(n) ==
     /\ copied[n] = 0
     /\ copied' = [copied EXCEPT ![n] = newest]
     /\ evicted' = [evicted EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<tieringVars, newest, has, forgot, archive, requests,
+    /\ UNCHANGED <<tieringVars, newest, has, forgot, origin, requests,
                    round, calm, reached, undone, early>>
 
 EndUpload(n) ==
     /\ copied[n] > 0
     /\ copied' = [copied EXCEPT ![n] = 0]
-    /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, archive, requests,
+    /\ UNCHANGED <<tieringVars, newest, has, evicted, forgot, origin, requests,
                    round, calm, reached, undone, early>>
 
 MCRespond(n, generation) ==
     /\ Responses
     /\ Respond(n, generation)
     /\ early' = (early \/ generation > reached)
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, requests, round, calm, reached, undone>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, requests, round, calm, reached, undone>>
 
 (* A replica that was away learns of a deletion. *)
 MCAdopt(n) ==
@@ -263,7 +263,7 @@ MCAdopt(n) ==
     /\ \E m \in Node : has[m] = newest
     /\ has' = [has EXCEPT ![n] = newest]
     /\ evicted' = [evicted EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<tieringVars, newest, forgot, archive, requests, round,
+    /\ UNCHANGED <<tieringVars, newest, forgot, origin, requests, round,
                    calm, reached, undone, early>>
 
 (* No request up to this generation names any bytes, which later heads would not know. *)
@@ -283,7 +283,7 @@ MCCollect(n) ==
     /\ has' = [has EXCEPT ![n] = 0]
     /\ forgot' = [forgot EXCEPT ![n] = has[n]]
     /\ NoteRecord(n, FALSE)
-    /\ UNCHANGED <<newest, evicted, archive, reached, undone, early>>
+    /\ UNCHANGED <<newest, evicted, origin, reached, undone, early>>
 
 (* A request finds nothing at replicas that have forgotten the deletion, and has a vacant *)
 (* head accepted in its place.  That is forgotten whatever this replica has on record.    *)
@@ -295,19 +295,19 @@ MCCollectVacant(n) ==
     /\ has' = [has EXCEPT ![n] = 0]
     /\ forgot' = [forgot EXCEPT ![n] = has[n]]
     /\ NoteRecord(n, FALSE)
-    /\ UNCHANGED <<newest, evicted, archive, reached, undone, early>>
+    /\ UNCHANGED <<newest, evicted, origin, reached, undone, early>>
 
 MCRestart(n) ==
     /\ Restarts
     /\ Forget(n)
     /\ round' = [round EXCEPT ![n] = NoRound]
     /\ calm' = [calm EXCEPT ![n] = FALSE]
-    /\ UNCHANGED <<newest, has, evicted, forgot, archive, requests, reached, undone, early>>
+    /\ UNCHANGED <<newest, has, evicted, forgot, origin, requests, reached, undone, early>>
 
 (* A lookup finds another writer's object, or an operator resolves a conflict in our favour. *)
 MCAdmit ==
-    /\ IsConflict(archive)
-    /\ Admit(archive.etag)
+    /\ IsConflict(origin)
+    /\ Admit(origin.etag)
     /\ UNCHANGED history
 
 MCStep ==
@@ -341,7 +341,7 @@ Drop(n) ==
     /\ evicted' = [m \in Node |-> FALSE]
     /\ forgot' = [m \in Node |-> newest]
     /\ NoteRecord(n, FALSE)
-    /\ UNCHANGED <<newest, copied, ended, archive, reached, undone, early>>
+    /\ UNCHANGED <<newest, copied, ended, origin, reached, undone, early>>
 
 DroppingSpec == MCInit /\ [][MCNext \/ \E n \in Node : Drop(n)]_allVars
 
@@ -350,7 +350,7 @@ DroppingSpec == MCInit /\ [][MCNext \/ \E n \in Node : Drop(n)]_allVars
 ForeignEtags == {8, 9}
 
 ForeignWrite ==
-    /\ \E etag \in ForeignEtags \ admitted : archive' = Object(0, etag)
+    /\ \E etag \in ForeignEtags \ admitted : origin' = Object(0, etag)
     /\ UNCHANGED <<tieringVars, newest, has, evicted, copied, forgot, ended, requests,
                    round, calm, reached, undone, early>>
 
@@ -361,19 +361,19 @@ ForeignSpec == MCInit /\ [][MCNext \/ ForeignWrite]_allVars
 NothingLost ==
     newest > 0 /\ ~IsDeleted(newest) =>
         \/ \E n \in Node : has[n] = newest /\ ~evicted[n]
-        \/ archive.present /\ archive.etag = Heads[newest]
+        \/ origin.present /\ origin.etag = Heads[newest]
 
 (* Something newer is replaced only by the accident that   *)
 (* its bytes are those of something older, which was seen. *)
 NothingUndone == ~undone
 
 (* When a write-through is acknowledged, the origin has held its generation, or a newer one.  *)
-AcknowledgedIsArchived == ~early
+AcknowledgedIsAtOrigin == ~early
 
 (* The origin holds this generation or a newer one for     *)
 (* good: no request can put anything older there any more. *)
 IsFinal(generation) ==
-    /\ Held(archive, newest) >= generation
+    /\ Held(origin, newest) >= generation
     /\ \A r \in requests : r.head.generation >= generation
     /\ \A n \in Node :
            round[n] # NoRound =>
@@ -382,7 +382,7 @@ IsFinal(generation) ==
 (* No request can take away the newest body, once any replica has evicted it. *)
 EvictedStays ==
     (\E n \in Node : evicted[n] /\ has[n] = newest) =>
-        /\ archive.etag = Heads[newest]
+        /\ origin.etag = Heads[newest]
         /\ \A r \in requests : Satisfies(r.condition) => r.head.etag = Heads[newest]
 
 (* An upload can be completed: the parts that were acknowledged are on the disks that got them. *)
@@ -395,23 +395,23 @@ ForgottenIsFinal == \A n \in Node : forgot[n] > 0 => IsFinal(forgot[n])
 
 (* No request can replace or delete an object of another writer that was not admitted. *)
 ForeignIsKept ==
-    archive.etag \in ForeignEtags \ admitted => \A r \in requests : ~Satisfies(r.condition)
+    origin.etag \in ForeignEtags \ admitted => \A r \in requests : ~Satisfies(r.condition)
 
 (* When nothing is left to do, the origin holds the newest head and nothing else.  *)
 ConvergesWhenQuiet ==
     (newest > 0 /\ requests = {} /\ \A n \in Node : archived[n] = newest /\ finalized[n]) =>
-        archive = IF IsDeleted(newest) THEN NoObject ELSE Object(newest, Heads[newest])
+        origin = IF IsDeleted(newest) THEN NoObject ELSE Object(newest, Heads[newest])
 
 -----------------------------------------------------------------------------
 (* The promises, each by its name. *)
 
-THEOREM TheNewestBodyIsOnADiskOrInTheArchive == MCSpec => []NothingLost
+THEOREM TheNewestBodyIsOnADiskOrInTheOrigin == MCSpec => []NothingLost
 
-THEOREM TheArchiveNeverGoesBackInTime == MCSpec => []NothingUndone
+THEOREM TheOriginNeverGoesBackInTime == MCSpec => []NothingUndone
 
-THEOREM AWriteThroughIsAcknowledgedOnceArchived == MCSpec => []AcknowledgedIsArchived
+THEOREM AWriteThroughIsAcknowledgedOnceAtTheOrigin == MCSpec => []AcknowledgedIsAtOrigin
 
-THEOREM WhatIsFinalizedInTheArchiveStaysThere ==
+THEOREM WhatIsFinalizedInTheOriginStaysThere ==
     MCSpec => [](FinalizedStays /\ EvictedStays /\ ForgottenIsFinal)
 
 THEOREM PartsOfAnUploadAreKeptUntilItEnds == MCSpec => []CopiedIsKept
@@ -421,7 +421,7 @@ THEOREM WhatOthersWroteIsNeverSilentlyDestroyed == ForeignSpec => []ForeignIsKep
 THEOREM EvictingARegisterLosesNothing ==
     DroppingSpec => [](NothingLost /\ EvictedStays /\ ConvergesWhenQuiet)
 
-THEOREM TheArchiveCatchesUp == MCSpec => []ConvergesWhenQuiet
+THEOREM TheOriginCatchesUp == MCSpec => []ConvergesWhenQuiet
 
 -----------------------------------------------------------------------------
 (* What the models begin with, and what is written in them. *)
@@ -446,6 +446,6 @@ SomeObjects ==
 (* Values that no longer matter do not distinguish states. *)
 View ==
     <<probed, shipping, knows, archived, finalized, newest, has, evicted, copied, forgot, ended,
-      archive, requests, round, calm, undone, early, admitted,
+      origin, requests, round, calm, undone, early, admitted,
       IF Notifies THEN recorded ELSE {}, IF Responses THEN reached ELSE 0>>
 =============================================================================

@@ -63,15 +63,15 @@ class DockerCluster(RealCluster):
         links = "the harness's proxies" if self._is_proxied else "packet filters of the nodes' networks"
         return super().versions() | self._versions | {"links": links}
 
-    def archive_container(self, image: str, binds: Sequence[str]) -> tuple[NodeContainer, Address]:
+    def origin_container(self, image: str, binds: Sequence[str]) -> tuple[NodeContainer, Address]:
         """A container next to the nodes, which no fault hits, and the address at which it may listen."""
 
         def launch(command: Sequence[str], environment: Mapping[str, str]) -> "Container":
             user = f"{os.getuid()}:{os.getgid()}"
             settings = {"entrypoint": list(command), "environment": dict(environment), "user": user}
-            return self._launch("archive", image, self._subnet.archive, binds, ["DAC_OVERRIDE"], **settings)
+            return self._launch("origin", image, self._subnet.origin, binds, ["DAC_OVERRIDE"], **settings)
 
-        return NodeContainer(launch, self._paths.log("archive")), Address(self._subnet.archive, FIRST_PORT)
+        return NodeContainer(launch, self._paths.log("origin")), Address(self._subnet.origin, FIRST_PORT)
 
     async def limit_memory(self, node: str, free_bytes: int) -> None:
         own_bytes, self._limit_hits_before[node] = await asyncio.to_thread(self._container(node).memory)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 POOL: Final = ipaddress.ip_network("10.213.0.0/16")
 TRIES: Final = 40
-ARCHIVE: Final = 9
+ORIGIN: Final = 9
 FIRST_NODE: Final = 11
 
 
@@ -29,8 +29,8 @@ class Subnet:
         return str(self.subnet[1])
 
     @property
-    def archive(self) -> str:
-        return str(self.subnet[ARCHIVE])
+    def origin(self) -> str:
+        return str(self.subnet[ORIGIN])
 
     def node(self, number: int) -> str:
         """The address of a node; the first is number 0."""

@@ -1,7 +1,7 @@
 """A glitch: for a moment, the calls of one task go wrong, while the rest of its node keeps running.
 
 It is kept in the task's context, so it also hits the tasks and callbacks that this one starts. Threads, network and
-archive each look for it, and do only what real ones can: a connection keeps its order, and so does a single thread.
+origin each look for it, and do only what real ones can: a connection keeps its order, and so does a single thread.
 `glitching.py` decides where glitches begin.
 """
 

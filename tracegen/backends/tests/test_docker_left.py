@@ -15,7 +15,7 @@ from tracegen.backends.tests.engine import need_engine
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.checking import verify
-from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
 from tracegen.systems.amberio.system import execute_on
 
 pytestmark = [pytest.mark.containers, pytest.mark.deep]
@@ -36,7 +36,7 @@ def scenario(number: int) -> AmberioScenario:
         FaultSpec(nemesis, at_s=0.3 + 1.5 * turn, for_s=1.0, target="next")
         for turn, nemesis in enumerate(KINDS[number % len(KINDS)])
     )
-    archive = ArchiveShape("s3", "write_back", request_lifetime_s=3.0) if number % 2 else ArchiveShape()
+    origin = OriginShape("s3", "write_back", request_lifetime_s=3.0) if number % 2 else OriginShape()
     load = LoadShape(clients_per_node=4, keys=12, hot_keys=2)
     return AmberioScenario(
         "short",
@@ -48,7 +48,7 @@ def scenario(number: int) -> AmberioScenario:
         load,
         faults=faults,
         path=Path("short.toml"),
-        archive=archive,
+        origin=origin,
     )
 
 

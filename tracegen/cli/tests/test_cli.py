@@ -52,13 +52,11 @@ def test_describe_shows_when_the_faults_of_a_seed_occur() -> None:
     assert "seed 3" in text
 
 
-def test_describe_shows_which_archive_is_behind_the_cluster() -> None:
-    code, text = invoke("scenarios", "archive-throttling")
+def test_describe_shows_which_origin_is_behind_the_cluster() -> None:
+    code, text = invoke("scenarios", "origin-throttling")
     assert code == 0
-    assert (
-        "archive   s3, write_back; archive-throttling/k000...: write_through; archive-throttling/k001...: none" in text
-    )
-    assert "archive_throttle n1, n2, n3 for 3 s" in text
+    assert "origin   s3, write_back; origin-throttling/k000...: write_through; origin-throttling/k001...: none" in text
+    assert "origin_throttle n1, n2, n3 for 3 s" in text
 
 
 @pytest.mark.parametrize(

@@ -128,61 +128,61 @@ def test_what_an_api_does_not_have_is_a_fault(text: str, expected: str) -> None:
     assert line.startswith(expected)
 
 
-ARCHIVE = 'kind = "s3"\nmode = "write_back"\n'
+ORIGIN = 'kind = "s3"\nmode = "write_back"\n'
 
 
 @pytest.mark.parametrize(
     ("text", "expected"),
     [
-        ('[archive]\nkind = "tape"', "archive.kind is 'tape'; use one of none, s3, directory"),
-        ('[archive]\nkind = "s3"', "archive.mode is missing; use one of none, write_through, write_back"),
-        ('[archive]\nkind = "s3"\nmode = "none"', "archive.mode is 'none'; nothing would go to the archive"),
+        ('[origin]\nkind = "tape"', "origin.kind is 'tape'; use one of none, s3, directory"),
+        ('[origin]\nkind = "s3"', "origin.mode is missing; use one of none, write_through, write_back"),
+        ('[origin]\nkind = "s3"\nmode = "none"', "origin.mode is 'none'; nothing would go to the origin"),
         (
-            '[archive]\nmode = "write_back"',
-            'archive.mode does nothing without an archive; leave it out, or use kind = "s3"',
+            '[origin]\nmode = "write_back"',
+            'origin.mode does nothing without an origin; leave it out, or use kind = "s3"',
         ),
         (
-            f"[archive]\n{ARCHIVE}evict_above = 3",
-            "archive.evict_above is not a key here; did you mean evict_above_bytes?",
+            f"[origin]\n{ORIGIN}evict_above = 3",
+            "origin.evict_above is not a key here; did you mean evict_above_bytes?",
         ),
         (
-            f'[archive]\n{ARCHIVE}rules = [{{ prefix = "other/", mode = "none" }}]',
-            "archive.rules[0].prefix is 'other/'; no key has this prefix: they all begin with 'x/'",
+            f'[origin]\n{ORIGIN}rules = [{{ prefix = "other/", mode = "none" }}]',
+            "origin.rules[0].prefix is 'other/'; no key has this prefix: they all begin with 'x/'",
         ),
-        (f"[archive]\n{ARCHIVE}settings = {{ mode = 1 }}", "archive.settings.mode has a key of its own; set mode in"),
-        (f"[archive]\n{ARCHIVE}settings = {{ s3 = 1 }}", "archive.settings.s3 is set by the harness; leave it out"),
+        (f"[origin]\n{ORIGIN}settings = {{ mode = 1 }}", "origin.settings.mode has a key of its own; set mode in"),
+        (f"[origin]\n{ORIGIN}settings = {{ s3 = 1 }}", "origin.settings.s3 is set by the harness; leave it out"),
         (
-            f"[archive]\n{ARCHIVE}settings = {{ a = [] }}",
-            "archive.settings.a is []; use a string, a number, or true or false",
-        ),
-        (
-            '[[faults]]\nnemesis = "archive_down"',
-            "faults[0].nemesis is archive_down; it breaks the connection to an S3 archive",
+            f"[origin]\n{ORIGIN}settings = {{ a = [] }}",
+            "origin.settings.a is []; use a string, a number, or true or false",
         ),
         (
-            '[archive]\nkind = "directory"\nmode = "write_back"\n[[faults]]\nnemesis = "archive_late"',
-            "faults[0].nemesis is archive_late; it breaks the connection to an S3 archive",
+            '[[faults]]\nnemesis = "origin_down"',
+            "faults[0].nemesis is origin_down; it breaks the connection to an S3 origin",
         ),
         (
-            f'[archive]\n{ARCHIVE}request_lifetime_s = 1\n[[faults]]\nnemesis = "archive_late"',
-            "faults[0].late_s is 2; archive.request_lifetime_s is 1, and the archive refuses what is older: use less",
+            '[origin]\nkind = "directory"\nmode = "write_back"\n[[faults]]\nnemesis = "origin_late"',
+            "faults[0].nemesis is origin_late; it breaks the connection to an S3 origin",
         ),
         (
-            f'[archive]\n{ARCHIVE}[[faults]]\nnemesis = "archive_down"\nshare = 0.1',
-            "faults[0].share does nothing for archive_down; leave it out; it is for archive_throttle",
+            f'[origin]\n{ORIGIN}request_lifetime_s = 1\n[[faults]]\nnemesis = "origin_late"',
+            "faults[0].late_s is 2; origin.request_lifetime_s is 1, and the origin refuses what is older: use less",
+        ),
+        (
+            f'[origin]\n{ORIGIN}[[faults]]\nnemesis = "origin_down"\nshare = 0.1',
+            "faults[0].share does nothing for origin_down; leave it out; it is for origin_throttle",
         ),
     ],
 )
-def test_an_error_in_the_archive_names_the_key_the_value_and_the_remedy(text: str, expected: str) -> None:
+def test_an_error_in_the_origin_names_the_key_the_value_and_the_remedy(text: str, expected: str) -> None:
     (line,) = faults_of(text)
     assert line.startswith(expected)
 
 
 def test_the_longest_matching_rule_decides_and_nodes_are_configured_with_all_rules() -> None:
     rules = 'rules = [{ prefix = "x/k", mode = "none" }, { prefix = "x/k00", mode = "write_through" }]'
-    archive = parsed(f"[archive]\n{ARCHIVE}{rules}\nevict_above_bytes = 9\nsettings = {{ takeover_s = 1.5 }}").archive
-    assert [archive.mode_of(path) for path in ("x/other", "x/k1", "x/k001")] == ["write_back", "none", "write_through"]
-    assert archive.node_config({"s3": {}}) == {
+    origin = parsed(f"[origin]\n{ORIGIN}{rules}\nevict_above_bytes = 9\nsettings = {{ takeover_s = 1.5 }}").origin
+    assert [origin.mode_of(path) for path in ("x/other", "x/k1", "x/k001")] == ["write_back", "none", "write_through"]
+    assert origin.node_config({"s3": {}}) == {
         "archive_type": "s3",
         "mode": "write_back",
         "key_prefix": "cluster/",

@@ -14,13 +14,13 @@ from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS, WITH_BODY, WRITES, Listed
 from tracegen.systems.amberio.scenario import (
     MODES,
-    NO_ARCHIVE,
+    NO_ORIGIN,
     VERSIONING,
     AmberioScenario,
-    ArchiveShape,
     ClusterShape,
     LoadShape,
     ModeRule,
+    OriginShape,
     SizeRange,
 )
 
@@ -64,10 +64,10 @@ FAULTS = st.one_of(
     st.builds(FaultSpec, st.just("one_way"), TIMES, st.floats(0.1, 2), how=st.sampled_from(("stall", "reset"))),
     st.builds(FaultSpec, st.just("partition"), TIMES, st.floats(0.1, 2), how=st.sampled_from(("stall", "reset"))),
 )
-ARCHIVES = st.one_of(
-    st.just(NO_ARCHIVE),
+ORIGINS = st.one_of(
+    st.just(NO_ORIGIN),
     st.builds(
-        ArchiveShape,
+        OriginShape,
         st.sampled_from(("s3", "directory")),
         st.sampled_from(("write_back", "write_through")),
         rules=st.lists(st.builds(ModeRule, st.just("a"), st.sampled_from(MODES)), max_size=2).map(tuple),
@@ -92,7 +92,7 @@ def scenarios_in(api: str, versioning: str) -> st.SearchStrategy[AmberioScenario
         faults=st.lists(FAULTS, max_size=3).map(tuple),
         path=st.just(PATH),
         prefix=st.just("" if api == "s3" else "a/"),
-        archive=ARCHIVES,
+        origin=ORIGINS,
     )
 
 

@@ -12,10 +12,10 @@ from typing import Final
 from tracegen.core.ddmin import ddmin
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.process import NodeOutage
-from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES, NEMESES, OF_LINKS
+from tracegen.faults.registry import LOSES_COPIES, NEMESES, OF_LINKS, ORIGIN_NEMESES
 from tracegen.search.shrink.attempts import Attempts
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
-from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import NO_ORIGIN, AmberioScenario, ClusterShape, OriginShape
 
 SMALL_BYTES: Final = 16
 GAPS_S: Final = (0.05, 0.02, 0.2)
@@ -133,12 +133,12 @@ def _with_nodes(scenario: AmberioScenario, nodes: int) -> Iterator[AmberioScenar
 def _is_sound(scenario: AmberioScenario) -> bool:
     """No node may have two faults at a time, as their repairs could conflict.
 
-    A fault of the route to an archive conflicts only with faults of the same kind.
+    A fault of the route to an origin conflicts only with faults of the same kind.
     """
     faults = [fault for fault in scenario.faults if fault.nemesis not in OF_LINKS]
     return not any(
         set(one.target.split("+")) & set(other.target.split("+"))
-        and (one.nemesis == other.nemesis or not {one.nemesis, other.nemesis} & set(ARCHIVE_NEMESES))
+        and (one.nemesis == other.nemesis or not {one.nemesis, other.nemesis} & set(ORIGIN_NEMESES))
         and one.at_s <= other.at_s + other.for_s
         and other.at_s <= one.at_s + one.for_s
         for one, other in itertools.combinations(faults, 2)
@@ -263,16 +263,16 @@ def _plainer_faults(fault: FaultSpec) -> Iterator[FaultSpec]:
         yield replace(plain, nemesis="kill")
 
 
-def plainer_archive(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
-    """Remove the archive if the scenario still fails without it; otherwise simplify its settings."""
-    archive, usual = scenario.archive, ArchiveShape()
+def plainer_origin(scenario: AmberioScenario, fails: Fails) -> AmberioScenario:
+    """Remove the origin if the scenario still fails without it; otherwise simplify its settings."""
+    origin, usual = scenario.origin, OriginShape()
     best = scenario
-    if archive.is_there and not any(fault.nemesis in ARCHIVE_NEMESES for fault in scenario.faults):
-        best = _first((replace(scenario, archive=NO_ARCHIVE),), fails, best)
+    if origin.is_there and not any(fault.nemesis in ORIGIN_NEMESES for fault in scenario.faults):
+        best = _first((replace(scenario, origin=NO_ORIGIN),), fails, best)
     for name in ("rules", "settings", "lag_bytes_max", "evict_above_bytes", "holds"):
-        plain = replace(best.archive, **{name: getattr(usual, name)})
-        if plain != best.archive and not (name == "rules" and best.archive.mode == "none"):
-            best = _first((replace(best, archive=plain),), fails, best)
+        plain = replace(best.origin, **{name: getattr(usual, name)})
+        if plain != best.origin and not (name == "rules" and best.origin.mode == "none"):
+            best = _first((replace(best, origin=plain),), fails, best)
     return best
 
 
@@ -348,5 +348,5 @@ PASSES: Final = (
     _fewer_nodes,
     _fewer_names,
     _plainer,
-    plainer_archive,
+    plainer_origin,
 )

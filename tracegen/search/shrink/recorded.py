@@ -54,7 +54,7 @@ def recorded(run_paths: RunPaths) -> AmberioScenario:
     """The run as a list of operations and faults. Raises HarnessError if the run directory is incomplete."""
     report = read_report(run_paths)
     scenario = scenarios.load(run_paths.scenario)
-    if scenario.origin:
+    if scenario.shared_origin:
         raise HarnessError("the clients of shared buckets follow no script; `checker verify` shows where the run fails")
     operations = read_operations(run_paths.history)
     injected = {each.name: each for each in read_faults(run_paths)}

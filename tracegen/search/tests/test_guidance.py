@@ -79,10 +79,10 @@ def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) ->
     assert never == {coverage.describe(branch) for branch in coverage.never_reached(())} - branches
 
 
-def test_a_run_with_an_archive_forgets_what_is_deleted_there_for_good(tmp_path: Path) -> None:
+def test_a_run_with_an_origin_forgets_what_is_deleted_there_for_good(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
-    simulate(scenarios.find("archive-tombstones"), 1, run_paths)
-    assert coverage.branches_of(check_traces(run_paths.root).reached) >= coverage.WITH_AN_ARCHIVE
+    simulate(scenarios.find("origin-tombstones"), 1, run_paths)
+    assert coverage.branches_of(check_traces(run_paths.root).reached) >= coverage.WITH_AN_ORIGIN
 
 
 def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> None:

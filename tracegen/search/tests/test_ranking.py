@@ -26,7 +26,7 @@ def test_a_seed_comes_before_all_that_reach_only_a_part_of_what_it_does(runs: di
 
 def test_something_new_comes_before_a_repetition() -> None:
     usual = features([("Propose", str(kind)) for kind in range(50)], ["kill"])
-    assert ranked({1: usual, 2: usual, 3: features([("Invalidate", "true")], ["archive_late"])})[-1] == 2
+    assert ranked({1: usual, 2: usual, 3: features([("Invalidate", "true")], ["origin_late"])})[-1] == 2
 
 
 @pytest.mark.parametrize("content", ["", "1..5", "-3", None])

@@ -13,17 +13,17 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
 from tracegen.search.shrink.attempts import signatures
-from tracegen.search.shrink.passes import plainer_archive
+from tracegen.search.shrink.passes import plainer_origin
 from tracegen.search.shrink.recorded import recorded
 from tracegen.search.shrink.shrinking import shrink, write
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import (
-    NO_ARCHIVE,
+    NO_ORIGIN,
     AmberioScenario,
-    ArchiveShape,
     ClusterShape,
     LoadShape,
     ModeRule,
+    OriginShape,
     SizeRange,
 )
 from tracegen.systems.amberio.simulator import simulate
@@ -126,18 +126,18 @@ def test_a_recorded_run_asks_for_the_same_when_it_is_done_again(tmp_path: Path) 
     assert {(each.client, each.op) for each in listed.operations} <= again
 
 
-def test_an_archive_that_does_not_matter_is_shrunk_away_and_one_that_does_is_made_plainer() -> None:
+def test_an_origin_that_does_not_matter_is_shrunk_away_and_one_that_does_is_made_plainer() -> None:
     rules = (ModeRule("stirred/k", "none"),)
-    archive = ArchiveShape("s3", "write_back", rules, 9, 9, settings={"a": 1})
-    scenario = replace(SCENARIO, archive=archive, faults=())
-    assert plainer_archive(scenario, lambda candidate: candidate).archive == NO_ARCHIVE
+    origin = OriginShape("s3", "write_back", rules, 9, 9, settings={"a": 1})
+    scenario = replace(SCENARIO, origin=origin, faults=())
+    assert plainer_origin(scenario, lambda candidate: candidate).origin == NO_ORIGIN
 
     def evicts(candidate: AmberioScenario) -> AmberioScenario | None:
-        return candidate if candidate.archive.evict_above_bytes else None
+        return candidate if candidate.origin.evict_above_bytes else None
 
-    assert plainer_archive(scenario, evicts).archive == ArchiveShape("s3", "write_back", evict_above_bytes=9)
-    away = replace(scenario, faults=(FaultSpec("archive_down", 0.1, 0.2),))
-    assert plainer_archive(away, lambda candidate: candidate).archive == ArchiveShape("s3", "write_back")
+    assert plainer_origin(scenario, evicts).origin == OriginShape("s3", "write_back", evict_above_bytes=9)
+    away = replace(scenario, faults=(FaultSpec("origin_down", 0.1, 0.2),))
+    assert plainer_origin(away, lambda candidate: candidate).origin == OriginShape("s3", "write_back")
 
 
 def test_a_run_with_nothing_wrong_cannot_be_shrunk(tmp_path: Path) -> None:

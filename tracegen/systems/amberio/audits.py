@@ -193,7 +193,7 @@ def forgotten(traces: Path, node: str) -> set[str]:
 
 
 def recorded_in_vain(traces: Path) -> Iterator[str]:
-    """One line for each record of the archive that a node made for a path it had forgotten: nothing would remove it."""
+    """One line for each record of the origin that a node made for a path it had forgotten: nothing would remove it."""
     decode = msgspec.json.Decoder(_TombstoneEvent).decode
     for file in sorted(traces.glob("*.ndjson")):
         last: dict[str, str] = {}

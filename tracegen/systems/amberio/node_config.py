@@ -50,11 +50,11 @@ def node_config(
     secret: str,
     *,
     routes: Mapping[str, str],
-    archive: Mapping[str, object] = NO_SECTIONS,
+    origin: Mapping[str, object] = NO_SECTIONS,
 ) -> dict[str, object]:
     """One node's configuration. `routes` are the addresses at which it reaches other nodes, if not their own.
 
-    `archive`: the sections about the archive, or about the cache.
+    `origin`: the sections about the origin, or about the cache.
     """
     nodes = [
         {
@@ -86,7 +86,7 @@ def node_config(
         "trace": {"enabled": True, "directory": own.traces},
         "logging": {"format": "json", "level": "info"},
         "s3": {"anonymous": True, "part_bytes_min": 1}
-        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" or shape.version or archive else {}),
+        | ({"credentials_file": KEYS_FILE} if shape.changes != "none" or shape.version or origin else {}),
         "native": {"anonymous": True},
         "monitoring": {"anonymous": ["healthz", "metrics"]},
         "healing": healing,
@@ -97,7 +97,7 @@ def node_config(
         config["initial_cluster_version"] = shape.version
     if shape.code != "none":
         config["bodies"] = codes.node_config(shape.code)
-    return config | dict(archive)
+    return config | dict(origin)
 
 
 def write_config(file: Path, config: dict[str, object]) -> None:

@@ -1,6 +1,6 @@
-"""Amberio's tables of a scenario file: `[cluster]`, `[archive]` or `[origin]`, and `[workload]` or `operations`.
+"""Amberio's tables of a scenario file: `[cluster]`, `[origin]` or `[shared_origin]`, and `[workload]` or `operations`.
 
-`[archive]` uses the same names as the nodes' configuration. The scenarios in `tracegen/scenarios` are all of this kind.
+`[origin]` uses the same names as the nodes' configuration. The scenarios in `tracegen/scenarios` are all of this kind.
 """
 
 import re
@@ -29,14 +29,14 @@ HOLDS_MAX: Final = 1000
 REQUEST_LIFETIME_S_MAX: Final = 900.0
 """S3 accepts a request for this long after it was signed."""
 REFUSED_AGAIN_S: Final = 2.0
-"""How soon nodes retry what the archive refused. The audit at the end of a run waits for it."""
+"""How soon nodes retry what the origin refused. The audit at the end of a run waits for it."""
 OF_THE_HARNESS: Final = ("archive_type", "s3", "directory", "key_prefix")
 """Keys of the nodes' configuration that the harness sets itself."""
 
 IMPORT_PAGE: Final = 4
 """How many objects nodes list at a time in their search for buckets: few, so that it takes several pages."""
 KEY_PREFIX: Final = "cluster/"
-"""The prefix of all keys in the archive. Nodes must not assume that the whole bucket is theirs."""
+"""The prefix of all keys in the origin. Nodes must not assume that the whole bucket is theirs."""
 
 Knob = str | int | float | bool
 
@@ -50,7 +50,7 @@ class ModeRule:
 
 
 @dataclass(frozen=True)
-class ArchiveShape:
+class OriginShape:
     """`mode` applies to all paths that match no rule.
 
     - `scope`: with "cluster", the section `archive` of the nodes' configuration names the origin. With "bucket", the
@@ -58,8 +58,8 @@ class ArchiveShape:
     - `lag_bytes_max`: how many bytes may wait on a node to be shipped. 0: the server's default.
     - `evict_above_bytes`: the nodes' `cache.size_bytes`, with `archive.evict`. 0: they evict nothing.
     - `request_lifetime_s`: how long after it was sent a request can still take effect. Nodes are configured with it,
-      and the archive refuses older requests, as S3 does by their signature.
-    - `holds`: how many keys have an object in the archive from before the cluster, which then imports them.
+      and the origin refuses older requests, as S3 does by their signature.
+    - `holds`: how many keys have an object in the origin from before the cluster, which then imports them.
     - `settings`: further options for the section `archive` of the nodes' configuration, passed on unchanged.
     """
 
@@ -88,12 +88,12 @@ class ArchiveShape:
         return self.is_attached or self.holds > 0
 
     def mode_of(self, path: str) -> str:
-        """The archive mode of this path."""
+        """The origin mode of this path."""
         matching = [rule for rule in self.rules if path.startswith(rule.prefix)]
         return max(matching, key=lambda rule: len(rule.prefix)).mode if matching else self.mode
 
     def node_config(self, place: Mapping[str, object]) -> dict[str, object]:
-        """The section `archive` of a node's configuration; `place` has the archive's address as the node reaches it."""
+        """The section `archive` of a node's configuration; `place` has the origin's address as the node reaches it."""
         config: dict[str, object] = {"archive_type": self.kind, "mode": self.mode, "key_prefix": KEY_PREFIX, **place}
         if self.rules:
             config["rules"] = [{"prefix": rule.prefix, "mode": rule.mode} for rule in self.rules]
@@ -105,32 +105,32 @@ class ArchiveShape:
         return {**({} if self.is_attached else config), **limits, **self.settings}
 
     def sections(self, place: Mapping[str, object]) -> dict[str, object]:
-        """All sections of a node's configuration that are about the archive."""
+        """All sections of a node's configuration that are about the origin."""
         scan = {"enabled": self.holds > 0 and not self.is_attached, "page_size": IMPORT_PAGE}
         cache = {"cache": {"size_bytes": self.evict_above_bytes}} if self.evict_above_bytes else {}
         return {"archive": self.node_config(place), "init_scan": scan, "recovery": {"enabled": False}, **cache}
 
 
-NO_ARCHIVE: Final = ArchiveShape()
+NO_ORIGIN: Final = OriginShape()
 
 
-def read_archive(reader: TableReader, key_prefix: str) -> ArchiveShape:
-    """Read the section `[archive]`. The reader collects errors. All keys of the scenario begin with `key_prefix`."""
-    usual = ArchiveShape()
+def read_origin(reader: TableReader, key_prefix: str) -> OriginShape:
+    """Read the section `[origin]`. The reader collects errors. All keys of the scenario begin with `key_prefix`."""
+    usual = OriginShape()
     kind = reader.choice("kind", usual.kind, KINDS)
     if kind == "none":
         for key in reader.keys:
             if key != "kind":
-                reader.error(key, "does nothing without an archive", 'leave it out, or use kind = "s3"')
-        return NO_ARCHIVE
+                reader.error(key, "does nothing without an origin", 'leave it out, or use kind = "s3"')
+        return NO_ORIGIN
     rules = tuple(_rule(entry, key_prefix) for entry in reader.tables("rules"))
     if len(rules) > RULES_MAX:
         reader.error("rules", f"has {len(rules)} rules", f"use {RULES_MAX} at most")
     mode = reader.choice("mode", "none" if rules else None, MODES)
     is_set = reader.has("mode") or rules
     if is_set and mode == "none" and all(rule.mode == "none" for rule in rules):
-        reader.error("mode", "is 'none'", "nothing would go to the archive: use write_through or write_back, or a rule")
-    shape = ArchiveShape(
+        reader.error("mode", "is 'none'", "nothing would go to the origin: use write_through or write_back, or a rule")
+    shape = OriginShape(
         kind=kind,
         mode=mode,
         rules=rules,
@@ -141,8 +141,8 @@ def read_archive(reader: TableReader, key_prefix: str) -> ArchiveShape:
         settings=_settings(reader.table("settings")),
         scope=reader.choice("scope", usual.scope, SCOPES),
     )
-    if shape.is_attached and (rules or kind != "s3"):
-        reader.error("scope", "is 'bucket'", 'such an origin has one mode, and is an S3: use kind = "s3" and no rules')
+    if shape.is_attached and kind != "s3":
+        reader.error("scope", "is 'bucket'", 'the harness attaches only S3 origins: use kind = "s3"')
     reader.finish()
     return shape
 
@@ -165,9 +165,9 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
     found: dict[str, Knob] = {}
     for key in reader.keys:
         if key in _FIELDS:
-            reader.error(key, "has a key of its own", f"set {key} in [archive]")
+            reader.error(key, "has a key of its own", f"set {key} in [origin]")
         elif key in OF_THE_HARNESS:
-            reader.error(key, "is set by the harness", "leave it out; use archive.kind")
+            reader.error(key, "is set by the harness", "leave it out; use origin.kind")
         elif not _NAME.fullmatch(key):
             reader.error(key, "is not a valid setting name", "use lower-case letters, digits and _")
         else:
@@ -176,8 +176,8 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
 
 
 @dataclass(frozen=True)
-class OriginShape:
-    """The run's S3 is the origin of shared buckets (`archive/shared_buckets.py`), and the archive's faults hit it.
+class SharedOriginShape:
+    """The run's S3 is the origin of shared buckets (`origin/shared_buckets.py`), and the origin's faults hit it.
 
     `cache_bytes` is the nodes' `cache.size_bytes`.
     """
@@ -200,8 +200,8 @@ OF_SHARED: Final = (
 """The fields of a workload that apply to shared buckets."""
 
 
-def _origin(reader: TableReader) -> OriginShape:
-    shape = OriginShape(
+def _shared_origin(reader: TableReader) -> SharedOriginShape:
+    shape = SharedOriginShape(
         reader.number("ttl_s", 1.0, 0.0, 3600.0),
         reader.flag("serves_stale", False),
         reader.integer("cache_bytes", 2**26, 2**16, BYTES_MAX),
@@ -357,8 +357,8 @@ class AmberioScenario(Scenario):
     workload: LoadShape = field(default_factory=LoadShape)
     operations: tuple[Listed, ...] = ()
     prefix: str = ""
-    archive: ArchiveShape = NO_ARCHIVE
-    origin: OriginShape | None = None
+    origin: OriginShape = NO_ORIGIN
+    shared_origin: SharedOriginShape | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "nodes", self.cluster.node_ids)
@@ -368,22 +368,22 @@ class AmberioScenario(Scenario):
         return bool(self.operations)
 
     @property
-    def archive_lifetime_s(self) -> float | None:
-        if self.origin:
+    def origin_lifetime_s(self) -> float | None:
+        if self.shared_origin:
             return REQUEST_LIFETIME_S_MAX
-        return self.archive.request_lifetime_s if self.archive.kind == "s3" else None
+        return self.origin.request_lifetime_s if self.origin.kind == "s3" else None
 
     def tables(self) -> dict[str, object]:
         load = _without_defaults(self.workload, LoadShape(), "deadline_s")
         if {"keys", "hot_keys", "hot_share"} & load.keys():  # their defaults depend on each other
             load |= {name: getattr(self.workload, name) for name in ("keys", "hot_keys", "hot_share")}
-        applying = OF_SHARED if self.origin else OF_LISTED if self.operations else load
+        applying = OF_SHARED if self.shared_origin else OF_LISTED if self.operations else load
         return {
             "prefix": self.prefix,
             "operations": list(_operation_tables(self.operations)),
             "cluster": asdict(self.cluster),
-            "archive": _without_defaults(self.archive, NO_ARCHIVE, "mode") if self.archive.is_there else {},
-            "origin": asdict(self.origin) if self.origin else {},
+            "origin": _without_defaults(self.origin, NO_ORIGIN, "mode") if self.origin.is_there else {},
+            "shared_origin": asdict(self.shared_origin) if self.shared_origin else {},
             "workload": {name: value for name, value in load.items() if name in applying},
         }
 
@@ -449,33 +449,33 @@ def read_tables(reader: TableReader, common: Scenario) -> AmberioScenario:
     workload = _workload(reader.table("workload"), is_listed=reader.has("operations"))
     kinds = operations.KINDS_OF[workload.api]
     prefix = reader.text("prefix", "-") if reader.has("prefix") else ""
-    archive = read_archive(reader.table("archive"), prefix or f"{common.name}/")
+    origin = read_origin(reader.table("origin"), prefix or f"{common.name}/")
     scenario = AmberioScenario(
         **vars(common),
         cluster=cluster,
         workload=workload,
         operations=operations.read_all(reader.tables("operations"), cluster.node_ids, common.duration_s, kinds),
         prefix=prefix,
-        archive=archive,
-        origin=_origin(reader.table("origin")) if reader.has("origin") else None,
+        origin=origin,
+        shared_origin=_shared_origin(reader.table("shared_origin")) if reader.has("shared_origin") else None,
     )
     unused = _without_defaults(workload, LoadShape(), "").keys() - OF_SHARED
-    if scenario.origin and (archive.is_there or scenario.operations or unused):
-        remedy = f"leave out [archive] and operations, and of [workload] all but {', '.join(OF_SHARED)}"
-        reader.error("origin", "has clients of its own", remedy)
-    if (workload.api == "s3" or archive.is_attached) and not _BUCKET.fullmatch(scenario.bucket):
+    if scenario.shared_origin and (origin.is_there or scenario.operations or unused):
+        remedy = f"leave out [origin] and operations, and of [workload] all but {', '.join(OF_SHARED)}"
+        reader.error("shared_origin", "has clients of its own", remedy)
+    if (workload.api == "s3" or origin.is_attached) and not _BUCKET.fullmatch(scenario.bucket):
         key = "prefix" if scenario.prefix else "name"
         reader.error(key, f"makes {scenario.bucket!r} the bucket", "use 3 to 63 lower-case letters, digits and hyphens")
     if not cluster.version and {Capability.RELEASES, Capability.VERSIONS} & {*needs_of(scenario).values()}:
         reader.error("cluster.version", "is missing", "give the cluster version of the previous release")
-    if archive.holds and (wrong := _no_import(scenario)):
-        reader.error("archive.holds", f"is {archive.holds}", wrong)
+    if origin.holds and (wrong := _no_import(scenario)):
+        reader.error("origin.holds", f"is {origin.holds}", wrong)
     return scenario
 
 
 def _no_import(scenario: AmberioScenario) -> str:
     """Why clients of this scenario cannot be checked while the cluster imports objects; "" if they can."""
-    if scenario.archive.kind != "s3":
+    if scenario.origin.kind != "s3":
         return 'the harness only puts objects into an S3: use kind = "s3"'
     return ""
 

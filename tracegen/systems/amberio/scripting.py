@@ -11,7 +11,7 @@ from tracegen.core.cluster import Cluster, Response
 from tracegen.core.errors import HarnessError, Lost, NotSent
 
 TIMEOUT_S: Final = 90.0
-"""Longer than any back-off, and than a node waits for the archive."""
+"""Longer than any back-off, and than a node waits for the origin."""
 POLL_S: Final = 0.25
 
 

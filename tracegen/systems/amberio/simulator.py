@@ -57,8 +57,8 @@ def simulate(
             run_paths,
             sim.loop,
             str(seed),
-            archive=scenario.archive,
             origin=scenario.origin,
+            shared_origin=scenario.shared_origin,
             advanced=advanced,
         )
         sim.at_exit(cluster.close)

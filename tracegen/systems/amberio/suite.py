@@ -10,18 +10,14 @@ from typing import Final, Protocol, cast
 
 import msgspec
 
-from checker.history.amberio import archive
-from checker.history.amberio.archive import ArchiveKeys
+from checker.history.amberio import origin
+from checker.history.amberio.origin import OriginKeys
 from tracegen.core.calling import together
 from tracegen.core.cluster import Connection, ExistingObject, PluginCluster
 from tracegen.core.nemesis import Capability
 from tracegen.core.workload import LoadPhase, RunContext, Workload
 from tracegen.faults.registry import needs_of
 from tracegen.systems.amberio import MANIFEST_NAME, MEMBERSHIP_MANIFEST_NAME
-from tracegen.systems.amberio.archive.attachment import attach
-from tracegen.systems.amberio.archive.audit import audit, finalized_early
-from tracegen.systems.amberio.archive.s3 import ProxiedArchive
-from tracegen.systems.amberio.archive.shared_buckets import SharedBucketClients
 from tracegen.systems.amberio.audits import (
     ReplicaHeads,
     await_convergence,
@@ -32,6 +28,10 @@ from tracegen.systems.amberio.audits import (
 )
 from tracegen.systems.amberio.operations import LISTS, Listed
 from tracegen.systems.amberio.operators import Operators, RemoteOperators
+from tracegen.systems.amberio.origin.attachment import attach
+from tracegen.systems.amberio.origin.audit import audit, finalized_early
+from tracegen.systems.amberio.origin.s3 import ProxiedOrigin
+from tracegen.systems.amberio.origin.shared_buckets import SharedBucketClients
 from tracegen.systems.amberio.probes import until_connected
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario
 from tracegen.systems.amberio.workload.api import api_of
@@ -76,9 +76,9 @@ def workloads_of(
     """With `must_live`, the healed cluster must finish its requests, repair itself and accept new writes in time."""
     cluster, shape, seed = context.cluster, scenario.cluster, scenario.seed
     operators = inspected.operators if inspected else RemoteOperators(cluster, shape, str(seed))
-    if scenario.origin:
+    if scenario.shared_origin:
         to_origin = (
-            inspected.origin_connection if inspected else lambda: cast(ProxiedArchive, cluster.archive).connection()
+            inspected.origin_connection if inspected else lambda: cast(ProxiedOrigin, cluster.origin).connection()
         )
         clients = SharedBucketClients(scenario, context, to_origin, mutants)
         return [clients] if shape.changes == "none" else [clients, operators]
@@ -92,7 +92,7 @@ def workloads_of(
         operators if shape.changes != "none" else None,
         SettingsRace(shared, scenario.duration_s) if scenario.workload.settings_every_s else None,
         FinalWrites(*common) if must_live else None,
-        ArchiveAudit(*common) if scenario.archive.is_there else None,
+        OriginAudit(*common) if scenario.origin.is_there else None,
         convergence,
         TombstoneAudit(*common) if must_live else None,
     )
@@ -122,19 +122,27 @@ class ObjectClients(_OfScenario):
     _final_readers: tuple[str, ...] = ()
 
     def existing(self) -> Sequence[ExistingObject]:
-        return existing(self.shared, self.scenario.archive.holds)
+        return existing(self.shared, self.scenario.origin.holds)
 
     async def set_up(self) -> None:
         if not self.is_simulated:
             await self.until_recovered()
-        if self.scenario.archive.is_attached:
-            bucket, mode = self.scenario.bucket, self.scenario.archive.mode
+        if self.scenario.origin.is_attached:
+            bucket, mode = self.scenario.bucket, self.scenario.origin.mode
+            rules = [
+                {"prefix": rule.prefix.partition("/")[2], "mode": rule.mode} for rule in self.scenario.origin.rules
+            ]
             await attach(
-                self.context.cluster, bucket, f"{KEY_PREFIX}{bucket}/", mode=mode, accepts_ignored_conditions=True
+                self.context.cluster,
+                bucket,
+                f"{KEY_PREFIX}{bucket}/",
+                mode=mode,
+                rules=rules,
+                accepts_ignored_conditions=True,
             )
         await self.shared.api.begin(self.context.cluster)
         if self.scenario.workload.versioning != "off":
-            await write_first(self.shared, self.scenario.archive)
+            await write_first(self.shared, self.scenario.origin)
         await self.shared.api.begin_load(self.context.cluster)
 
     async def run(self, phase: LoadPhase) -> None:
@@ -206,11 +214,11 @@ class ObjectClients(_OfScenario):
     def _expected_messages(self) -> list[str]:
         """Errors outside the API that the injected faults explain."""
         nemeses = {fault.nemesis for fault in self.scenario.faults}
-        archive = self.scenario.archive
-        is_read_refused = "archive_refuse" in nemeses and (archive.looks_up or archive.evict_above_bytes)
+        origin = self.scenario.origin
+        is_read_refused = "origin_refuse" in nemeses and (origin.looks_up or origin.evict_above_bytes)
         return [
             *(_DISK_FAILED if "disk_error" in nemeses else ()),
-            *(["ArchiveDenied", "403 AccessDenied"] if is_read_refused else ()),
+            *(["OriginDenied", "403 AccessDenied"] if is_read_refused else ()),
         ]
 
 
@@ -231,14 +239,14 @@ class Convergence(_OfScenario):
     async def final(self) -> list[str]:
         self.context.notify("waiting until all replicas hold the same")
         scenario, problems = self.scenario, await self.differences()
-        if scenario.cluster.engine != "memory" and not scenario.archive.evict_above_bytes:
+        if scenario.cluster.engine != "memory" and not scenario.origin.evict_above_bytes:
             problems += self._held.lacking(self.shared.recorder.operations, self.context.paths.disks)[:PROBLEMS_MAX]
         return problems
 
     def left_unchecked(self) -> Sequence[str]:
         if not self.scenario.cluster.heal_every_s:
             return ["healing is off in this scenario, so replicas were not required to converge"]
-        if self.scenario.archive.evict_above_bytes and not self.is_simulated:
+        if self.scenario.origin.evict_above_bytes and not self.is_simulated:
             return ["parts may be evicted in this scenario, so they were not looked for on the disks"]
         return []
 
@@ -263,31 +271,31 @@ class FinalWrites(_OfScenario):
         return await write_everywhere(self.shared, self.scenario)
 
 
-class ArchiveAudit(_OfScenario):
-    """The archive holds what clients can read, and each write that reached it is explained by the traces."""
+class OriginAudit(_OfScenario):
+    """The origin holds what clients can read, and each write that reached it is explained by the traces."""
 
     async def final(self) -> list[str]:
-        self.context.notify("comparing the archive with what clients may read")
+        self.context.notify("comparing the origin with what clients may read")
         return await audit(self.shared, self.scenario, list(self.shared.recorder.operations))
 
     def post_mortem(self) -> list[str]:
         if self._keys is None:
             return []
-        problems = list(archive.check(self.context.paths.root, self._keys))
+        problems = list(origin.check(self.context.paths.root, self._keys))
         if self.are_clocks_right:
-            events = archive.archive_events(self.context.paths.traces)
-            problems += finalized_early(events, self.scenario.archive.request_lifetime_s)[:PROBLEMS_MAX]
+            events = origin.origin_events(self.context.paths.traces)
+            problems += finalized_early(events, self.scenario.origin.request_lifetime_s)[:PROBLEMS_MAX]
         return problems
 
     def report_fields(self) -> Mapping[str, object]:
-        return {"archive": msgspec.to_builtins(self._keys)}
+        return {"origin": msgspec.to_builtins(self._keys)}
 
     @property
-    def _keys(self) -> ArchiveKeys | None:
-        if not self.context.paths.archive_changes.is_file():
+    def _keys(self) -> OriginKeys | None:
+        if not self.context.paths.origin_changes.is_file():
             return None
-        modes = {"": self.scenario.archive.mode} | {rule.prefix: rule.mode for rule in self.scenario.archive.rules}
-        return ArchiveKeys(KEY_PREFIX, self.scenario.key_prefix, modes)
+        modes = {"": self.scenario.origin.mode} | {rule.prefix: rule.mode for rule in self.scenario.origin.rules}
+        return OriginKeys(KEY_PREFIX, self.scenario.key_prefix, modes)
 
 
 class TombstoneAudit(_OfScenario):
@@ -296,10 +304,10 @@ class TombstoneAudit(_OfScenario):
     def post_mortem(self) -> list[str]:
         traces, grace_s = self.context.paths.traces, self.scenario.cluster.tombstone_grace_s
         problems: list[str] = []
-        if self.scenario.archive.is_there and grace_s:
+        if self.scenario.origin.is_there and grace_s:
             problems += islice(recorded_in_vain(traces), PROBLEMS_MAX)
-        archive = self.scenario.archive
-        evicts_registers = archive.looks_up and archive.evict_above_bytes and self.scenario.cluster.limits == "small"
+        origin = self.scenario.origin
+        evicts_registers = origin.looks_up and origin.evict_above_bytes and self.scenario.cluster.limits == "small"
         if self.are_clocks_right and not evicts_registers:  # which waits for no grace time
             problems += forgotten_early(traces, grace_s)[:PROBLEMS_MAX]
         return problems

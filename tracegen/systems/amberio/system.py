@@ -36,7 +36,6 @@ from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport
 from tracegen.runner.run import record
 from tracegen.systems.amberio import MANIFEST_NAME
-from tracegen.systems.amberio.archive.s3 import ProxiedArchive, container_server, process_server
 from tracegen.systems.amberio.node_config import (
     KEY,
     KEYS_FILE,
@@ -48,13 +47,14 @@ from tracegen.systems.amberio.node_config import (
     node_config,
     write_config,
 )
+from tracegen.systems.amberio.origin.s3 import ProxiedOrigin, container_server, process_server
 from tracegen.systems.amberio.probes import HEALTH, coordinator_of, reports_ready
 from tracegen.systems.amberio.scenario import (
-    NO_ARCHIVE,
+    NO_ORIGIN,
     REQUEST_LIFETIME_S_MAX,
     AmberioScenario,
     ClusterShape,
-    OriginShape,
+    SharedOriginShape,
     read_tables,
 )
 from tracegen.systems.amberio.suite import workloads_of
@@ -102,9 +102,9 @@ class Amberio(System):
             raise HarnessError(f"nodes is {self.options['nodes']!r}; use one of {', '.join(self.sizes)}")
         count = int(self.options["nodes"])
         self._shape = ClusterShape(nodes=count, factor=count, min_write_replicas=count // 2 + 1)
-        self._archive = NO_ARCHIVE
-        self._origin: OriginShape | None = None
-        self._s3: ProxiedArchive | None = None
+        self._origin = NO_ORIGIN
+        self._shared_origin: SharedOriginShape | None = None
+        self._s3: ProxiedOrigin | None = None
         self._previous: Path | None = None
         self._on_previous: set[str] = set()
         self._secret = secrets.token_hex(16)
@@ -129,14 +129,14 @@ class Amberio(System):
         self._paths = RunPaths(run_paths.root.absolute())
         self._paths.make()
         if isinstance(scenario, AmberioScenario):
-            self._shape, self._archive, self.nodes = scenario.cluster, scenario.archive, scenario.nodes
-            self._origin = scenario.origin
-        if self._origin:
+            self._shape, self._origin, self.nodes = scenario.cluster, scenario.origin, scenario.nodes
+            self._shared_origin = scenario.shared_origin
+        if self._shared_origin:
             self._paths.cache_trace.touch()
         if self.mutants:
             write_changes(self.mutants, self._paths.changes)
-        if self._archive.kind == "directory":
-            self._paths.archive.mkdir(exist_ok=True)
+        if self._origin.kind == "directory":
+            self._paths.origin.mkdir(exist_ok=True)
         if Capability.RELEASES in needs_of(scenario).values():
             notify("unpacking the previous release")
             self._previous, self._on_previous = unpacked(self.options["previous"]), set(self.nodes)
@@ -144,19 +144,19 @@ class Amberio(System):
             self._use_containers(Capability.CLOCK in needs_of(scenario).values(), notify)
 
     @asynccontextmanager
-    async def running_archive(
+    async def running_origin(
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
-    ) -> AsyncIterator[ProxiedArchive | None]:
-        if self._archive.kind != "s3" and not self._origin:
+    ) -> AsyncIterator[ProxiedOrigin | None]:
+        if self._origin.kind != "s3" and not self._shared_origin:
             yield None
             return
-        log, changes = self._paths.log("archive"), self._paths.archive_changes
+        log, changes = self._paths.log("origin"), self._paths.origin_changes
         if isinstance(cluster, DockerCluster):
             server = container_server(cluster, str(self.container.machine_image), changes)
         else:
             server = process_server(log)
-        lifetime_s = REQUEST_LIFETIME_S_MAX if self._origin else self._archive.request_lifetime_s
-        self._s3 = ProxiedArchive(self.nodes, server, log, changes, lifetime_s)
+        lifetime_s = REQUEST_LIFETIME_S_MAX if self._shared_origin else self._origin.request_lifetime_s
+        self._s3 = ProxiedOrigin(self.nodes, server, log, changes, lifetime_s)
         try:
             await self._s3.start(existing)
             yield self._s3
@@ -167,12 +167,14 @@ class Amberio(System):
         """The content of a node's configuration file."""
         sites = {name: self._site(each) for name, each in self.cluster.items() if name not in self.helpers}
         routes = {name: str(address) for name, address in node.routes.items() if name in sites}
-        place = self._s3.place(node.name) if self._s3 else {"directory": {"path": str(self._paths.archive)}}
-        archive = self._archive.sections(place) if self._archive.is_there else NO_SECTIONS
+        place = self._s3.place(node.name) if self._s3 else {"directory": {"path": str(self._paths.origin)}}
+        origin = self._origin.sections(place) if self._origin.is_there else NO_SECTIONS
         own, every = sites[node.name], list(sites.values())
-        if self._origin:
-            archive = {"cache": {"size_bytes": self._origin.cache_bytes, "trace_file": str(self._paths.cache_trace)}}
-        config = node_config(own, every, self._shape, self._secret, routes=routes, archive=archive)
+        if self._shared_origin:
+            origin = {
+                "cache": {"size_bytes": self._shared_origin.cache_bytes, "trace_file": str(self._paths.cache_trace)}
+            }
+        config = node_config(own, every, self._shape, self._secret, routes=routes, origin=origin)
         if node.name in self._on_previous:
             del config["initial_cluster_version"]  # it is the newest of that release, which may not know the setting
         return config
@@ -181,7 +183,7 @@ class Amberio(System):
         return AmberioUpgrades(cluster, self._on_previous)
 
     def environment(self, node: Node) -> Mapping[str, str]:
-        return self._s3.environment(node.name) if self._s3 and (self._origin or self._archive.is_attached) else {}
+        return self._s3.environment(node.name) if self._s3 and (self._shared_origin or self._origin.is_attached) else {}
 
     def prepare(self, node: Node) -> None:
         write_config(node.home / "config.yaml", self.config_of(node))
@@ -234,7 +236,7 @@ class Amberio(System):
             capabilities=(),
             faketime=IMAGE_FAKETIME,
             read_only=(*((PROGRAM, self._paths.changes) if self.mutants else ()), *filter(None, [self._previous])),
-            writable=tuple(filter(Path.exists, (self._paths.archive, self._paths.cache_trace))),
+            writable=tuple(filter(Path.exists, (self._paths.origin, self._paths.cache_trace))),
         )
 
 

@@ -46,7 +46,7 @@ class AmberioOnEtcd(Amberio):
     def configure(self, scenario: Scenario, backend: str, run_paths: RunPaths, notify: Notify) -> None:
         program = Path(etcd.etcd_program())
         run_paths.make()
-        run_paths.archive.mkdir(exist_ok=True)
+        run_paths.origin.mkdir(exist_ok=True)
         super().configure(scenario, backend, run_paths, notify)
         self.container = replace(self.container, read_only=(*self.container.read_only, program))
 
@@ -55,8 +55,8 @@ class AmberioOnEtcd(Amberio):
         first = (node.number - 1) % len(members)
         endpoints = [f"http://{address}" for address in members[first:] + members[:first]]
         log = LOG | {"etcd": {"endpoints": endpoints, "maintain": True}, "trace_file": str(node.traces / "log.ndjson")}
-        archive = {"archive_type": "directory", "mode": "none", "directory": {"path": str(self._paths.archive)}}
-        return super().config_of(node) | {"log": log, "archive": archive, "trace": {"enabled": False}}
+        origin = {"archive_type": "directory", "mode": "none", "directory": {"path": str(self._paths.origin)}}
+        return super().config_of(node) | {"log": log, "archive": origin, "trace": {"enabled": False}}
 
     def prepare(self, node: Node) -> None:
         if node.name in self.helpers:

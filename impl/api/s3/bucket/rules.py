@@ -33,10 +33,10 @@ async def put_lifecycle(call: S3Call) -> Response:
     wanted = rule_checks.lifecycle(await call.read(LifecycleConfiguration))
     if any(rule.has_transitions for rule in wanted.rule):
         if call.node.is_logged(f"{call.bucket}/"):
-            raise s3_errors.InvalidStorageClass("A logged bucket has no transitions: all of it goes to the archive.")
+            raise s3_errors.InvalidStorageClass("A logged bucket has no transitions: all of it goes to the origin.")
         if not can_transition(call.node, call.found):
             raise s3_errors.InvalidStorageClass(
-                "Transitions need an exclusive origin, or an archive with archive.evict."
+                "Transitions need an exclusive origin, or a default origin with archive.evict."
             )
     await put_documents(call, 200, lifecycle=wanted)
     return Response(200, LIFECYCLE_HEADERS)

@@ -68,7 +68,7 @@ async def delete_tags(call: S3Call) -> Response:
 async def restore(call: S3Call) -> Response:
     """RestoreObject: bring the body of a transitioned object back to the disks for some days.
 
-    Unlike in S3, such an object can always be read, from the archive, and a restore is complete with its response:
+    Unlike in S3, such an object can always be read, from the origin, and a restore is complete with its response:
     202, or 200 if the object was restored already and only gets a new date.
     """
     days = (await call.read(RestoreRequest)).days

@@ -315,8 +315,8 @@ def _directive(call: S3Call) -> str:
 async def _stored_copy(call: S3Call, source: Content) -> tuple[Stored, Checksum | None]:
     """The source's body in the copy's slot: the same parts if the slot is the same, otherwise stored again.
 
-    With an archive, parts are never shared: they may have been evicted, and the copy has no record of where they
-    are archived. A source without a checksum was written by the native API, or imported; its copy gets one.
+    With an origin, parts are never shared: they may have been evicted, and the copy has no record of where they
+    are shipped. A source without a checksum was written by the native API, or imported; its copy gets one.
     No two objects share a data key, so encrypted bodies are always stored again.
     """
     head, etag = source.head, source.head.etag or ""

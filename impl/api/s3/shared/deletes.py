@@ -14,8 +14,8 @@ from impl.api.s3.wire.requests import Delete, DeleteTarget
 from impl.api.s3.wire.responses import DeletedEntry, DeleteResult, NotDeleted
 from impl.base.errors import AmberioError
 from impl.base.s3_errors import NotImplementedByS3
-from impl.origin.client.client import OriginResponse
 from impl.origin.client.requests import OriginRequest, content_md5, parse
+from impl.origin.client.responses import OriginResponse
 from impl.origin.shared.bucket import WrittenObject
 from impl.origin.shared.misses import object_headers
 from impl.protocol.cache import Description

@@ -18,8 +18,8 @@ from impl.api.s3.wire import acls, lock_headers, metadata, xml
 from impl.api.s3.wire.chunked import stored_encoding
 from impl.api.s3.wire.requests import PARTS_MAX
 from impl.base.s3_errors import InvalidArgument, NotImplementedByS3
-from impl.origin.client.client import OriginResponse
 from impl.origin.client.requests import parse
+from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import UNPACKING, Origin
 from impl.origin.shared.misses import object_headers
 

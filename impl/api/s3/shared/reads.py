@@ -12,8 +12,8 @@ from impl.api.s3.call import S3Call
 from impl.api.s3.object import objects
 from impl.api.s3.shared import forwarding
 from impl.api.s3.wire import sse
-from impl.base.errors import ReplacedMeanwhile
-from impl.base.s3_errors import NoSuchKey, OriginRefusal
+from impl.base.errors import NegativeResponse, ReplacedMeanwhile
+from impl.base.s3_errors import NoSuchKey
 from impl.origin.client.requests import OriginRequest
 from impl.origin.pages.calls import Found, Wanted
 from impl.origin.shared.bucket import SharedBucket
@@ -44,7 +44,7 @@ async def _lookup(call: S3Call, shared: SharedBucket) -> Found | None:
     """None if the request names a version other than the current one."""
     needs_checksum = call.request.method == "HEAD" and _wants_checksum(call)
     if (version := call.arguments.get("versionId")) is not None:
-        with suppress(OriginRefusal):  # it concerns the current version
+        with suppress(NegativeResponse):  # it concerns the current version
             found = await shared.lookup(call.key, None, _max_age_s(call), needs_checksum=needs_checksum)
             if found.description.etag is not None and (versions.ID, version) in found.description.headers:
                 return found

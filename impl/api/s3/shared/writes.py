@@ -18,10 +18,10 @@ from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
+from impl.base.errors import NegativeResponse
 from impl.base.model import Head
-from impl.base.s3_errors import OriginRefusal
-from impl.origin.client.client import OriginResponse
 from impl.origin.client.requests import OriginRequest, text_of
+from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import Origin, StoredKey
 from impl.origin.shared.bucket import SharedBucket, WrittenObject
 from impl.origin.shared.misses import CHECKSUM_START, object_headers
@@ -125,8 +125,8 @@ async def _algorithm_of_upload(call: S3Call) -> Algorithm | None:
     headers = {name: value for name, value in headers_of(call).items() if name in sse.CUSTOMER}
     try:
         _, document = await shared_bucket(call).call(OriginRequest("GET", call.key, query, headers))
-    except OriginRefusal as refusal:
-        if refusal.status not in (403, 501):
+    except NegativeResponse as refusal:
+        if refusal.reply.status not in (403, 501):
             raise
         return None
     return next((each for each in Algorithm if each == text_of("ChecksumAlgorithm", document)), None)

@@ -1,4 +1,4 @@
-"""Objects that are in the archive, and not imported yet, belong to their bucket all the same."""
+"""Objects that are in the origin, and not imported yet, belong to their bucket all the same."""
 
 from impl.api.s3.tests.rig import BUCKET, S3Rig, run
 

@@ -47,7 +47,7 @@ def test_a_copy_has_the_requested_checksum() -> None:
 @pytest.mark.parametrize("copied", ["native", "copy"])
 @pytest.mark.parametrize("size_bytes", [0, 3, 100_000])
 def test_a_copy_of_an_object_without_a_checksum_gets_one(size_bytes: int, copied: str) -> None:
-    """Neither the native API nor an import from an archive makes one."""
+    """Neither the native API nor an import from an origin makes one."""
 
     async def steps(rig: S3Rig) -> None:
         stored = Stored(bytes(size_bytes), (), size_bytes, "an-etag")

@@ -18,7 +18,7 @@ from impl.api.s3.remote import S3Remote
 from impl.api.s3.tests.rig import BUCKET, S3Rig
 from impl.base.errors import TargetUnavailable
 from impl.config.apis import RuleSettings, TargetSettings
-from impl.config.tiers import ArchiveSettings
+from impl.origin.definition import Location, Origin
 from impl.origin.exclusive.tier import OriginTier
 from impl.services.buckets.service import write_bucket
 from impl.services.jobs.delivery import Body, Reply, message
@@ -230,4 +230,4 @@ def test_no_request_is_signed_for_a_key_that_could_leave_its_bucket(key: str) ->
 
     path = f"{BUCKET[1:]}/{key}"
     asyncio.run(check())
-    assert OriginTier("o", Mock(), ArchiveSettings("s3"), Mock()).can_hold(path) == (".." not in key)
+    assert OriginTier(Origin("o", Location("b")), "", Mock(), Mock(), Mock()).can_hold(path) == (".." not in key)

@@ -144,5 +144,5 @@ def _of_grants(given: Iterable[Grant], bucket: Bucket, writer: str) -> Acl:
                 "A grantee is a canonical user id or a group's URI", ArgumentValue=grant.grantee[:200]
             )
     grants = tuple(Grant(OWNER, one.permission) if one.grantee == owner_id else one for one in grants)
-    # the archive keeps only this ACL, and recognises it by its canned name
+    # the origin keeps only this ACL, and recognises it by its canned name
     return Acl(PUBLIC_READ.grants if set(grants) == set(PUBLIC_READ.grants) else grants, writer)

@@ -1,5 +1,6 @@
 """How S3 answers with an error: the table that maps the node's errors to S3's codes, and the XML format."""
 
+from http import HTTPStatus
 from typing import Final, NamedTuple
 
 from impl.api.s3.wire import xml
@@ -48,17 +49,16 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     # no client retries a 507 by itself, nor should it: only an operator can free space
     node.DiskFull: ErrorCode("InsufficientStorage", 507),
     node.DiskFailed: ErrorCode("ServiceUnavailable", 503),
-    node.OriginUnavailable: ErrorCode("ServiceUnavailable", 503),
     node.AttachmentConflict: ErrorCode("InvalidBucketState", 409),
-    node.ArchiveUnavailable: ErrorCode("ServiceUnavailable", 503),
-    node.ArchiveThrottled: ErrorCode("SlowDown", 503),
-    node.ArchiveChanged: ErrorCode("OperationAborted", 409),
-    node.ArchiveRefused: ErrorCode("ArchiveRefused", 502),
+    node.OriginUnavailable: ErrorCode("ServiceUnavailable", 503),
+    node.OriginThrottled: ErrorCode("SlowDown", 503),
+    node.OriginChanged: ErrorCode("OperationAborted", 409),
+    node.OriginRefused: ErrorCode("OriginRefused", 502),
     node.Fenced: ErrorCode("Fenced", 409),
-    node.ArchiveCorrupted: ErrorCode("ArchiveCorrupted", 502),
+    node.OriginCorrupted: ErrorCode("OriginCorrupted", 502),
     node.BadEnvelope: ErrorCode("BadEnvelope", 502),
-    node.ArchiveDenied: ErrorCode("AccessDenied", 403),
-    node.NotInArchive: ErrorCode("NoSuchKey", 404),
+    node.OriginDenied: ErrorCode("AccessDenied", 403),
+    node.NotAtOrigin: ErrorCode("NoSuchKey", 404),
     node.OriginConflict: ErrorCode("OriginConflict", 409),
 }
 """The nearest base class applies, so a new subclass of one of these errors has a code immediately."""
@@ -82,6 +82,8 @@ def describe(error: Exception) -> ErrorDescription:
     headers: Pairs = ()
     if isinstance(error, S3Error):
         row, details, headers = ErrorCode(error.code, error.status), error.details, error.headers
+    elif isinstance(error, node.OriginError) and error.reply.is_relayed:
+        row, headers = _relayed(error)
     else:
         row = next(NODE_ERRORS[base] for base in type(error).__mro__ if base in NODE_ERRORS)
     if isinstance(error, node.MethodNotAllowed):
@@ -106,3 +108,17 @@ def error_xml(error: Exception, resource: str, request_id: str, host_id: str = "
         ("HostId", host_id),
     )
     return xml.document_of("Error", "".join(xml.element(*each) for each in elements), namespace="")
+
+
+def _relayed(error: node.OriginError) -> tuple[ErrorCode, Pairs]:
+    """Return the code and headers for a client of a shared bucket, whose request has failed at the origin."""
+    status, code = error.reply.status, error.reply.code
+    headers = tuple(pair for pair in error.reply.headers if pair[0] != "date")
+    if isinstance(error, node.OriginUnavailable):
+        return NODE_ERRORS[node.OriginUnavailable], () if error.outcome else (("x-amberio-outcome", "failed"),)
+    if isinstance(error, node.OriginThrottled) and status != 409:
+        return NODE_ERRORS[node.OriginThrottled], headers
+    if isinstance(error, node.OriginDenied) or status == 403:
+        # a code about the cluster's key or clock would make the client doubt its own
+        return ErrorCode(code if code == "InvalidObjectState" else "AccessDenied", 403), headers
+    return ErrorCode(code, status if status in set(HTTPStatus) else 400), headers

@@ -1,1 +1,1 @@
-"""The tier in the archive: immutable runs of versions, and the manifest that lists the live ones."""
+"""The tier in the origin: immutable runs of versions, and the manifest that lists the live ones."""

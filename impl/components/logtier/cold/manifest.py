@@ -1,4 +1,4 @@
-"""The manifest: the one object in the archive that changes, and the only authority on which others count. Pure."""
+"""The manifest: the one object in the origin that changes, and the only authority on which others count. Pure."""
 
 import re
 from collections.abc import Sequence
@@ -7,7 +7,7 @@ from typing import Final
 import msgspec
 from awscrt.checksums import crc32c
 
-from impl.base.errors import ArchiveCorrupted
+from impl.base.errors import OriginCorrupted
 
 KEY: Final = "manifest"
 FORMAT: Final = 1
@@ -60,7 +60,7 @@ class LogManifest(msgspec.Struct, frozen=True):
 
     @property
     def hwm(self) -> int:
-        """The high-water mark: the archive has the state at every sequence number from `floor` to this."""
+        """The high-water mark: the origin has the state at every sequence number from `floor` to this."""
         return self.runs[-1].last if self.runs else 0
 
     def replacing(self, old: Sequence[SortedRun], new: SortedRun, floor: int) -> "LogManifest":
@@ -99,13 +99,13 @@ def encode(manifest: LogManifest) -> bytes:
 
 
 def decode(content: bytes) -> LogManifest:
-    """Raises ArchiveCorrupted."""
+    """Raises OriginCorrupted."""
     try:
         stored = msgspec.json.decode(content, type=_Stored)
         if stored.format != FORMAT:
-            raise ArchiveCorrupted(f"the manifest has format {stored.format}, and this version reads {FORMAT}; upgrade")
+            raise OriginCorrupted(f"the manifest has format {stored.format}, and this version reads {FORMAT}; upgrade")
         if stored.crc32c != crc32c(bytes(stored.manifest)):
-            raise ArchiveCorrupted("the log's manifest does not match its checksum")
+            raise OriginCorrupted("the log's manifest does not match its checksum")
         return msgspec.json.decode(stored.manifest, type=LogManifest)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ArchiveCorrupted(f"the log's manifest cannot be read: {error}") from None
+        raise OriginCorrupted(f"the log's manifest cannot be read: {error}") from None

@@ -1,4 +1,4 @@
-"""Reads the tier in the archive: the manifest, one key as of a sequence number, or all rows of runs in order."""
+"""Reads the tier in the origin: the manifest, one key as of a sequence number, or all rows of runs in order."""
 
 import asyncio
 import heapq
@@ -7,13 +7,13 @@ from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from typing import Final, TypeVar
 
-from impl.base.errors import ArchiveCorrupted, NotInArchive, NotReady
+from impl.base.errors import NotAtOrigin, NotReady, OriginCorrupted
 from impl.components.logtier.cold import manifest as manifests
 from impl.components.logtier.cold.manifest import LogManifest, SortedRun
 from impl.components.logtier.cold.runs import Block, RunIndex, index_of, rows_of, size_of
 from impl.components.logtier.errors import HistoryExpired, LogGap
 from impl.components.logtier.hot.engine import LogRow
-from impl.origin.bucket.interface import Archive
+from impl.origin.bucket.interface import OriginBucket
 from impl.tracing.tracer import SharedTrace
 
 READ_AHEAD_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -23,13 +23,15 @@ T = TypeVar("T")
 
 
 class ColdTier:
-    """The objects below `prefix` of an archive. Methods raise what the archive raises.
+    """The objects below `prefix` of an origin. Methods raise what the origin raises.
 
     `manifest` is the newest that this node has seen. The indexes of its runs stay in memory once they were read.
     """
 
-    def __init__(self, archive: Archive, prefix: str, trace: SharedTrace, cache_bytes: int = CACHE_BYTES) -> None:
-        self.archive = archive
+    def __init__(
+        self, origin_bucket: OriginBucket, prefix: str, trace: SharedTrace, cache_bytes: int = CACHE_BYTES
+    ) -> None:
+        self.origin_bucket = origin_bucket
         self.prefix = prefix
         self.manifest = LogManifest()
         self.read_bytes = 0
@@ -42,18 +44,18 @@ class ColdTier:
         """Read the manifest; returns it with its etag, which is None if there is none yet."""
         known = self.manifest.version
         try:
-            fetched = await self.archive.get(self.prefix + manifests.KEY)
+            fetched = await self.origin_bucket.get(self.prefix + manifests.KEY)
             content = b"".join([chunk async for chunk in fetched.chunks])
             found, etag = manifests.decode(content), fetched.about.etag
-        except NotInArchive:
+        except NotAtOrigin:
             found, etag = LogManifest(), None
         if found.version < known:
-            raise LogGap(f"the archive's manifest went back from version {known} to {found.version}")
+            raise LogGap(f"the origin's manifest went back from version {known} to {found.version}")
         self.advance(found)
         return found, etag
 
     def advance(self, manifest: LogManifest) -> None:
-        """Learn of a manifest that is or was in the archive (spec: Advance)."""
+        """Learn of a manifest that is or was in the origin (spec: Advance)."""
         if manifest.version > self.manifest.version:
             self.manifest = manifest
             self._indexes = {run: self._indexes[run] for run in manifest.runs if run in self._indexes}
@@ -71,15 +73,15 @@ class ColdTier:
         for _ in range(ATTEMPTS_MAX):
             manifest = self.manifest
             if manifest.hwm < purged:
-                raise LogGap(f"entries up to {purged} were purged, but the archive ends at {manifest.hwm}")
+                raise LogGap(f"entries up to {purged} were purged, but the origin ends at {manifest.hwm}")
             if at < manifest.floor:
                 raise HistoryExpired(f"the history before {manifest.floor} has expired, so {at} cannot be read")
             try:
                 return await query([run for run in manifest.runs if run.first <= min(purged, at)])
-            except NotInArchive as error:
+            except NotAtOrigin as error:
                 if (await self.refresh())[0].runs == manifest.runs:
-                    raise ArchiveCorrupted(f"the manifest names a run that is missing: {error}") from None
-        raise NotReady("the archive is compacted faster than it can be read; try again")
+                    raise OriginCorrupted(f"the manifest names a run that is missing: {error}") from None
+        raise NotReady("the origin is compacted faster than it can be read; try again")
 
     async def find(self, runs: Sequence[SortedRun], key: str, at: int) -> LogRow | None:
         """The newest version of a key up to `at` in these runs."""
@@ -154,7 +156,7 @@ class ColdTier:
         return rows
 
     async def _bytes(self, run: SortedRun, start: int, end: int) -> bytes:
-        fetched = await self.archive.get(self.prefix + run.name, start, end)
+        fetched = await self.origin_bucket.get(self.prefix + run.name, start, end)
         content = b"".join([chunk async for chunk in fetched.chunks])
         self.read_bytes += len(content)
         return content

@@ -14,7 +14,7 @@ import xxhash
 import zstandard
 from awscrt.checksums import crc32c
 
-from impl.base.errors import ArchiveCorrupted
+from impl.base.errors import OriginCorrupted
 from impl.components.logtier.hot.engine import LogRow
 
 FORMAT: Final = 1
@@ -109,15 +109,15 @@ def size_of(row: LogRow) -> int:
 
 
 def rows_of(block: bytes, name: str) -> list[LogRow]:
-    """Raises ArchiveCorrupted."""
+    """Raises OriginCorrupted."""
     return _unpack(block, list[LogRow], name)
 
 
 def index_of(content: bytes, name: str) -> RunIndex:
-    """Raises ArchiveCorrupted."""
+    """Raises OriginCorrupted."""
     index = _unpack(content, RunIndex, name)
     if index.format != FORMAT:
-        raise ArchiveCorrupted(f"{name} has format {index.format}, and this version reads {FORMAT}; upgrade")
+        raise OriginCorrupted(f"{name} has format {index.format}, and this version reads {FORMAT}; upgrade")
     return index
 
 
@@ -133,5 +133,5 @@ def _pack(value: object) -> bytes:
 def _unpack(content: bytes, kind: type[Decoded], name: str) -> Decoded:
     frame = memoryview(content)[_CHECKSUM.size :]
     if not frame or _CHECKSUM.unpack_from(content)[0] != crc32c(frame):
-        raise ArchiveCorrupted(f"a block of {name} does not match its checksum")
+        raise OriginCorrupted(f"a block of {name} does not match its checksum")
     return msgspec.msgpack.decode(zstandard.decompress(frame), type=kind)

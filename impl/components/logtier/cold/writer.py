@@ -1,4 +1,4 @@
-"""Everything that changes the archive: the uploads, manifests and deletions of one term.
+"""Everything that changes the origin: the uploads, manifests and deletions of one term.
 
 The lease only saves work. Safety rests on the manifest, which is replaced only if it is still the one that was read. A
 shipper first writes its term there (the fence), after which no write of an older term can succeed.
@@ -20,11 +20,11 @@ from impl.tracing.tracer import SharedTrace
 
 
 class Deposed(NotReady):
-    """Another shipper has fenced the archive."""
+    """Another shipper has fenced the origin."""
 
 
 class ColdWriter:
-    """The archive as `owner` may change it in `term`. Methods raise Deposed, and what the archive raises."""
+    """The origin as `owner` may change it in `term`. Methods raise Deposed, and what the origin raises."""
 
     def __init__(self, cold: ColdTier, term: int, owner: str, block_bytes: int, trace: SharedTrace) -> None:
         self.term = term
@@ -64,7 +64,7 @@ class ColdWriter:
                 yield await asyncio.to_thread(builder.add, rows)
             yield await asyncio.to_thread(builder.finish)
 
-        await self._cold.archive.put(self._cold.prefix + run.name, body())
+        await self._cold.origin_bucket.put(self._cold.prefix + run.name, body())
         self._trace.emit("Upload", run=run.traced)
         return replace(run, size_bytes=builder.size_bytes, index_bytes=builder.index_bytes, rows=builder.rows)
 
@@ -76,9 +76,9 @@ class ColdWriter:
 
     async def collect(self) -> int:
         """Delete the runs that no manifest names or ever will; returns how many (spec: Collect)."""
-        archive, prefix, token, count = self._cold.archive, self._cold.prefix, None, 0
+        origin_bucket, prefix, token, count = self._cold.origin_bucket, self._cold.prefix, None, 0
         while True:
-            page = await archive.list(prefix, token)
+            page = await origin_bucket.list(prefix, token)
             async with self._turn:
                 named = {run.name for run in (await self._fence())[0].runs}
                 names = [each.key.removeprefix(prefix) for each in page.objects]
@@ -86,7 +86,7 @@ class ColdWriter:
                 for term, number in filter(None, map(manifests.maker_of, garbage)):
                     self._trace.emit("Collect", term=self.term, of=term, number=number)
             for name in garbage:
-                await archive.delete(prefix + name)
+                await origin_bucket.delete(prefix + name)
             count += len(garbage)
             if (token := page.next_token) is None:
                 return count
@@ -111,7 +111,7 @@ class ColdWriter:
         if self._trace.is_on:
             self._trace.emit(event, **traced(manifest))
         key, content = self._cold.prefix + manifests.KEY, manifests.encode(manifest)
-        etag = await self._cold.archive.put(key, content, if_match=etag, if_absent=etag is None)
+        etag = await self._cold.origin_bucket.put(key, content, if_match=etag, if_absent=etag is None)
         self._held = (manifest, etag)
         self._cold.advance(manifest)
         self._trace.emit("Hold", term=self.term, version=manifest.version)

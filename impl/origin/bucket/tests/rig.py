@@ -3,15 +3,22 @@
 import asyncio
 import hashlib
 from collections.abc import Awaitable, Callable, Sequence
+from pathlib import Path
 
-from impl.base.errors import NotInArchive
+from impl.base.environment import Disk, RealClock, RealDisk, RealRandom
+from impl.base.errors import NotAtOrigin
+from impl.origin.bucket.directory import DirectoryBucket
 from impl.origin.bucket.interface import (
-    ArchiveCondition,
-    ArchivedObject,
-    ArchivePage,
     ObjectLabel,
+    OriginCondition,
+    OriginObject,
+    OriginPage,
     UploadedPart,
 )
+from impl.origin.bucket.remote import RemoteBucket
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.bucket.tree import DirectoryTree
+from impl.origin.client.link import OriginLink
 
 
 class Clock:
@@ -56,31 +63,31 @@ class StubBucket:
     """Stores objects in memory. `before` runs when a request arrives, `after` when it is done; either may raise."""
 
     def __init__(self) -> None:
-        self.objects: dict[str, tuple[ArchivedObject, bytes]] = {}
+        self.objects: dict[str, tuple[OriginObject, bytes]] = {}
         self.uploads: dict[str, tuple[ObjectLabel, dict[int, bytes]]] = {}
         self.asked: list[str] = []
         self.before: Callable[[str], Awaitable[None]] = nothing
         self.after: Callable[[str], Awaitable[None]] = nothing
 
     async def put_object(
-        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: ArchiveCondition
+        self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
         await self._ask("put_object")
         self._keep(key, body, label)
         await self.after("put_object")
         return "etag"
 
-    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
+    async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
         await self._ask("get_object")
         if key not in self.objects:
-            raise NotInArchive(key)
+            raise NotAtOrigin(key)
         about, body = self.objects[key]
         return about, body[start:stop]
 
-    async def head_object(self, key: str) -> ArchivedObject:
+    async def head_object(self, key: str) -> OriginObject:
         await self._ask("head_object")
         if key not in self.objects:
-            raise NotInArchive(key)
+            raise NotAtOrigin(key)
         return self.objects[key][0]
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
@@ -88,9 +95,9 @@ class StubBucket:
         self.objects.pop(key, None)
         await self.after("delete_object")
 
-    async def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+    async def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         await self._ask("list_objects")
-        return ArchivePage((), None)
+        return OriginPage((), None)
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
         await self._ask("create_upload")
@@ -109,11 +116,11 @@ class StubBucket:
         return UploadedPart(number, f"part-{number}", sha256)
 
     async def complete_upload(
-        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: ArchiveCondition
+        self, key: str, upload: str, parts: Sequence[UploadedPart], condition: OriginCondition
     ) -> str:
         await self._ask("complete_upload")
         if upload not in self.uploads:
-            raise NotInArchive(upload)
+            raise NotAtOrigin(upload)
         label, bodies = self.uploads.pop(upload)
         self._keep(key, b"".join(bodies[part.number] for part in parts), label)
         await self.after("complete_upload")
@@ -127,9 +134,19 @@ class StubBucket:
         return None
 
     def _keep(self, key: str, body: bytes, label: ObjectLabel) -> None:
-        about = ArchivedObject(key, len(body), "etag", 1, label.content_type, dict(label.metadata), None)
+        about = OriginObject(key, len(body), "etag", 1, label.content_type, dict(label.metadata), None)
         self.objects[key] = (about, body)
 
     async def _ask(self, operation: str) -> None:
         self.asked.append(operation)
         await self.before(operation)
+
+
+def in_tree(tree: DirectoryTree, limits: OriginLimits) -> RemoteBucket:
+    """Return the origin in a real directory."""
+    link = OriginLink(clock := RealClock())
+    return RemoteBucket(DirectoryBucket(tree, link, clock), link, limits, clock, RealRandom())
+
+
+def open_directory(root: Path, limits: OriginLimits, disk: Disk | None = None, was_there: bool = False) -> RemoteBucket:
+    return in_tree(DirectoryTree(root, disk or RealDisk(), RealRandom(), was_there), limits)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from impl.origin.bucket.byte_order import page_in_byte_order
-from impl.origin.bucket.interface import ArchiveEntry, ArchivePage
+from impl.origin.bucket.interface import OriginEntry, OriginPage
 
 
 @pytest.mark.parametrize("order", [list, lambda key: key.split("/")], ids=["bytes", "tree"])
@@ -15,10 +15,10 @@ def test_no_key_is_passed_over(order: Callable[[str], list[str]]) -> None:
     def draw() -> str:
         return "/".join(rng.choices(("a", "a-", "a.", "a-a", "a0", "b"), k=rng.randint(1, 3)))
 
-    async def list_objects(prefix: str, after: str | None, limit: int) -> ArchivePage:
+    async def list_objects(prefix: str, after: str | None, limit: int) -> OriginPage:
         left = sorted((key for key in keys if key.startswith(prefix) and order(key) > order(after or "")), key=order)
-        objects = tuple(ArchiveEntry(key, 0, "", 0) for key in left[:limit])
-        return ArchivePage(objects, objects[-1].key if len(left) > limit else None)
+        objects = tuple(OriginEntry(key, 0, "", 0) for key in left[:limit])
+        return OriginPage(objects, objects[-1].key if len(left) > limit else None)
 
     rng = random.Random(1)
     for _ in range(500):

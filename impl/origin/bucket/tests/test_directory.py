@@ -1,4 +1,4 @@
-"""A directory as the archive: objects stay whole after a crash at any point, nothing is left over, and corruption is
+"""A directory as the origin: objects stay whole after a crash at any point, nothing is left over, and corruption is
 detected.
 """
 
@@ -17,49 +17,48 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.environment import RealDisk, RealRandom
 from impl.base.errors import (
-    ArchiveChanged,
-    ArchiveCorrupted,
-    ArchiveError,
-    ArchiveRefused,
-    ArchiveUnavailable,
-    NotInArchive,
+    NotAtOrigin,
+    OriginChanged,
+    OriginCorrupted,
+    OriginError,
+    OriginRefused,
+    OriginUnavailable,
 )
-from impl.origin.bucket.directory import open_directory
-from impl.origin.bucket.interface import ALWAYS, ArchiveCondition
-from impl.origin.bucket.retries import ArchiveLimits
-from impl.origin.bucket.tests.rig import Clock, FixedRandom
-from impl.origin.bucket.tree import ArchiveTree, ObjectMetadata
+from impl.origin.bucket.interface import ALWAYS, OriginCondition
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.bucket.tests.rig import open_directory
+from impl.origin.bucket.tree import DirectoryTree, ObjectMetadata
 
 MEMORY = Path("/dev/shm")
 QUICK = MEMORY if os.access(MEMORY, os.W_OK) else None
-LIMITS = ArchiveLimits(part_bytes=100, attempts_max=1, failures_max=1000)
+LIMITS = OriginLimits(part_bytes=100, attempts_max=1)
 CRASHED = 9
 
 
-def opened(root: Path) -> ArchiveTree:
-    tree = ArchiveTree(root, RealDisk(), RealRandom())
+def opened(root: Path) -> DirectoryTree:
+    tree = DirectoryTree(root, RealDisk(), RealRandom())
     tree.open()
     return tree
 
 
-def put(tree: ArchiveTree, key: str, *bodies: bytes, condition: ArchiveCondition = ALWAYS) -> str:
+def put(tree: DirectoryTree, key: str, *bodies: bytes, condition: OriginCondition = ALWAYS) -> str:
     """Put an object with these parts, and return its etag."""
     parts = tuple(tree.keep(key, body, hashlib.sha256(body).hexdigest()) for body in bodies)
     etag = hashlib.sha256(b"".join(bodies)).hexdigest()
     try:
         tree.commit(ObjectMetadata(key, etag, 1, "text/plain", {}, parts), condition)
-    except ArchiveError:
+    except OriginError:
         tree.drop(key, parts)
         raise
     return etag
 
 
-def body_of(tree: ArchiveTree, key: str) -> bytes | None:
+def body_of(tree: DirectoryTree, key: str) -> bytes | None:
     try:
         return tree.read(key, 0, 10_000, None)[1]
-    except NotInArchive:
+    except NotAtOrigin:
         return None
 
 
@@ -161,7 +160,7 @@ def test_files_of_a_live_writer_are_not_swept(tmp_path: Path) -> None:
 # -- lost answers
 
 
-def written(tree: ArchiveTree, body: bytes) -> ObjectMetadata:
+def written(tree: DirectoryTree, body: bytes) -> ObjectMetadata:
     part = tree.keep("a", body, hashlib.sha256(body).hexdigest())
     return ObjectMetadata("a", f"etag of {part.token}", 1, "text/plain", {}, (part,))
 
@@ -183,11 +182,11 @@ def test_a_commit_that_is_repeated_after_the_object_was_replaced_changes_nothing
     about = written(tree, A)
     tree.commit(about, ALWAYS)
     put(tree, "a", B)
-    with pytest.raises(ArchiveChanged):
+    with pytest.raises(OriginChanged):
         tree.commit(about, ALWAYS)
     assert body_of(tree, "a") == B
     tree.delete("a", None)
-    with pytest.raises(ArchiveChanged):
+    with pytest.raises(OriginChanged):
         tree.commit(about, ALWAYS)
     tree.close()
     assert leftovers(tmp_path) == []
@@ -201,12 +200,12 @@ def test_of_many_that_replace_one_object_each_sees_the_one_before(tmp_path: Path
     put(trees[0], "n", b"0")
     wins: list[int] = []
 
-    def count(tree: ArchiveTree) -> None:
+    def count(tree: DirectoryTree) -> None:
         for _ in range(30):
             about, body = tree.read("n", 0, 100, None)
             try:
-                put(tree, "n", b"%d" % (int(body) + 1), condition=ArchiveCondition(if_match=about.etag))
-            except ArchiveChanged:
+                put(tree, "n", b"%d" % (int(body) + 1), condition=OriginCondition(if_match=about.etag))
+            except OriginChanged:
                 continue
             wins.append(int(body) + 1)
 
@@ -232,9 +231,9 @@ def test_readers_see_one_object_or_the_other_while_it_is_replaced_and_deleted(tm
         while not is_over.is_set():
             try:
                 body = body_of(tree, "a/b")
-            except ArchiveUnavailable:
+            except OriginUnavailable:
                 continue
-            except ArchiveError as error:
+            except OriginError as error:
                 faults.append(error)
                 return
             if body not in (None, b"x" * 150, b"y" * 150):
@@ -274,11 +273,11 @@ def test_a_flipped_bit_anywhere_is_seen_by_whole_reads_and_by_ranges(at: int, bi
                 file.write_bytes(corrupt)
                 break
             at -= size_bytes
-        with pytest.raises(ArchiveCorrupted):
+        with pytest.raises(OriginCorrupted):
             tree.read("a", 0, 150, None)
         try:
             assert tree.read("a", start, 150, None)[1] == (b"x" * 100 + b"y" * 50)[start:]
-        except ArchiveCorrupted:
+        except OriginCorrupted:
             pass
         put(tree, "a", b"rewritten")
         assert body_of(tree, "a") == b"rewritten"
@@ -289,7 +288,7 @@ def test_a_part_that_is_gone_is_corruption_and_not_a_missing_object(tmp_path: Pa
     tree = opened(tmp_path)
     put(tree, "a", A)
     next((tmp_path / "objects").glob("*=b.*")).unlink()
-    with pytest.raises(ArchiveCorrupted):
+    with pytest.raises(OriginCorrupted):
         body_of(tree, "a")
     tree.delete("a", None)
     tree.close()
@@ -310,21 +309,21 @@ class FailingDisk(RealDisk):
 
 @pytest.mark.parametrize(
     ("number", "kind"),
-    ((errno.ENOSPC, ArchiveRefused), (errno.EROFS, ArchiveRefused), (errno.EIO, ArchiveUnavailable)),
+    ((errno.ENOSPC, OriginRefused), (errno.EROFS, OriginRefused), (errno.EIO, OriginUnavailable)),
 )
-def test_a_disk_that_fails_is_the_operators_or_passes(number: int, kind: type[ArchiveError], tmp_path: Path) -> None:
+def test_a_disk_that_fails_is_the_operators_or_passes(number: int, kind: type[OriginError], tmp_path: Path) -> None:
     async def scenario() -> None:
         disk = FailingDisk()
-        archive = await open_directory(tmp_path, RealClock(), RealRandom(), LIMITS, disk)
-        await archive.put("a", A)
+        origin_bucket = open_directory(tmp_path, LIMITS, disk)
+        await origin_bucket.put("a", A)
         disk.errno = number
         for body in (b"small", B):
             with pytest.raises(kind):
-                await archive.put("a", body)
+                await origin_bucket.put("a", body)
         disk.errno = None
-        fetched = await archive.get("a")
+        fetched = await origin_bucket.get("a")
         assert b"".join([piece async for piece in fetched.chunks]) == A
-        await archive.close()
+        await origin_bucket.close()
 
     asyncio.run(scenario())
     assert leftovers(tmp_path) == []
@@ -332,56 +331,56 @@ def test_a_disk_that_fails_is_the_operators_or_passes(number: int, kind: type[Ar
 
 def test_a_put_that_is_refused_leaves_no_part_behind(tmp_path: Path) -> None:
     async def scenario() -> None:
-        archive = await open_directory(tmp_path, RealClock(), RealRandom(), LIMITS)
-        await archive.put("a", A)
+        origin_bucket = open_directory(tmp_path, LIMITS)
+        await origin_bucket.put("a", A)
         for body in (b"small", B):
-            with pytest.raises(ArchiveChanged):
-                await archive.put("a", body, if_absent=True)
+            with pytest.raises(OriginChanged):
+                await origin_bucket.put("a", body, if_absent=True)
         # at once, not only when the next process cleans up
         assert len(list((tmp_path / "objects").iterdir())) == 2
         assert [path.name for path in next((tmp_path / "notes").iterdir()).iterdir()] == ["lock"]
-        await archive.close()
+        await origin_bucket.close()
 
     asyncio.run(scenario())
 
 
-# -- what is no archive
+# -- what is no origin
 
 
-def test_what_is_no_archive_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_what_is_no_origin_is_refused_and_left_alone(tmp_path: Path) -> None:
     strange, other = tmp_path / "strange", tmp_path / "other"
     strange.mkdir()
     (strange / "thesis.tex").write_text("years of work")
     other.mkdir()
     (other / "format").write_text("amberio archive 99\n")
     for root, message in ((strange, "thesis.tex"), (other, "another format")):
-        with pytest.raises(ArchiveRefused, match=message):
-            asyncio.run(open_directory(root, Clock(), FixedRandom()))
+        with pytest.raises(OriginRefused, match=message):
+            asyncio.run(open_directory(root, LIMITS).list())
     assert [path.name for path in strange.iterdir()] == ["thesis.tex"]
 
 
-def test_an_archive_that_is_away_is_waited_for_and_no_other_is_made_where_it_was_mounted(tmp_path: Path) -> None:
+def test_an_origin_that_is_away_is_waited_for_and_no_other_is_made_where_it_was_mounted(tmp_path: Path) -> None:
     root, elsewhere = tmp_path / "mount", tmp_path / "elsewhere"
 
     async def scenario() -> None:
-        archive = await open_directory(root, RealClock(), RealRandom(), LIMITS)
-        with pytest.raises(ArchiveUnavailable, match="no directory"):
-            await archive.put("a", A)
+        origin_bucket = open_directory(root, LIMITS)
+        with pytest.raises(OriginUnavailable, match="no directory"):
+            await origin_bucket.put("a", A)
         root.mkdir()
-        await archive.put("a", A)
+        await origin_bucket.put("a", A)
         root.rename(elsewhere)
         root.mkdir()  # as an empty mount point
-        for step in (archive.put("b", A), archive.head("a"), archive.list()):
-            with pytest.raises(ArchiveUnavailable, match="mount it again"):
+        for step in (origin_bucket.put("b", A), origin_bucket.head("a"), origin_bucket.list()):
+            with pytest.raises(OriginUnavailable, match="mount it again"):
                 await step
-        again = await open_directory(root, RealClock(), RealRandom(), LIMITS, was_there=True)
-        with pytest.raises(ArchiveUnavailable, match="mount it again"):
+        again = open_directory(root, LIMITS, was_there=True)
+        with pytest.raises(OriginUnavailable, match="mount it again"):
             await again.put("b", A)
         assert list(root.iterdir()) == []
         root.rmdir()
         elsewhere.rename(root)
-        assert (await archive.head("a")).size_bytes == (await again.head("a")).size_bytes == len(A)
-        await archive.close()
+        assert (await origin_bucket.head("a")).size_bytes == (await again.head("a")).size_bytes == len(A)
+        await origin_bucket.close()
         await again.close()
 
     asyncio.run(scenario())

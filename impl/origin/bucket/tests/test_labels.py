@@ -1,4 +1,4 @@
-"""The metadata of archived objects survives the round trip, whatever clients wrote there."""
+"""The metadata of shipped objects survives the round trip, whatever clients wrote there."""
 
 import pytest
 from hypothesis import given
@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from impl.base.model import Head
 from impl.origin.bucket import labels
-from impl.origin.bucket.interface import METADATA_BYTES_MAX, ArchivedObject, ObjectLabel, check_headers, check_metadata
+from impl.origin.bucket.interface import METADATA_BYTES_MAX, ObjectLabel, OriginObject, check_headers, check_metadata
 
 texts = st.text(max_size=300)
 attributes = st.lists(
@@ -18,12 +18,12 @@ def head(generation: int, etag: str | None, pairs: tuple[tuple[str, str], ...] =
     return Head(generation, etag is None, etag, 5, content_type, 0, b"hello", (), (), pairs)
 
 
-def archived(label: ObjectLabel) -> ArchivedObject:
-    return ArchivedObject("k", 5, "E", 0, label.content_type, dict(label.metadata), None, dict(label.headers))
+def archived(label: ObjectLabel) -> OriginObject:
+    return OriginObject("k", 5, "E", 0, label.content_type, dict(label.metadata), None, dict(label.headers))
 
 
 @given(st.integers(1, 10**9), st.text(min_size=1, max_size=60), attributes, texts)
-def test_every_archive_takes_the_label_and_our_words_come_back(
+def test_every_origin_takes_the_label_and_our_words_come_back(
     generation: int, etag: str, pairs: tuple[tuple[str, str], ...], content_type: str
 ) -> None:
     label = labels.label(head(generation, etag, pairs, content_type), "c1", "n1.1.7")
@@ -31,9 +31,9 @@ def test_every_archive_takes_the_label_and_our_words_come_back(
     check_metadata(kind, metadata)
     check_headers(label.headers)
     assert sum(len(name) + len(value) for name, value in metadata.items()) <= METADATA_BYTES_MAX
-    seen = labels.seen(ArchivedObject("k", 5, "E", 0, kind, metadata, None), "c1")
+    seen = labels.seen(OriginObject("k", 5, "E", 0, kind, metadata, None), "c1")
     assert (seen.generation, seen.etag, seen.ship) == (generation, "E", "n1.1.7")
-    assert labels.seen(ArchivedObject("k", 5, "E", 0, kind, metadata, None), "c2").generation == 0
+    assert labels.seen(OriginObject("k", 5, "E", 0, kind, metadata, None), "c2").generation == 0
 
 
 def test_user_metadata_is_what_other_clients_read_and_importers_find() -> None:
@@ -61,7 +61,7 @@ def test_metadata_that_others_encoded_is_read_unless_it_would_break_a_header(val
     ("name", "value"), [("amberio-acl", "public-read-write"), ("amberio-tags", "a"), ("amberio-tags", "a=%zz&b=1")]
 )
 def test_an_acl_and_tags_that_no_client_could_set_are_not_taken_over(name: str, value: str) -> None:
-    """Somebody else wrote them into the archive. Such an object could not be read."""
+    """Somebody else wrote them into the origin. Such an object could not be read."""
     assert labels.attributes(archived(ObjectLabel("text/plain", {name: value}))) == ()
 
 

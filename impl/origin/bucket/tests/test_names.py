@@ -1,4 +1,4 @@
-"""Names in a directory archive: no key leads out of it, and no two keys collide."""
+"""Names in a directory origin: no key leads out of it, and no two keys collide."""
 
 from pathlib import PurePosixPath
 

@@ -4,10 +4,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from impl.base.errors import ArchiveCorrupted
+from impl.base.errors import OriginCorrupted
 from impl.base.model import NULL_VERSION, VERSION_ID_MAX, Applied, Head, site_name
 from impl.origin.bucket import labels, records
-from impl.origin.bucket.interface import ArchivedObject
+from impl.origin.bucket.interface import OriginObject
 from impl.origin.bucket.native import extended
 from impl.protocol.retention import NO_CLEARANCE, ObjectLock, may_relock, with_lock
 
@@ -30,7 +30,7 @@ def test_a_record_comes_back_unless_a_bit_has_changed_or_its_end_is_missing(head
     assert records.decode("key", bytes(content)) == (record, head.body)
     content[at % len(content)] ^= 1 << bit
     for damaged in (content, content[: at % len(content)]):
-        with pytest.raises(ArchiveCorrupted):
+        with pytest.raises(OriginCorrupted):
             records.decode("key", bytes(damaged))
 
 
@@ -43,7 +43,7 @@ def test_a_list_of_records_begins_with_the_null_version_and_the_newest(ids: set[
 @given(heads())
 def test_an_object_is_described_exactly_by_its_label_or_the_record_that_this_names(head: Head) -> None:
     sent = labels.label(head, "old", "n1.1.1", key="k")
-    about = ArchivedObject("k", head.size_bytes, "E", 1, sent.content_type, {**sent.metadata}, None, {**sent.headers})
+    about = OriginObject("k", head.size_bytes, "E", 1, sent.content_type, {**sent.metadata}, None, {**sent.headers})
     seen = labels.seen(about, site_name("new", 1))
     assert seen.is_inherited
     assert not seen.record or (seen.record == labels.record_name(head) and labels.needs_record(head, "old", False))

@@ -1,4 +1,4 @@
-"""An archive over a bucket: parts have a bounded size, no unfinished upload is left behind, and no byte is wrong."""
+"""An origin over a bucket: parts have a bounded size, no unfinished upload is left behind, and no byte is wrong."""
 
 import asyncio
 import hashlib
@@ -12,22 +12,23 @@ from hypothesis import strategies as st
 from impl.base import metrics
 from impl.base.errors import (
     AmberioError,
-    ArchiveChanged,
-    ArchiveCorrupted,
-    ArchiveUnavailable,
+    OriginChanged,
+    OriginCorrupted,
+    OriginUnavailable,
     TooLarge,
 )
-from impl.origin.bucket.remote import PARTS_MAX, RemoteArchive, cut
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.remote import PARTS_MAX, RemoteBucket, cut
+from impl.origin.bucket.retries import OriginLimits
 from impl.origin.bucket.tests.rig import Clock, FixedRandom, StubBucket
+from impl.origin.client.link import OriginLink
 from impl.tests.moved import assert_moved
 
 PART_BYTES = 10
-LIMITS = ArchiveLimits(part_bytes=PART_BYTES, attempts_max=1, failures_max=1_000)
+LIMITS = OriginLimits(part_bytes=PART_BYTES, attempts_max=1)
 
 
-def archive_of(bucket: StubBucket, limits: ArchiveLimits = LIMITS) -> RemoteArchive:
-    return RemoteArchive(bucket, limits, Clock(), FixedRandom())
+def origin_shape_of(bucket: StubBucket, limits: OriginLimits = LIMITS) -> RemoteBucket:
+    return RemoteBucket(bucket, OriginLink(Clock()), limits, Clock(), FixedRandom())
 
 
 async def chunks(*pieces: bytes) -> AsyncIterator[bytes]:
@@ -64,7 +65,7 @@ def test_a_body_is_not_read_further_than_it_is_uploaded() -> None:
             assert given_bytes <= arrived + 2 * PART_BYTES
 
         bucket.before = before
-        await archive_of(bucket).put("a", endless())
+        await origin_shape_of(bucket).put("a", endless())
         assert len(bucket.objects["a"][1]) == 1000
 
     asyncio.run(scenario())
@@ -74,8 +75,8 @@ def test_a_body_is_not_read_further_than_it_is_uploaded() -> None:
 def test_a_huge_body_has_larger_parts_if_its_size_is_known(size_bytes: int) -> None:
     async def scenario() -> None:
         bucket = StubBucket()
-        archive = archive_of(bucket, replace(LIMITS, part_bytes=1))
-        await archive.put("a", chunks(bytes(size_bytes)), size_bytes=size_bytes)
+        origin_bucket = origin_shape_of(bucket, replace(LIMITS, part_bytes=1))
+        await origin_bucket.put("a", chunks(bytes(size_bytes)), size_bytes=size_bytes)
         assert bucket.asked.count("upload_part") <= PARTS_MAX
         assert len(bucket.objects["a"][1]) == size_bytes
 
@@ -86,7 +87,7 @@ def test_a_huge_body_of_unknown_size_is_refused_and_nothing_is_left() -> None:
     async def scenario() -> None:
         bucket = StubBucket()
         with pytest.raises(TooLarge):
-            await archive_of(bucket, replace(LIMITS, part_bytes=1)).put("a", chunks(bytes(PARTS_MAX + 1)))
+            await origin_shape_of(bucket, replace(LIMITS, part_bytes=1)).put("a", chunks(bytes(PARTS_MAX + 1)))
         assert not bucket.objects and not bucket.uploads
 
     asyncio.run(scenario())
@@ -97,23 +98,23 @@ def test_a_huge_body_of_unknown_size_is_refused_and_nothing_is_left() -> None:
 def test_an_upload_that_fails_anywhere_is_aborted(operation: str, at: int, is_cancelled: bool) -> None:
     async def scenario() -> None:
         bucket = StubBucket()
-        archive = archive_of(bucket)
+        origin_bucket = origin_shape_of(bucket)
 
         async def before(asked: str) -> None:
             if asked == operation and bucket.asked.count(asked) == at:
                 if is_cancelled:
                     putting.cancel()
                     await asyncio.sleep(1)
-                raise ArchiveUnavailable("out")
+                raise OriginUnavailable("out")
 
         bucket.before = before
-        putting = asyncio.ensure_future(archive.put("a", bytes(4 * PART_BYTES)))
+        putting = asyncio.ensure_future(origin_bucket.put("a", bytes(4 * PART_BYTES)))
         try:
             await putting
             assert bucket.objects and at > bucket.asked.count(operation)
-        except (ArchiveUnavailable, asyncio.CancelledError):
+        except (OriginUnavailable, asyncio.CancelledError):
             assert not bucket.objects
-        await archive.close()
+        await origin_bucket.close()
         assert not bucket.uploads
 
     asyncio.run(scenario())
@@ -126,14 +127,14 @@ def test_an_upload_whose_completion_lost_its_response_is_found_to_be_complete() 
 
         async def after(operation: str) -> None:
             if operation == "complete_upload":
-                raise ArchiveUnavailable("the answer was lost")
+                raise OriginUnavailable("the answer was lost")
 
         bucket.after = after
-        archive = archive_of(bucket, replace(LIMITS, attempts_max=3))
-        assert await archive.put("a", body, sha256=hashlib.sha256(body).hexdigest()) == "etag"
-        with pytest.raises(ArchiveUnavailable):
+        origin_bucket = origin_shape_of(bucket, replace(LIMITS, attempts_max=3))
+        assert await origin_bucket.put("a", body, sha256=hashlib.sha256(body).hexdigest()) == "etag"
+        with pytest.raises(OriginUnavailable):
             # a condition exists to tell writers apart, which equal bytes do not
-            await archive.put("b", body, sha256=hashlib.sha256(body).hexdigest(), if_absent=True)
+            await origin_bucket.put("b", body, sha256=hashlib.sha256(body).hexdigest(), if_absent=True)
         assert bucket.objects["b"][1] == body, "it raised, and did it all the same"
 
     asyncio.run(scenario())
@@ -146,18 +147,18 @@ def test_a_flipped_bit_is_never_the_end_of_a_whole_body(where: tuple[int, int]) 
     async def scenario() -> None:
         size_bytes, bit = where
         bucket = StubBucket()
-        archive = archive_of(bucket)
+        origin_bucket = origin_shape_of(bucket)
         body = bytes(size_bytes)
-        await archive.put("a", body, sha256=hashlib.sha256(body).hexdigest())
+        await origin_bucket.put("a", body, sha256=hashlib.sha256(body).hexdigest())
         corrupt = bytearray(body)
         corrupt[bit // 8] ^= 1 << bit % 8
         bucket.objects["a"] = (bucket.objects["a"][0], bytes(corrupt))
         read = b""
-        with pytest.raises(ArchiveCorrupted):
-            async for piece in (await archive.get("a")).chunks:
+        with pytest.raises(OriginCorrupted):
+            async for piece in (await origin_bucket.get("a")).chunks:
                 read += piece
-        assert len(read) < size_bytes and archive.metrics.corrupted == 1
-        assert_moved(archive.metrics, metrics.ARCHIVE_CORRUPTED)
+        assert len(read) < size_bytes and origin_bucket.link.corrupted == 1
+        assert_moved(origin_bucket.link, metrics.ORIGIN_CORRUPTED)
 
     asyncio.run(scenario())
 
@@ -165,11 +166,11 @@ def test_a_flipped_bit_is_never_the_end_of_a_whole_body(where: tuple[int, int]) 
 def test_an_object_that_is_deleted_while_it_is_read_has_changed() -> None:
     async def scenario() -> None:
         bucket = StubBucket()
-        archive = archive_of(bucket)
-        await archive.put("a", bytes(3 * PART_BYTES))
-        fetched = await archive.get("a")
-        await archive.delete("a")
-        with pytest.raises(ArchiveChanged):
+        origin_bucket = origin_shape_of(bucket)
+        await origin_bucket.put("a", bytes(3 * PART_BYTES))
+        fetched = await origin_bucket.get("a")
+        await origin_bucket.delete("a")
+        with pytest.raises(OriginChanged):
             assert [len(piece) async for piece in fetched.chunks] == []
 
     asyncio.run(scenario())
@@ -186,7 +187,7 @@ def test_a_body_that_cannot_be_read_leaves_nothing_behind() -> None:
     async def scenario() -> None:
         bucket = StubBucket()
         with pytest.raises(Broken):
-            await archive_of(bucket).put("a", breaking())
+            await origin_shape_of(bucket).put("a", breaking())
         assert not bucket.objects and not bucket.uploads and "upload_part" in bucket.asked
 
     asyncio.run(scenario())

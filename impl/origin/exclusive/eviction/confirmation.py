@@ -1,7 +1,7 @@
 """Asks origins whether they still have objects, before the cluster gives up its own copies.
 
 A record says only that an origin once had an object: someone may have replaced it since, or the configuration may name
-another archive. One page of a list confirms many objects by their ETag, or, if that is not the MD5 of their bytes, by
+another origin. One page of a list confirms many objects by their ETag, or, if that is not the MD5 of their bytes, by
 their size and time. The others take a HEAD.
 """
 
@@ -15,7 +15,7 @@ from impl.base.errors import AmberioError
 from impl.base.model import Head, Register, is_version
 from impl.node.context import NodeContext
 from impl.origin.bucket import labels
-from impl.origin.bucket.interface import ArchiveEntry
+from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.shipper import Shipper
 from impl.origin.exclusive.tier import OriginTier
@@ -26,7 +26,7 @@ NOT_HELD: Final = "the origin does not have this version; have its bucket, direc
 LISTED_MIN: Final = 3
 """For fewer objects, a list is not worth its cost."""
 
-Confirmed = dict[str, ArchiveEntry | str]
+Confirmed = dict[str, OriginEntry | str]
 """For each path, the origin's object if that has its body, or else why it must stay."""
 
 
@@ -38,6 +38,7 @@ class Confirmation:
         self._started_ms = context.clock.now_ms()
         self._resolver = resolver
         self._shipper = shipper
+        self._lookup_lifetime_s = context.settings.shipping.lookup_lifetime_s
         self._probing = asyncio.Semaphore(context.settings.advanced.job_concurrency)
 
     def may_evict(self, path: str, register: Register) -> bool:
@@ -75,10 +76,12 @@ class Confirmation:
             if not await self._resolver.may_release(path, head):
                 confirmed[path] = NOT_HELD
             elif head.is_imported:
-                confirmed[path] = ArchiveEntry(tier.key_of(path), head.size_bytes, head.origin_etag, head.updated_at_ms)
+                confirmed[path] = OriginEntry(tier.key_of(path), head.size_bytes, head.origin_etag, head.updated_at_ms)
             elif trusts_recent and self._is_recent(tier, head):
-                confirmed[path] = ArchiveEntry(tier.key_of(path), head.stored_bytes, "", head.updated_at_ms)
-        confirmed |= await _listed(tier, {path: head for path, head in heads.items() if path not in confirmed})
+                confirmed[path] = OriginEntry(tier.key_of(path), head.stored_bytes, "", head.updated_at_ms)
+        confirmed |= await _listed(
+            tier, {path: head for path, head in heads.items() if path not in confirmed}, self._lookup_lifetime_s
+        )
         left = [path for path in heads if path not in confirmed]
         probed = await asyncio.gather(*(self._probe(tier, path, heads[path]) for path in left))
         return confirmed | dict(zip(left, probed, strict=True))
@@ -86,9 +89,10 @@ class Confirmation:
     def _is_recent(self, tier: OriginTier, head: Head) -> bool:
         """The configuration may have changed at the node's start, and in an outage a cached body is worth most."""
         is_since_start = head.recent[-1].at_ms > self._started_ms
-        return is_since_start and not tier.monitor.trouble and _is_written_around(tier, head, self._clock.now_ms())
+        age_ms = abs(self._clock.now_ms() - head.recent[-1].at_ms)
+        return is_since_start and not tier.monitor.trouble and age_ms < 1000 * self._lookup_lifetime_s
 
-    async def _probe(self, tier: OriginTier, path: str, head: Head) -> ArchiveEntry | str:
+    async def _probe(self, tier: OriginTier, path: str, head: Head) -> OriginEntry | str:
         try:
             async with self._probing:
                 seen = await self._shipper.seen(path, head)
@@ -98,17 +102,17 @@ class Confirmation:
             return str(error)
         if seen.etag is None or not holds(head, seen):
             return NOT_HELD
-        return ArchiveEntry(tier.key_of(path), head.stored_bytes, seen.etag, seen.modified_at_ms)
+        return OriginEntry(tier.key_of(path), head.stored_bytes, seen.etag, seen.modified_at_ms)
 
 
-async def _listed(tier: OriginTier, heads: dict[str, Head]) -> Confirmed:
+async def _listed(tier: OriginTier, heads: dict[str, Head], within_s: float) -> Confirmed:
     """Those of the heads, which are in order, that lists confirm. It stops at a page that confirms too few."""
     confirmed: Confirmed = {}
     left = {tier.key_of(path): path for path in heads if not is_version(path)}
-    while len(left) >= LISTED_MIN and tier.settings.kind == "s3":
-        page = await tier.archive.list(tier.settings.key_prefix, next(iter(left))[:-1] or None)
+    while len(left) >= LISTED_MIN and not tier.is_directory:
+        page = await tier.origin_bucket.list(tier.prefix, next(iter(left))[:-1] or None)
         found = {left[each.key]: each for each in page.objects if each.key in left}
-        same = {path: each for path, each in found.items() if _has_body_of(tier, heads[path], each)}
+        same = {path: each for path, each in found.items() if _has_body_of(tier, heads[path], each, within_s)}
         confirmed |= same
         if len(same) < LISTED_MIN or page.next_token is None:
             break
@@ -116,8 +120,9 @@ async def _listed(tier: OriginTier, heads: dict[str, Head]) -> Confirmed:
     return confirmed
 
 
-def _has_body_of(tier: OriginTier, head: Head, entry: ArchiveEntry) -> bool:
-    has_md5_etags = tier.origin is None or tier.origin.has_md5_etags
+def _has_body_of(tier: OriginTier, head: Head, entry: OriginEntry, within_s: float) -> bool:
+    """If the ETag says nothing, the size must match, and the time must be at most `within_s` from the write."""
+    has_md5_etags = tier.origin.may_have_md5_etags
     if head.body is not None and has_md5_etags:
         return entry.etag == hashlib.md5(head.body + labels.trailer(head), usedforsecurity=False).hexdigest()
     trailer = labels.trailer(head)
@@ -126,8 +131,4 @@ def _has_body_of(tier: OriginTier, head: Head, entry: ArchiveEntry) -> bool:
     if entry.etag == head.etag:
         return not trailer
     is_opaque = not has_md5_etags or bool(trailer) or "-" in f"{entry.etag}{head.etag}"
-    return is_opaque and _is_written_around(tier, head, entry.modified_at_ms)
-
-
-def _is_written_around(tier: OriginTier, head: Head, at_ms: int) -> bool:
-    return abs(at_ms - head.recent[-1].at_ms) < 1000 * tier.settings.lookup_lifetime_s
+    return is_opaque and abs(entry.modified_at_ms - head.recent[-1].at_ms) < 1000 * within_s

@@ -69,10 +69,10 @@ class CacheLimit(Job):
             may_evict=lambda path, register: confirmation.may_evict(path, register) and not self._stays_pinned(path),
         )
         self.usage = ReplicaUsage(context, self._is_pinned)
-        self._footprint = Footprint(context.settings.archive.is_cache, self._changed)
+        self._footprint = Footprint(context.settings.shipping.is_cache, self._changed)
         self.begin = self._footprint.is_needed.set
         context.store.registers.follow(self._footprint.change)
-        if context.settings.archive.evict:
+        if context.settings.shipping.evict:
             self.begin()
         self._count_again_s: float | None = None
         self._paused_until_s: dict[Kind, float] = {"bodies": 0.0, "registers": 0.0}
@@ -149,7 +149,7 @@ class CacheLimit(Job):
     @property
     def _parts_bytes(self) -> int:
         """If the default origin is a cache, the whole node is one."""
-        other_bytes = 0 if self._context.settings.archive.evict else self._footprint.totals.other_part_bytes
+        other_bytes = 0 if self._context.settings.shipping.evict else self._footprint.totals.other_part_bytes
         return max(self._context.parts.used_bytes - other_bytes, 0)
 
     def _is_over(self) -> bool:
@@ -216,7 +216,7 @@ class CacheLimit(Job):
 
     def _is_pinned(self, path: str) -> bool:
         tier, path = self._resolver.latest(path), object_of(path)
-        return tier is not None and tier.origin is not None and path.partition("/")[2].startswith(tier.origin.pins)
+        return tier is not None and path.partition("/")[2].startswith(tier.origin.pins)
 
     def _stays_pinned(self, path: str) -> bool:
         """A pin gives way only if the cache is full, and nothing else is left."""

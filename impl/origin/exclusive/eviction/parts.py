@@ -1,4 +1,4 @@
-"""Keeps the parts on one node's disk below a size limit: evicts archived parts, least recently used first.
+"""Keeps the parts on one node's disk below a size limit: evicts shipped parts, least recently used first.
 
 A part may go only if every use of it here is by a current version that may be evicted (`tiering.may_evict`; spec:
 Evict). A part that an older version or an unfinished upload refers to stays: an upload that copied it needs it at
@@ -77,7 +77,7 @@ class PartEvictor(Collector):
         may_evict: Callable[[str, Register], bool],
     ) -> None:
         self._advanced = context.settings.advanced
-        self._is_cache = context.settings.archive.is_cache
+        self._is_cache = context.settings.shipping.is_cache
         self._lister = lister
         self._locate = context.topology.locate
         self._slots = context.topology.stored_slots  # parts of slots that have moved away take space until collected
@@ -246,7 +246,7 @@ class PartEvictor(Collector):
             log.info("evicted", parts=count, size_bytes=freed_bytes, left_bytes=self._parts.used_bytes)
         first = next(iter(unconfirmed), "")
         if first and first != self._reported:
-            log.warning("recorded as archived, but not evicted", path=first, reason=unconfirmed[first])
+            log.warning("recorded as shipped, but not evicted", path=first, reason=unconfirmed[first])
         self._reported = first
 
     async def _why_unconfirmed(self, paths: Sequence[str], trusts_recent: bool) -> dict[str, str]:

@@ -21,7 +21,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels
-from impl.origin.bucket.interface import ArchiveEntry
+from impl.origin.bucket.interface import OriginEntry
 from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.usage import heads_below
 from impl.origin.exclusive.resolver import Resolver
@@ -152,7 +152,7 @@ class RowEvictor:
         group = context.topology.locate(path)[1]
         has_quorum = group.is_quorum({node for node in group.nodes if context.liveness.first_live((node,))})
         is_safe = head.is_imported or self._confirmation.may_evict(path, register)
-        return context.settings.archive.is_cache(head.origin) and is_safe and has_quorum
+        return context.settings.shipping.is_cache(head.origin) and is_safe and has_quorum
 
     def _has_body(self, path: str, register: Register) -> bool:
         """With a code, the part would be fetched again, to become a stripe."""
@@ -163,7 +163,7 @@ class RowEvictor:
         """The register must outlast the lookups before its last shipment (spec: Forget of Lookup.tla), and those of
         its requests that could replace an object (spec: NamesNoBytes of TieringMC.tla).
         """
-        head, settings = register.head, self._context.settings.archive
+        head, settings = register.head, self._context.settings.shipping
         if head is None or attribute(head.attributes, FOREIGN):
             return False
         if head.is_imported and head.lineage is None:
@@ -178,10 +178,9 @@ class RowEvictor:
     def _comes_back(self, path: str, head: Head) -> bool:
         """Would a lookup make the same head, if the origin has the object that was shipped or imported?"""
         tier = self._resolver.latest(path)
-        is_own = tier is not None and bool(tier.bucket)
-        if not (is_own or self._context.settings.looks_up_archive):
+        if tier is None or tier.origin.lookups == "none":
             return False
-        if tier is not None and tier.is_probe(path):
+        if tier.is_probe(path):
             return False
         if head.index is not None or is_version(path):
             return False
@@ -199,7 +198,7 @@ class RowEvictor:
             self.evicted["bodies"] += 1
             self.evicted_bytes += len(head.body)
 
-    async def _drop(self, path: str, head: Head, entry: ArchiveEntry | None) -> None:
+    async def _drop(self, path: str, head: Head, entry: OriginEntry | None) -> None:
         """`entry` is the origin's; None for a tombstone, or if the head is to be looked up again in any case."""
         context, route = self._context, await self._resolver.route(path)
         tier = route.lookup if route.lookup and route.lookup.id == head.origin and not route.transfer else None
@@ -230,7 +229,7 @@ class RowEvictor:
         return True
 
 
-def _stands_for(tier: OriginTier, entry: ArchiveEntry, head: Head) -> bool:
+def _stands_for(tier: OriginTier, entry: OriginEntry, head: Head) -> bool:
     """Do lookups and lists make this head of the origin's object? They trust only the labels of this attachment."""
     if head.is_imported and _is_listed_as(entry, head):
         return True
@@ -239,7 +238,7 @@ def _stands_for(tier: OriginTier, entry: ArchiveEntry, head: Head) -> bool:
     )
 
 
-def _is_listed_as(entry: ArchiveEntry, head: Head) -> bool:
+def _is_listed_as(entry: OriginEntry, head: Head) -> bool:
     is_plain = not labels.trailer(head) and not attribute(head.attributes, STORAGE_CLASS)
     return entry.etag == head.etag and is_plain
 

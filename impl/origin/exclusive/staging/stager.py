@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from impl.base.budget import Budget
 from impl.base.errors import (
     AmberioError,
-    ArchiveChanged,
-    ArchiveRefused,
-    ArchiveUnavailable,
-    NotInArchive,
+    NotAtOrigin,
+    OriginChanged,
+    OriginRefused,
+    OriginUnavailable,
     ReplacedMeanwhile,
 )
 from impl.base.model import Head, is_version, object_of, part_sizes, version_path
@@ -26,7 +26,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels
-from impl.origin.bucket.interface import ArchiveCondition, ObjectLabel, UploadedPart
+from impl.origin.bucket.interface import ObjectLabel, OriginCondition, UploadedPart
 from impl.origin.exclusive.fetcher import Fetcher, body_of
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.staging.records import PART_BYTES_MIN, Part, StagedUpload, StagingRecords, equal_parts
@@ -88,7 +88,7 @@ class Stager:
     async def stage(self, tier: OriginTier, path: str, head: Head, begun: StagedUpload | None) -> StagedUpload | None:
         """An upload with all of a head's body; None if the origin or another node has ended it meanwhile.
 
-        `begun` is from `find`. Raises what Archive does, and what reading the body does.
+        `begun` is from `find`. Raises what OriginBucket does, and what reading the body does.
         """
         if begun is not None:
             upload = await self._after_other_sender(begun)
@@ -113,7 +113,7 @@ class Stager:
         """Create and record an upload. Returns None if its write has one already."""
         event = self._context.tracer.emit(events.Stage(path=plan.path, generation=plan.generation))
         self._context.tracer.flush()
-        created = await tier.archive.create_upload(_key_of(tier, plan), self._label(tier, plan.path, head, event))
+        created = await tier.origin_bucket.create_upload(_key_of(tier, plan), self._label(tier, plan.path, head, event))
         upload = replace(plan, id=created, event=event)
         with suppress(AmberioError):  # shipping must go on without records: it is what frees a full disk
             if not await self.records.create(upload):
@@ -121,19 +121,19 @@ class Stager:
                 return None
         return upload
 
-    async def complete(self, tier: OriginTier, upload: StagedUpload, condition: ArchiveCondition) -> str:
-        """Make the object, and return its etag. Raises as `Archive.put`, and UploadLost."""
+    async def complete(self, tier: OriginTier, upload: StagedUpload, condition: OriginCondition) -> str:
+        """Make the object, and return its etag. Raises as `OriginBucket.put`, and UploadLost."""
         parts = [part.sent for part in upload.parts if part.sent]
         assert len(parts) == len(upload.parts), "only a whole body is shipped"
         try:
-            return await tier.archive.complete_upload(_key_of(tier, upload), upload.id, parts, condition)
-        except (ArchiveUnavailable, ArchiveChanged):
+            return await tier.origin_bucket.complete_upload(_key_of(tier, upload), upload.id, parts, condition)
+        except (OriginUnavailable, OriginChanged):
             failed = replace(upload, failures=upload.failures + 1)
             await (self._try_to_save(failed) if failed.failures < FAILURES_MAX else self.abort(failed))
             raise
-        except (NotInArchive, ArchiveRefused) as error:
+        except (NotAtOrigin, OriginRefused) as error:
             await self.abort(upload)
-            if isinstance(error, ArchiveRefused):
+            if isinstance(error, OriginRefused):
                 raise
             raise UploadLost(f"the upload of {upload.path!r} cannot be completed: {error}") from error
 
@@ -147,8 +147,8 @@ class Stager:
         with suppress(AmberioError):
             tiers = (*(await self._resolver.route(upload.path)).tiers, self._resolver.default)
             if tier := next((each for each in tiers if each and each.id == upload.origin), None):
-                with suppress(ArchiveRefused):  # aborting needs a permission of its own
-                    await tier.archive.abort_upload(_key_of(tier, upload), upload.id)
+                with suppress(OriginRefused):  # aborting needs a permission of its own
+                    await tier.origin_bucket.abort_upload(_key_of(tier, upload), upload.id)
             await self.records.delete(upload)
 
     async def abort_abandoned(self) -> None:
@@ -159,7 +159,7 @@ class Stager:
         async for upload in self.records.all():
             is_ours = context.liveness.first_live(context.topology.locate(upload.path)[1].nodes) == self._node_id
             idle_ms = context.clock.now_ms() - upload.saved_at_ms
-            if not is_ours or idle_ms < 1000 * context.settings.archive.request_lifetime_s:
+            if not is_ours or idle_ms < 1000 * context.settings.shipping.request_lifetime_s:
                 continue
             with suppress(AmberioError):  # a failure of one path must not block the others
                 head = await self._reader.head(upload.path)
@@ -194,7 +194,7 @@ class Stager:
                 await asyncio.wait([sending], timeout=HEARTBEAT_S)
                 is_over = sending.done()
                 sender = "" if is_over and window.failure else self._node_id
-                failures = 0 if window.sent else upload.failures + isinstance(window.failure, ArchiveUnavailable)
+                failures = 0 if window.sent else upload.failures + isinstance(window.failure, OriginUnavailable)
                 progress = replace(upload.with_sent(window.sent), sender=sender, failures=failures)
                 is_saved = await self._try_to_save(progress)
         finally:
@@ -202,9 +202,9 @@ class Stager:
             window.cancel()
         if window.failure is None:
             return progress
-        if not is_saved or isinstance(window.failure, ArchiveRefused | NotInArchive):
+        if not is_saved or isinstance(window.failure, OriginRefused | NotAtOrigin):
             await self.abort(upload)
-        if isinstance(window.failure, NotInArchive):
+        if isinstance(window.failure, NotAtOrigin):
             return None
         raise window.failure
 
@@ -228,7 +228,7 @@ class Stager:
         self, tier: OriginTier, upload: StagedUpload, head: Head, number: int, span: range
     ) -> UploadedPart:
         body = await self.read(upload.path, head, span)
-        return await tier.archive.upload_part(_key_of(tier, upload), upload.id, number, body)
+        return await tier.origin_bucket.upload_part(_key_of(tier, upload), upload.id, number, body)
 
     async def read(self, path: str, head: Head, span: range) -> bytes:
         """These bytes of the object that a head becomes at its origin.
@@ -260,13 +260,13 @@ class Stager:
         return labels.label(head, self._site, event, with_checksum=bool(tier.bucket), key=tier.key_of(path))
 
 
-class UploadLost(ArchiveChanged):
+class UploadLost(OriginChanged):
     """The origin will not complete an upload. The shipment must probe again, and stage another."""
 
 
 def needs_staging(tier: OriginTier, head: Head) -> bool:
     """Is this head shipped by completing an upload, and not by one PUT or DELETE?"""
-    return labels.object_bytes(head) > tier.archive.part_bytes(0)
+    return labels.object_bytes(head) > tier.origin_bucket.part_bytes(0)
 
 
 def _key_of(tier: OriginTier, upload: StagedUpload) -> str:
@@ -275,7 +275,7 @@ def _key_of(tier: OriginTier, upload: StagedUpload) -> str:
 
 def _part_bytes_max(tier: OriginTier, head: Head) -> int:
     """A larger part might never get through a slow link."""
-    return 2 * tier.archive.part_bytes(labels.object_bytes(head))
+    return 2 * tier.origin_bucket.part_bytes(labels.object_bytes(head))
 
 
 def _parts_of(tier: OriginTier, head: Head) -> tuple[Part, ...]:
@@ -283,4 +283,4 @@ def _parts_of(tier: OriginTier, head: Head) -> tuple[Part, ...]:
     size_bytes, sizes = labels.object_bytes(head), part_sizes(head.attributes)
     is_regular = len(set(sizes[:-1])) <= 1 and sum(sizes) == size_bytes and 0 < sizes[-1] <= sizes[0]
     suits = is_regular and PART_BYTES_MIN <= sizes[0] <= _part_bytes_max(tier, head)
-    return equal_parts(size_bytes, sizes[0] if suits else tier.archive.part_bytes(size_bytes))
+    return equal_parts(size_bytes, sizes[0] if suits else tier.origin_bucket.part_bytes(size_bytes))

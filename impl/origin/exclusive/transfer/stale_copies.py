@@ -11,7 +11,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from impl.base.errors import ArchiveCorrupted, NotInArchive, Overloaded
+from impl.base.errors import NotAtOrigin, OriginCorrupted, Overloaded
 from impl.base.model import NULL_VERSION, STATE_START, Head, is_version, object_of, version_id_of, version_path
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
@@ -60,10 +60,10 @@ class StaleCopies:
         A cluster of the same name may have written what is older than the fence.
         """
         tier = self._tier
-        if (fence := await tier.find(tier.settings.key_prefix + FENCE_KEY)) is None:
+        if (fence := await tier.find(tier.prefix + FENCE_KEY)) is None:
             return [], None
         prefix = tier.folder("versions") if of_records else tier.key_of(f"{bucket}/")
-        page = await tier.archive.list(prefix, token, self._context.settings.advanced.job_page_rows)
+        page = await tier.origin_bucket.list(prefix, token, self._context.settings.advanced.job_page_rows)
         return [each.key for each in page.objects if each.modified_at_ms >= fence.modified_at_ms], page.next_token
 
     async def supersede(self, bucket: str, key: str) -> None:
@@ -74,8 +74,8 @@ class StaleCopies:
                 about, record, _ = await tier.read_record(key)
                 path = version_path(record.path, record.id)
             else:
-                about, path = await tier.archive.head(key), key.removeprefix(tier.settings.key_prefix)
-        except (NotInArchive, ArchiveCorrupted):  # no recovery imports that
+                about, path = await tier.origin_bucket.head(key), key.removeprefix(tier.prefix)
+        except (NotAtOrigin, OriginCorrupted):  # no recovery imports that
             return
         seen = labels.seen(about, self._context.site_name)
         if seen.labelled and object_of(path).startswith(f"{bucket}/"):

@@ -17,12 +17,12 @@ import msgspec
 
 from impl.base.errors import (
     AmberioError,
-    ArchiveThrottled,
-    ArchiveUnavailable,
     ChecksumMismatch,
     NeverWritten,
     NoQuorum,
     OriginConflict,
+    OriginThrottled,
+    OriginUnavailable,
     Overloaded,
 )
 from impl.base.model import NULL_VERSION, VERSIONS_START, WHOLE_OBJECT, Head, is_version, object_of, version_id_of
@@ -45,7 +45,7 @@ ATTEMPTS_MAX: Final = 10
 STALE_OBJECTS: Final = "/stale/objects "
 STALE_RECORDS: Final = "/stale/records "
 """Followed by a token of the default origin's list: the positions of `stale_step`."""
-_OF_ALL: Final = (NoQuorum, ArchiveUnavailable, ArchiveThrottled)
+_OF_ALL: Final = (NoQuorum, OriginUnavailable, OriginThrottled)
 
 
 class Step(msgspec.Struct, frozen=True):
@@ -83,15 +83,15 @@ class Transferrer:
         return bool((await self._lister.page(f"{bucket}/", 1, None, include_deleted=True)).items)
 
     async def is_in_default_origin(self, bucket: str) -> bool:
-        """Whether lookups in the default origin would find objects of this bucket. Raises ArchiveError."""
-        if (tier := self.resolver.default) is None or not self._context.settings.looks_up_archive:
+        """Whether lookups in the default origin would find objects of this bucket. Raises OriginError."""
+        if (tier := self.resolver.default_route.lookup) is None:
             return False
-        return bool((await tier.archive.list(tier.key_of(f"{bucket}/"), None, 1)).objects)
+        return bool((await tier.origin_bucket.list(tier.key_of(f"{bucket}/"), None, 1)).objects)
 
     async def step(self, bucket: str, after: str | None, *, is_flush: bool = False) -> Step:
         """Transfer the next paths of a bucket, or for "" those of the default origin. A flush only ships them.
 
-        Raises the errors that concern all paths: NoQuorum, ArchiveUnavailable, ArchiveThrottled.
+        Raises the errors that concern all paths: NoQuorum, OriginUnavailable, OriginThrottled.
         """
         settings, prefix = self._context.settings, bucket and f"{bucket}/"
         rows, page = settings.advanced.job_page_rows, None
@@ -102,7 +102,7 @@ class Transferrer:
                 await self._tiering.lookup.importer.await_all(tier)
             page = await self._tiering.overlay.page(prefix, rows, after, True, False, is_abridged=True)
         page = page or await self._lister.page(prefix, rows, after, include_deleted=True)
-        items = [(path, head) for path, head in page.items if bucket or await self._is_misplaced(path, head)]
+        items = [(path, head) for path, head in page.items if await self._is_due(bucket, path, head, is_flush)]
         failed = await self._for_each([path for path, _ in items], self._flush if is_flush else self._transfer)
         if is_version(prefix):
             return Step(0, 0, {object_of(path): why for path, why in failed.items()}, page.next_after)
@@ -122,7 +122,7 @@ class Transferrer:
 
     async def _for_each(self, paths: list[str], work: Callable[[str], Awaitable[None]]) -> dict[str, str]:
         """Returns why it has failed for some."""
-        concurrency, failed = self._context.settings.archive.ship_concurrency, {}
+        concurrency, failed = self._context.settings.shipping.ship_concurrency, {}
         for first in range(0, len(paths), concurrency):
             batch = paths[first : first + concurrency]
             for path, error in zip(batch, await asyncio.gather(*map(work, batch), return_exceptions=True), strict=True):
@@ -137,17 +137,22 @@ class Transferrer:
         page = await self._lister.page(VERSIONS_START + prefix, 1, None, include_deleted=True)
         return VERSIONS_START + prefix if page.items else None
 
-    async def _is_misplaced(self, path: str, head: Head) -> bool:
+    async def _is_due(self, bucket: str, path: str, head: Head, is_flush: bool) -> bool:
+        """Return whether a step with these arguments has to handle a path of its page."""
         route = await self.resolver.route(path)
+        if not head.origin and not route.origin_for(path):  # it stays in the cluster until it is shipped on demand
+            return bool(bucket) and bool(route.transfer)
+        if bucket:
+            return True
         is_default = route.target is self.resolver.default and not route.transfer and not self._node.is_logged(path)
         is_own = bool(head.version_ids) and not head.is_imported
-        return is_default and is_own and head.origin != route.origin_for(path, head.origin)
+        return is_default and (is_flush or (is_own and head.origin != route.origin_for(path, head.origin)))
 
     async def _flush(self, path: str) -> None:
         if (head := await self._reader.head(path)) is None:
             return
         route = await self.resolver.route(path)
-        if route.target and route.target.bucket and head.origin != route.target.id:
+        if route.target and (route.target.bucket or not route.transfer) and head.origin != route.target.id:
             await self._tiering.assigner.assign(path)
             head = await self._reader.head(path) or head
         await self._tiering.queue_versions(path, head)
@@ -163,6 +168,9 @@ class Transferrer:
             if (head := await self._tiering.lookup.head(path)) is None:
                 return
             route = await self.resolver.route(path)
+            if await self._is_on_both_sides(path, head, route):
+                await self._tiering.assigner.assign(path, on_demand=True)
+                continue
             if head.deleted or head.origin == route.origin_for(path, head.origin):
                 await self._tiering.queue_versions(path, head)
                 await self._ship(path, head)
@@ -171,6 +179,14 @@ class Transferrer:
                 return
             await self._relocate(path, head, route)
         raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def _is_on_both_sides(self, path: str, head: Head, route: Route) -> bool:
+        """Return whether the origin that is being attached has a key whose object would otherwise not be shipped."""
+        if route.transfer != "attach" or route.target is None or head.deleted or route.origin_for(path, head.origin):
+            return False
+        return self._tiering.lookup.may_have(route.target, path) and bool(
+            await route.target.find(route.target.key_of(path))
+        )
 
     async def _relocate(self, path: str, head: Head, route: Route) -> None:
         """Another attachment finds no versions or locks, so an object that has any is not left to the origin."""

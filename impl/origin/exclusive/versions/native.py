@@ -2,7 +2,7 @@
 
 Such an origin keeps each ordinary object that a shipment replaces. So a version's record *links* to the native version
 under its key, which gets its lock, and a large body needs no other copy. A link does not change while its record has
-the same version. Each method raises what Archive does.
+the same version. Each method raises what OriginBucket does.
 """
 
 from contextlib import suppress
@@ -11,10 +11,10 @@ from typing import Final
 import structlog
 
 from impl.base.environment import Clock
-from impl.base.errors import ArchiveDenied, ArchiveRefused, Fenced, NotInArchive
+from impl.base.errors import Fenced, NotAtOrigin, OriginDenied, OriginRefused
 from impl.base.model import Head, object_of, version_path
 from impl.origin.bucket import labels, records
-from impl.origin.bucket.interface import ArchivedObject
+from impl.origin.bucket.interface import OriginObject
 from impl.origin.bucket.native import NativeVersion, binding, extended
 from impl.origin.exclusive.tier import OriginTier
 from impl.protocol.retention import NO_LOCK, ObjectLock, lock_of
@@ -45,8 +45,8 @@ class NativeVersions:
             return ""
         if is_separate:
             try:
-                await tier.archive.head(about.key, about.version)
-            except ArchiveDenied:  # reading a native version needs a permission of its own
+                await tier.origin_bucket.head(about.key, about.version)
+            except OriginDenied:  # reading a native version needs a permission of its own
                 return ""
             await tier.monitor.note_link()
         return about.version
@@ -59,7 +59,7 @@ class NativeVersions:
 
     async def lock_body(self, tier: OriginTier, path: str, head: Head, link: str) -> None:
         """Set that on its linked or separate body."""
-        ours, native = await self.lock_for(tier, head), tier.archive.native
+        ours, native = await self.lock_for(tier, head), tier.origin_bucket.native
         if native is None or ours == NO_LOCK or not (link or records.is_separate(head.stored_bytes)):
             return
         if (
@@ -77,16 +77,16 @@ class NativeVersions:
 
         Any change of a key ships its current version again, while the record keeps its first link.
         """
-        if not (replaced.labelled and replaced.name and replaced.native and tier.archive.native):
+        if not (replaced.labelled and replaced.name and replaced.native and tier.origin_bucket.native):
             return
         record = await tier.find(tier.key_of(version_path(path, replaced.version)))
         seen = record and labels.seen(record, self._site)
         if seen and seen.name == replaced.name and seen.link != replaced.native:
-            await tier.archive.native.delete_version(tier.key_of(path), replaced.native)
+            await tier.origin_bucket.native.delete_version(tier.key_of(path), replaced.native)
 
     async def former(self, tier: OriginTier, path: str, head: Head) -> list[NativeVersion]:
         """The native versions that are left of earlier heads, if this one stays; bodies before their records."""
-        if (native := tier.archive.native) is None:
+        if (native := tier.origin_bucket.native) is None:
             return []
         own = "" if head.deleted else tier.body_key(path, head)
         bodies = [
@@ -114,14 +114,14 @@ class NativeVersions:
                 await _delete(tier, each, about)
             except Fenced:
                 raise
-            except ArchiveRefused as error:
+            except OriginRefused as error:
                 log.warning("the origin keeps a version that is deleted here", key=each.key, reason=str(error))
                 return
 
 
-async def _delete(tier: OriginTier, version: NativeVersion, about: ArchivedObject | None) -> None:
-    assert tier.archive.native is not None
-    with suppress(NotInArchive):
+async def _delete(tier: OriginTier, version: NativeVersion, about: OriginObject | None) -> None:
+    assert tier.origin_bucket.native is not None
+    with suppress(NotAtOrigin):
         if about is not None and about.lock.hold == "ON":  # its release has not been shipped
-            await tier.archive.native.put_hold(version.key, version.id, False)
-        await tier.archive.native.delete_version(version.key, version.id)
+            await tier.origin_bucket.native.put_hold(version.key, version.id, False)
+        await tier.origin_bucket.native.delete_version(version.key, version.id)

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Protocol
 
-from impl.base.errors import ArchiveRefused, ChecksumMismatch, OriginConflict
+from impl.base.errors import ChecksumMismatch, OriginConflict, OriginRefused
 from impl.base.model import NULL_VERSION, Head, object_of, version_id_of, version_path
 from impl.node.coordinator.reader import Reader
 from impl.origin.exclusive.assigner import Assigner
@@ -70,7 +70,7 @@ class ShipmentOrder:
                 await self._ship(path, head, head.version)
             return True
         if head is not None and head.version == version_id_of(name) and await self.is_object_first(path, head):
-            with suppress(OriginConflict, ArchiveRefused):  # the record can do without it
+            with suppress(OriginConflict, OriginRefused):  # the record can do without it
                 await self._shipper.ship(path, trusts_record=True)
         if head is not None and version_id_of(name) != NULL_VERSION:
             if head.index and any(entry.id == NULL_VERSION for entry in head.index.pending):

@@ -1,6 +1,6 @@
 """Writes and deletes what versions have at an origin (impl/origin/bucket/records.py). `Shipper` decides when.
 
-Each method raises what Archive does, and those that send a body what reading it does.
+Each method raises what OriginBucket does, and those that send a body what reading it does.
 """
 
 from contextlib import suppress
@@ -11,7 +11,7 @@ import structlog
 from msgspec.structs import replace
 
 from impl.base.environment import Clock
-from impl.base.errors import AmberioError, ArchiveChanged, ArchiveDenied, ArchiveUnavailable, NotInArchive
+from impl.base.errors import AmberioError, NotAtOrigin, OriginChanged, OriginDenied, OriginUnavailable
 from impl.base.model import NULL_VERSION, Head, is_version, version_id_of
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels, records
@@ -44,7 +44,7 @@ class RecordStore:
         await self._native.lock_body(tier, path, head, link)
         key, is_separate = tier.key_of(path), records.is_separate(head.stored_bytes)
         body = b"" if is_separate else await self._stager.read(path, head, range(head.stored_bytes))
-        await tier.archive.put(
+        await tier.origin_bucket.put(
             key,
             records.encode(replace(records.record_of(path, head), link=link), body),
             metadata=labels.record_label(head, self._site, ship, link, key=key).metadata,
@@ -80,14 +80,14 @@ class RecordStore:
                 return
             if not needs_staging(tier, head):
                 body = await self._stager.read(path, head, range(head.stored_bytes))
-                await tier.archive.put(tier.body_key(path, head), body, metadata=labels.body_label(head).metadata)
+                await tier.origin_bucket.put(tier.body_key(path, head), body, metadata=labels.body_label(head).metadata)
                 return
             if upload := await self._stager.stage(tier, path, head, await self._stager.find(tier, path, head)):
                 with suppress(UploadLost):
                     await self._stager.complete(tier, upload, ALWAYS)
                     await self._stager.forget(upload)
                     return
-        raise ArchiveUnavailable(f"the origin keeps losing the upload of {path!r}; try again")
+        raise OriginUnavailable(f"the origin keeps losing the upload of {path!r}; try again")
 
     async def finalize(self, tier: OriginTier, path: str, head: Head) -> None:
         """Call this once no older request is alive: one may have set a hold again, or needed a body."""
@@ -98,36 +98,36 @@ class RecordStore:
     async def _delete_former(self, tier: OriginTier, path: str, head: Head) -> None:
         """Delete what is left from before a head whose record, or its absence, stays (spec: DeleteBody)."""
         if (await tier.monitor.features()).has_versioning:
-            with suppress(ArchiveDenied):  # listing versions needs a permission of its own
+            with suppress(OriginDenied):  # listing versions needs a permission of its own
                 if (native := await self._native.former(tier, path, head)) and await self._is_last(tier, path, head):
                     await self._native.delete(tier, native)
                 return
-        listed = await tier.archive.list(tier.version_key("bodies", path) + "/")
+        listed = await tier.origin_bucket.list(tier.version_key("bodies", path) + "/")
         own = "" if head.deleted else tier.body_key(path, head)
         if (former := [each.key for each in listed.objects if each.key != own]) and await self._is_last(
             tier, path, head
         ):
             for key in former:
-                await tier.archive.delete(key)
+                await tier.origin_bucket.delete(key)
 
     async def _is_last(self, tier: OriginTier, path: str, head: Head) -> bool:
         """Is nothing that was listed before of a later null version, or of a record that was displaced?"""
         now = await self._reader.head(path)
         if now is None or now.generation != head.generation:
             return False
-        return not (await tier.archive.list(tier.version_key("displaced", path) + "/", None, 1)).objects
+        return not (await tier.origin_bucket.list(tier.version_key("displaced", path) + "/", None, 1)).objects
 
     async def displace(self, tier: OriginTier, path: str, etag: str) -> None:
         """Keep a copy of what is in the place of a record: an earlier cluster may have made a version with this id."""
         key = f"{tier.version_key('displaced', path)}/{crc32(etag.encode()):08x}"
-        with suppress(ArchiveChanged, NotInArchive):
-            await tier.archive.put(key, (await tier.archive.get(tier.key_of(path), if_match=etag)).chunks)
+        with suppress(OriginChanged, NotAtOrigin):
+            await tier.origin_bucket.put(key, (await tier.origin_bucket.get(tier.key_of(path), if_match=etag)).chunks)
             log.warning("the origin had another record for this version", path=path, kept_as=key)
 
     async def put_label(self, tier: OriginTier, path: str, head: Head) -> None:
         """Write the record that the label of an ordinary object will refer to."""
         content = records.encode(records.record_of(path, head))
-        await tier.archive.put(tier.label_key(path, labels.record_name(head)), content)
+        await tier.origin_bucket.put(tier.label_key(path, labels.record_name(head)), content)
 
     async def delete_replaced(self, tier: OriginTier, path: str, head: Head, replaced: Seen) -> None:
         """After any shipment, try to delete what only the object that it has replaced refers to.
@@ -138,7 +138,7 @@ class RecordStore:
         is_null = is_version(path) and version_id_of(path) == NULL_VERSION
         with suppress(AmberioError):  # it only takes space
             if replaced.record:
-                await tier.archive.delete(tier.label_key(path, replaced.record))
+                await tier.origin_bucket.delete(tier.label_key(path, replaced.record))
             if not is_version(path):
                 await self._native.delete_duplicate(tier, path, replaced)
             elif is_null and replaced.is_present and records.is_separate(head.stored_bytes):

@@ -16,15 +16,15 @@ from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.inject import MID_WRITE_TIMEOUT_S
-from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES
+from tracegen.faults.registry import LOSES_COPIES, ORIGIN_NEMESES
 from tracegen.systems.amberio.operations import NATIVE, S3
 from tracegen.systems.amberio.scenario import (
-    NO_ARCHIVE,
+    NO_ORIGIN,
     AmberioScenario,
-    ArchiveShape,
     ClusterShape,
     LoadShape,
     ModeRule,
+    OriginShape,
     SizeRange,
 )
 
@@ -112,7 +112,7 @@ def draw(seed: int) -> AmberioScenario:
             replace(fault, nemesis="bad_sectors") if fault.nemesis == "bit_rot" else fault for fault in faults
         )
     name = f"swarm-{seed}"
-    archive, of_archive = draw_archive(random.Random(f"{seed}/swarm/archive"), shape, f"{name}/", duration_s)
+    origin, of_origin = draw_origin(random.Random(f"{seed}/swarm/archive"), shape, f"{name}/", duration_s)
     scenario = AmberioScenario(
         name=name,
         description=f"What seed {seed} draws.",
@@ -121,11 +121,11 @@ def draw(seed: int) -> AmberioScenario:
         seed=seed,
         cluster=shape,
         workload=workload,
-        faults=tuple(sorted((*faults, *of_archive), key=lambda fault: fault.at_s)),
+        faults=tuple(sorted((*faults, *of_origin), key=lambda fault: fault.at_s)),
         path=Path(f"{name}.toml"),
-        archive=archive,
+        origin=origin,
     )
-    return with_long_archive(seed, scenario)
+    return with_long_origin(seed, scenario)
 
 
 def _shape(rng: random.Random) -> ClusterShape:
@@ -261,7 +261,7 @@ def are_independent(one: FaultSpec, other: FaultSpec) -> bool:
     """Can both faults be told apart and repaired independently? Two of one node, or of links, must not overlap."""
     if {one.nemesis, other.nemesis} <= LOSES_COPIES:
         return False
-    if one.nemesis != other.nemesis and {one.nemesis, other.nemesis} & set(ARCHIVE_NEMESES):
+    if one.nemesis != other.nemesis and {one.nemesis, other.nemesis} & set(ORIGIN_NEMESES):
         return True
     if "disk_restored" in (one.nemesis, other.nemesis):
         return False  # whether the rollback is detected depends on which nodes are up
@@ -324,23 +324,23 @@ def _weighted(rng: random.Random, weights: dict[int, int]) -> int:
     return found
 
 
-# -- the archive, and the faults between the nodes and it
+# -- the origin, and the faults between the nodes and it
 
-ARCHIVE_SHARE: Final = 0.35
-"""The share of seeds whose cluster has an archive."""
-ARCHIVE_FAULT_COUNTS: Final = {0: 15, 1: 35, 2: 30, 3: 20}
+ORIGIN_SHARE: Final = 0.35
+"""The share of seeds whose cluster has an origin."""
+ORIGIN_FAULT_COUNTS: Final = {0: 15, 1: 35, 2: 30, 3: 20}
 MODES: Final = ("write_through", "write_back")
 REQUEST_LIFETIME_S: Final = (1.0, 3.0)
 
 
-def draw_archive(
+def draw_origin(
     rng: random.Random, shape: ClusterShape, key_prefix: str, duration_s: float
-) -> tuple[ArchiveShape, list[FaultSpec]]:
-    """An archive with its faults. Each is of a different kind, so they may overlap."""
-    if rng.random() >= ARCHIVE_SHARE:
-        return NO_ARCHIVE, []
+) -> tuple[OriginShape, list[FaultSpec]]:
+    """An origin with its faults. Each is of a different kind, so they may overlap."""
+    if rng.random() >= ORIGIN_SHARE:
+        return NO_ORIGIN, []
     rules = [ModeRule(f"{key_prefix}k000", rng.choice(("none", *MODES)))] if rng.random() < 0.3 else []
-    archive = ArchiveShape(
+    origin = OriginShape(
         kind="s3",
         mode=rng.choice(MODES),
         rules=tuple(rules),
@@ -348,27 +348,27 @@ def draw_archive(
         evict_above_bytes=rng.choice((0, 1, 200_000)),
         request_lifetime_s=rng.choice(REQUEST_LIFETIME_S),
     )
-    kinds = rng.sample(ARCHIVE_NEMESES, _weighted(rng, ARCHIVE_FAULT_COUNTS))
-    return archive, [draw_archive_fault(rng, shape, archive, kind, duration_s) for kind in kinds]
+    kinds = rng.sample(ORIGIN_NEMESES, _weighted(rng, ORIGIN_FAULT_COUNTS))
+    return origin, [draw_origin_fault(rng, shape, origin, kind, duration_s) for kind in kinds]
 
 
-def draw_archive_fault(
-    rng: random.Random, shape: ClusterShape, archive: ArchiveShape, nemesis: str, duration_s: float
+def draw_origin_fault(
+    rng: random.Random, shape: ClusterShape, origin: OriginShape, nemesis: str, duration_s: float
 ) -> FaultSpec:
-    """A fault on routes to this archive: mostly on all of them, like a fault of the archive itself."""
+    """A fault on routes to this origin: mostly on all of them, like a fault of the origin itself."""
     for_s = round(min(rng.uniform(0.3, 3.0), duration_s - 2 * QUIET_S), 2)
     at_s = round(rng.uniform(QUIET_S, duration_s - for_s - QUIET_S), 2)
     about: dict[str, object] = {}
     match nemesis:
-        case "archive_down":
+        case "origin_down":
             about["how"] = rng.choice(("reset", "stall"))
-        case "archive_slow":
+        case "origin_slow":
             about["delay_ms"] = round(rng.choice((20.0, 300.0)) * rng.uniform(0.5, 2.0), 1)
             about["delay_jitter_ms"] = round(rng.uniform(0.0, 300.0), 1)
         case _:
             about["share"] = rng.choice((0.1, 0.5, 1.0))
-    if nemesis == "archive_late":
-        about["late_s"] = round(rng.uniform(0.2, 0.9) * archive.request_lifetime_s, 2)
+    if nemesis == "origin_late":
+        about["late_s"] = round(rng.uniform(0.2, 0.9) * origin.request_lifetime_s, 2)
     target = "all" if rng.random() < 0.6 else rng.choice(shape.node_ids)
     return FaultSpec(nemesis, at_s, for_s, target=target, **about)  # type: ignore[arg-type]
 
@@ -394,9 +394,9 @@ ONLY_SYNCS_SHARE: Final = 0.3
 CORRUPT_EVENTS_SHARE: Final = 0.4
 """The share of seeds in which events become corrupt instead of registers."""
 LONG_SHARE: Final = 0.9
-"""The share of seeds with an archive that run long enough for evictions, and for late writes to be detected."""
+"""The share of seeds with an origin that run long enough for evictions, and for late writes to be detected."""
 LONG_S: Final = 6.0
-"""How much longer these runs are: nodes check what they archived again after the longest lifetime of a request."""
+"""How much longer these runs are: nodes check what they shipped again after the longest lifetime of a request."""
 LONG_LIFETIME_S: Final = 1.0
 LONG_GRACE_S: Final = 0.5
 FEWER: Final = 1.4
@@ -448,13 +448,13 @@ def with_rare_faults(seed: int, shape: ClusterShape, faults: Sequence[FaultSpec]
     return tuple(rare[fault.nemesis](fault) if fault.nemesis in rare else fault for fault in faults)
 
 
-def with_long_archive(seed: int, scenario: AmberioScenario) -> AmberioScenario:
-    """The same scenario. With an archive, it may become longer, with few writes per key, late ones, and full disks.
+def with_long_origin(seed: int, scenario: AmberioScenario) -> AmberioScenario:
+    """The same scenario. With an origin, it may become longer, with few writes per key, late ones, and full disks.
 
     It costs no more, as it has fewer operations, and nodes look for parts to collect as seldom as in any run.
     """
     rng = random.Random(f"{seed}/swarm/long archive")
-    if not scenario.archive.is_there or rng.random() >= LONG_SHARE:
+    if not scenario.origin.is_there or rng.random() >= LONG_SHARE:
         return scenario
     load, duration_s = scenario.workload, scenario.duration_s + LONG_S
     slower = FEWER * duration_s / scenario.duration_s
@@ -471,7 +471,7 @@ def with_long_archive(seed: int, scenario: AmberioScenario) -> AmberioScenario:
         sizes=(*load.sizes, bodies) if is_small else load.sizes,
     )
     late = FaultSpec(
-        "archive_late",
+        "origin_late",
         at_s=0.3,
         for_s=round(duration_s - 0.4, 2),
         target="all",
@@ -480,14 +480,14 @@ def with_long_archive(seed: int, scenario: AmberioScenario) -> AmberioScenario:
     )
     if load.versioning == "enabled" and rng.random() < SUSPENDED_SHARE:
         load = replace(load, versioning="suspended")
-    others = [fault for fault in scenario.faults if fault.nemesis != "archive_late"]
-    shape, archive = (
+    others = [fault for fault in scenario.faults if fault.nemesis != "origin_late"]
+    shape, origin = (
         scenario.cluster,
-        replace(scenario.archive, evict_above_bytes=1, request_lifetime_s=LONG_LIFETIME_S, lag_bytes_max=0),
+        replace(scenario.origin, evict_above_bytes=1, request_lifetime_s=LONG_LIFETIME_S, lag_bytes_max=0),
     )
     if shape.parts_grace_s:
         shape = replace(shape, parts_grace_s=LONG_GRACE_S)
     faults = tuple(sorted((late, *others), key=lambda fault: fault.at_s))
     return replace(
-        scenario, duration_s=round(duration_s, 2), cluster=shape, workload=load, faults=faults, archive=archive
+        scenario, duration_s=round(duration_s, 2), cluster=shape, workload=load, faults=faults, origin=origin
     )

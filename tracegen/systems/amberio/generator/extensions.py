@@ -8,17 +8,17 @@ from itertools import count
 from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
-from tracegen.faults.registry import ARCHIVE_NEMESES, LOSES_COPIES
+from tracegen.faults.registry import LOSES_COPIES, ORIGIN_NEMESES
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.codes import shape_of
-from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw, draw_archive_fault
+from tracegen.systems.amberio.generator.base import RESPONSE_MS, draw, draw_origin_fault
 from tracegen.systems.amberio.scenario import (
-    NO_ARCHIVE,
+    NO_ORIGIN,
     AmberioScenario,
-    ArchiveShape,
     ClusterShape,
     LoadShape,
     OriginShape,
+    SharedOriginShape,
     SizeRange,
     load,
     scenario_files,
@@ -58,7 +58,7 @@ def with_changes(seed: int, scenario: AmberioScenario) -> AmberioScenario:
 
 
 def brief(seed: int) -> AmberioScenario:
-    """A short scenario on three nodes at most and a spare one, without an archive.
+    """A short scenario on three nodes at most and a spare one, without an origin.
 
     It costs about half as much, and a larger share of its operations and faults overlap a move.
     """
@@ -69,7 +69,7 @@ def brief(seed: int) -> AmberioScenario:
 
 
 def _is_small(scenario: AmberioScenario) -> bool:
-    return scenario.cluster.nodes <= 3 and scenario.duration_s <= BRIEF_S and not scenario.archive.is_there
+    return scenario.cluster.nodes <= 3 and scenario.duration_s <= BRIEF_S and not scenario.origin.is_there
 
 
 def _with_operators(rng: random.Random, scenario: AmberioScenario, nodes: int, longer_s: float) -> AmberioScenario:
@@ -180,7 +180,7 @@ def with_a_code(seed: int, scenario: AmberioScenario) -> AmberioScenario:
             *(fault for fault in scenario.faults if fault not in losses),
             *(replace(each, times=1) for each in losses[:1]),
         ),
-        archive=replace(scenario.archive, evict_above_bytes=0),
+        origin=replace(scenario.origin, evict_above_bytes=0),
     )
     if rng.random() < CONVERTS_SHARE and not losses:
         return replace(coded, cluster=replace(cluster, code=rng.choice(("none", "rs 2+1")), later_code=code))
@@ -213,7 +213,7 @@ def lookups(seed: int) -> AmberioScenario:
     """A random scenario whose origin has objects from the start. Keys rest for so long that registers are evicted."""
     rng = random.Random(f"{seed}/swarm/lookups")
     drawn = (draw(seed + turn * REDRAW_STRIDE) for turn in count())
-    scenario = next(each for each in drawn if each.archive.evict_above_bytes == 1 and each.cluster.nodes <= 4)
+    scenario = next(each for each in drawn if each.origin.evict_above_bytes == 1 and each.cluster.nodes <= 4)
     load, keys, rarer = scenario.workload, rng.randint(4, 24), rng.choice((1, 5, 20))
     mix = {kind: round(weight / rarer, 3) for kind, weight in load.mix.items()} | {"get": 20.0, "list": 1.0}
     # with a wrong clock, a write during an outage takes the object that it replaces for another writer's
@@ -225,7 +225,7 @@ def lookups(seed: int) -> AmberioScenario:
         seed=seed,
         cluster=replace(scenario.cluster, limits="small"),
         workload=replace(load, keys=keys, mix=mix),
-        archive=replace(scenario.archive, holds=keys - 1, rules=()),
+        origin=replace(scenario.origin, holds=keys - 1, rules=()),
         faults=tuple(_instead(faults, _overtaking(rng, scenario.duration_s, "random", most_ms=1600.0))),
     )
 
@@ -253,14 +253,14 @@ def shared_buckets(seed: int) -> AmberioScenario:
     rng = random.Random(f"{seed}/swarm/origin")
     scenario = rng.choice((draw, draw, draw, glitches, brief))(seed)
     shape, duration_s = replace(scenario.cluster, code="none", later_code="same"), scenario.duration_s
-    faults = [fault for fault in scenario.faults if fault.nemesis not in (*ARCHIVE_NEMESES, *OF_PARTS)]
-    for kind in rng.sample([kind for kind in ARCHIVE_NEMESES if kind != "foreign_writer"], rng.randint(0, 3)):
-        faults.append(draw_archive_fault(rng, shape, ArchiveShape(request_lifetime_s=1.0), kind, duration_s))
+    faults = [fault for fault in scenario.faults if fault.nemesis not in (*ORIGIN_NEMESES, *OF_PARTS)]
+    for kind in rng.sample([kind for kind in ORIGIN_NEMESES if kind != "foreign_writer"], rng.randint(0, 3)):
+        faults.append(draw_origin_fault(rng, shape, OriginShape(request_lifetime_s=1.0), kind, duration_s))
     if rng.random() < OVERTAKING_SHARE:
         faults = _instead(faults, _overtaking(rng, duration_s, "all"))
-    if (of_nodes := [each for each in faults if each.nemesis not in ARCHIVE_NEMESES]) and rng.random() < OUTAGE_SHARE:
+    if (of_nodes := [each for each in faults if each.nemesis not in ORIGIN_NEMESES]) and rng.random() < OUTAGE_SHARE:
         at_s = round(min(rng.choice(of_nodes).ends_s, duration_s) - 0.05, 2)
-        faults = _instead(faults, FaultSpec("archive_down", at_s, OUTAGE_S, target="all", how="reset"))
+        faults = _instead(faults, FaultSpec("origin_down", at_s, OUTAGE_S, target="all", how="reset"))
         duration_s = max(duration_s, round(at_s + OUTAGE_S + 0.1, 2))
     load = LoadShape(
         clients_per_node=max(1, 6 // shape.nodes),
@@ -271,8 +271,8 @@ def shared_buckets(seed: int) -> AmberioScenario:
         repeat_share=rng.choice((0.0, 0.6)),
         sizes=CACHED_SIZES[rng.randint(0, 2) :][: rng.randint(1, 4)],
     )
-    origin = OriginShape(rng.choice(TTL_S), rng.random() < 0.7, rng.choice(CACHE_BYTES))
-    scenario = replace(scenario, duration_s=duration_s, archive=NO_ARCHIVE, origin=origin)
+    shared = SharedOriginShape(rng.choice(TTL_S), rng.random() < 0.7, rng.choice(CACHE_BYTES))
+    scenario = replace(scenario, duration_s=duration_s, origin=NO_ORIGIN, shared_origin=shared)
     return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
 
 
@@ -280,7 +280,7 @@ def _overtaking(rng: random.Random, duration_s: float, target: str, most_ms: flo
     """Throughout a run, the origin's responses are late by random times, and so arrive in any order."""
     jitter_ms = most_ms / rng.choice((1, 4))
     return FaultSpec(
-        "archive_slow", 0.0, duration_s, target=target, delay_ms=1.0, delay_jitter_ms=jitter_ms, direction="in"
+        "origin_slow", 0.0, duration_s, target=target, delay_ms=1.0, delay_jitter_ms=jitter_ms, direction="in"
     )
 
 

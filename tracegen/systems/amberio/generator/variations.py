@@ -11,8 +11,8 @@ from dataclasses import replace
 from typing import Final
 
 from tracegen.core.nemesis import FaultSpec
-from tracegen.faults.registry import ARCHIVE_NEMESES
-from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, are_independent, draw_archive_fault, draw_fault
+from tracegen.faults.registry import ORIGIN_NEMESES
+from tracegen.systems.amberio.generator.base import OF_LINKS, OF_NODES, are_independent, draw_fault, draw_origin_fault
 from tracegen.systems.amberio.operations import KINDS_OF
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape
 
@@ -124,7 +124,7 @@ def _able(scenario: AmberioScenario) -> list[str]:
     """The kinds of faults that this cluster can have and survive (see `tracegen/systems/amberio/generator/base.py`)."""
     has_parts = any(size.max_bytes > 65_536 for size in scenario.workload.sizes)
     able = [*OF_NODES, *(OF_LINKS if scenario.cluster.nodes > 1 else ())]
-    able += ARCHIVE_NEMESES if scenario.archive.is_there else ()
+    able += ORIGIN_NEMESES if scenario.origin.is_there else ()
     return able if has_parts and scenario.cluster.factor >= 3 else [kind for kind in able if kind != "bit_rot"]
 
 
@@ -137,8 +137,8 @@ def _with_fault(rng: random.Random, scenario: AmberioScenario, nemesis: str) -> 
 
 
 def _draw(rng: random.Random, scenario: AmberioScenario, nemesis: str) -> FaultSpec:
-    if nemesis in ARCHIVE_NEMESES:
-        return draw_archive_fault(rng, scenario.cluster, scenario.archive, nemesis, scenario.duration_s)
+    if nemesis in ORIGIN_NEMESES:
+        return draw_origin_fault(rng, scenario.cluster, scenario.origin, nemesis, scenario.duration_s)
     return draw_fault(rng, scenario.cluster, nemesis, scenario.duration_s)
 
 

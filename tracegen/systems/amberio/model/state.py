@@ -67,7 +67,6 @@ class Part:
     body: bytes = field(repr=False)
     etag: str | Chosen
     modified: Moment
-    source: tuple[str, object] | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -274,7 +273,7 @@ class State(Mutable):
     sessions: dict[Caller, Session] = field(default_factory=dict)
     buckets: dict[str, Bucket] = field(default_factory=dict)
     is_recovered: bool = False
-    """Whether the cluster has replaced a lost site, and so looks keys up in its archive."""
+    """Whether the cluster has replaced a lost site, and so looks keys up in its origin."""
     outside: dict[str, Bucket] = field(default_factory=dict)
     """The blobs outside buckets, by the first segment of their paths."""
     are_targets_up: bool = True
@@ -297,8 +296,8 @@ class State(Mutable):
         return self.buckets | ({self.lake.warehouse.name: self.lake.warehouse} if self.lake.warehouse else {})
 
     @property
-    def archive_mode(self) -> str:
-        return archive_mode(self.features)
+    def origin_mode(self) -> str:
+        return origin_mode(self.features)
 
     @property
     def forgets_registers(self) -> bool:
@@ -309,10 +308,10 @@ class State(Mutable):
         return "log_tier" in self.features and bucket in self.logged
 
     def is_shipped(self, bucket: str) -> bool:
-        """Does each of its objects go to the archive, under its own key?"""
-        return self.archive_mode != "none" and not self.is_logged(bucket)
+        """Does each of its objects go to the origin, under its own key?"""
+        return self.origin_mode != "none" and not self.is_logged(bucket)
 
 
-def archive_mode(features: Collection[str]) -> str:
+def origin_mode(features: Collection[str]) -> str:
     """The setting `archive.mode`."""
     return next((mode for mode in ("write_through", "write_back") if mode in features), "none")

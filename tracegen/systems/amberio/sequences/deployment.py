@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from tracegen.core.cluster import ArchiveEntry, Cluster, Response
+from tracegen.core.cluster import Cluster, OriginEntry, Response
 from tracegen.core.nemesis import Capability
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.state import State
@@ -110,9 +110,9 @@ class Deployment(ABC):
         for file in list(self._run_paths.traces.glob(f"{node}.*.ndjson")):
             file.unlink()
 
-    async def archived(self) -> dict[str, ArchiveEntry]:
-        """What the archive holds, by key."""
-        return await self.cluster.archive.contents() if self.cluster.archive else {}
+    async def archived(self) -> dict[str, OriginEntry]:
+        """What the origin holds, by key."""
+        return await self.cluster.origin.contents() if self.cluster.origin else {}
 
     async def cut_power(self, node: str) -> None:
         """Kill a node. In the simulator, it also loses the writes that it has not synced."""

@@ -183,7 +183,7 @@ class Driver:
     async def _inject(self, step: Step) -> None:
         spec = FaultSpec(nemesis_of(step.name), **step.parameters)
         nemesis = NEMESES[spec.nemesis]
-        kind = LINKS if nemesis.breaks_links or nemesis.needs is Capability.ARCHIVE else MACHINES
+        kind = LINKS if nemesis.breaks_links or nemesis.needs is Capability.ORIGIN else MACHINES
         await self._join(*((LINKS,) if kind == LINKS else (MACHINES, ACTION)))
         nodes = self.state.nodes if spec.target == "all" else tuple(spec.target.split("+"))
         if nemesis.needs in self.deployment.capabilities and set(nodes) <= set(self.state.nodes):

@@ -13,10 +13,10 @@ from tracegen.systems.amberio.model.identities import ISSUERS
 from tracegen.systems.amberio.model.lakehouse import WAREHOUSE
 from tracegen.systems.amberio.model.rules.browsers import WEBSITES
 from tracegen.systems.amberio.model.rules.deliveries import STORE, WEBHOOK
-from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, archive_mode
+from tracegen.systems.amberio.model.state import HISTORY_DAYS, LOGGED, MASTER_KEYS, PART_BYTES_MIN, origin_mode
 from tracegen.systems.amberio.model.steps import ACCOUNTS, DAY_S, ROOT
 from tracegen.systems.amberio.node_config import KEYS_FILE, NO_SECTIONS, REQUEST_S
-from tracegen.systems.amberio.scenario import NO_ARCHIVE, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import NO_ORIGIN, ClusterShape, OriginShape
 from tracegen.systems.amberio.sim.small_limits import draw_short_heads, draw_small
 
 Sections = Mapping[str, Any]
@@ -57,7 +57,7 @@ COMMON: Final[Sections] = {
     "monitoring": {"anonymous": ["healthz"]},
     "encryption": {"keys": [{"name": name, "secret": f"{name:-<43}1"} for name in MASTER_KEYS]},
 }
-ARCHIVE_REQUEST_S: Final = 2.0
+ORIGIN_REQUEST_S: Final = 2.0
 LOG: Final[Sections] = {
     "log": {
         **{"backend": "etcd", "etcd": {"endpoints": ["http://log.test"]}, "buckets": list(LOGGED)},
@@ -176,7 +176,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
     ),
     # -- exclusive origins; with the features that they exclude, there is only `operator:CycleOrigin`
     "exclusive_origins": Feature(
-        0.8, {"archive": {"request_lifetime_s": ARCHIVE_REQUEST_S}}, excludes=("archive", "backups", "disk_backups")
+        0.8, {"archive": {"request_lifetime_s": ORIGIN_REQUEST_S}}, excludes=("archive", "backups", "disk_backups")
     ),
     "origin_faults": Feature(needs=("exclusive_origins",), excludes=("origins",)),
     # the origin's clock does not pass days, so its locks would outlast the cluster's
@@ -192,7 +192,7 @@ FEATURES: Final[Mapping[str, Feature]] = {
         needs=("evicted_bodies",),
         excludes=("days",),
     ),
-    # -- the loss of the site, which needs an archive with a mode, or an exclusive origin
+    # -- the loss of the site, which needs a default origin with a mode, or a bucket's exclusive origin
     "site_loss": Feature(0.5, excludes=("disk_backups",), shape=DURABLE),
     "returning_site": Feature(0.5, needs=("site_loss",)),
     "resizing": Feature(0.6, needs=("site_loss",), nodes_min=3),
@@ -253,14 +253,14 @@ class Setup:
         return ClusterShape(self.nodes + spares, factor, factor // 2 + 1, spares=spares, **fields)
 
     @property
-    def archive(self) -> ArchiveShape:
+    def origin(self) -> OriginShape:
         if "archive" not in self.features:
-            return NO_ARCHIVE
-        return ArchiveShape(
+            return NO_ORIGIN
+        return OriginShape(
             kind="directory" if "directory_archive" in self.features else "s3",
-            mode=archive_mode(self.features),
+            mode=origin_mode(self.features),
             evict_above_bytes=int("eviction" in self.features),
-            request_lifetime_s=ARCHIVE_REQUEST_S,
+            request_lifetime_s=ORIGIN_REQUEST_S,
         )
 
     @property

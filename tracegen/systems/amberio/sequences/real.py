@@ -33,7 +33,7 @@ class RealDeployment(Deployment):
     """Its cluster is not started yet."""
 
     cluster: RealCluster
-    capabilities = (Capability.BASIC, Capability.PROXIES, Capability.ARCHIVE)
+    capabilities = (Capability.BASIC, Capability.PROXIES, Capability.ORIGIN)
 
     def __init__(self, setup: Setup, cluster: RealCluster, run_paths: RunPaths) -> None:
         self._run_paths = run_paths

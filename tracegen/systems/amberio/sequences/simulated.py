@@ -17,7 +17,7 @@ from impl.config.settings import Settings
 from impl.node.startup.opening import accept_copies
 from impl.server.config_file import settings_of
 from impl.server.server import Server
-from tracegen.core.cluster import ArchiveEntry, Response
+from tracegen.core.cluster import OriginEntry, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.model.state import State
@@ -32,7 +32,7 @@ from tracegen.systems.amberio.sim.audits.copies import short_of_copies
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.deliveries import SimDeliveryClient
 from tracegen.systems.amberio.sim.grpc import SimCall
-from tracegen.systems.amberio.sim.settings import SECRET
+from tracegen.systems.amberio.sim.settings import ORIGIN_PLACES, SECRET
 from tracegen.systems.amberio.sim.simulation import Simulation
 
 CORRUPT_FILES: Final = 3
@@ -53,11 +53,9 @@ class SimDeployment(Deployment):
         # before the cluster, as the last one that is made times the loop's work
         self._cloud = _cloud(setup, sim, run_paths) if {"origins", "exclusive_origins"} & {*setup.features} else None
         settings = self._settings(setup.sections)
-        cluster = SimCluster(
-            setup.shape, run_paths, sim.loop, str(setup.seed), archive=setup.archive, settings=settings
-        )
+        cluster = SimCluster(setup.shape, run_paths, sim.loop, str(setup.seed), origin=setup.origin, settings=settings)
         sim.at_exit(cluster.close)
-        directory = run_paths.disks.with_name("archive") if setup.archive.kind == "directory" else None
+        directory = run_paths.disks.with_name("archive") if setup.origin.kind == "directory" else None
         self.tiers = SimTiers(cluster, setup.seed, directory)
         sim.at_exit(self.tiers.close)
         super().__init__(setup, cluster)
@@ -118,7 +116,7 @@ class SimDeployment(Deployment):
         self.cluster.make_new(node)
         self.tiers.lose_hot_tier(node)
 
-    async def archived(self) -> dict[str, ArchiveEntry]:
+    async def archived(self) -> dict[str, OriginEntry]:
         return self.tiers.archived()
 
     def configure(self, node: str, sections: Sections) -> None:
@@ -181,14 +179,14 @@ class SimDeployment(Deployment):
         return self._settings(self.sections[node])
 
     def _settings(self, sections: Sections) -> Settings:
-        shape, archive, paths = self.shape, self.setup.archive, self._run_paths
+        shape, origin, paths = self.shape, self.setup.origin, self._run_paths
         sites = [
             NodeSite(node, node, 1, disks_below(str(paths.disks / node), shape.disks_per_node), str(paths.traces))
             for node in shape.node_ids
         ]
-        place = {archive.kind: {"bucket" if archive.kind == "s3" else "path": "simulated"}}
-        of_archive = archive.sections(place) if archive.is_there else NO_SECTIONS
-        config = node_config(sites[0], sites, shape, SECRET, routes={}, archive=of_archive)
+        place = {origin.kind: ORIGIN_PLACES.get(origin.kind)}
+        of_origin = origin.sections(place) if origin.is_there else NO_SECTIONS
+        config = node_config(sites[0], sites, shape, SECRET, routes={}, origin=of_origin)
         return settings_of(merged(config, {"trace": {"enabled": shape.nodes > 1}}, sections), {}, "the sequence")
 
 

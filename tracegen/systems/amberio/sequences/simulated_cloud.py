@@ -9,15 +9,15 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from impl.access.credentials import Credential, Credentials, Identity
-from impl.origin.client.transport import HttpRequest
+from impl.origin.client.transport import HttpRequest, HttpResponse
 from tracegen.core.cluster import Response
 from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY
 from tracegen.systems.amberio.model.state import LOCATIONS
 from tracegen.systems.amberio.model.steps import ROOT
 from tracegen.systems.amberio.scripting import send_once
-from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
-from tracegen.systems.amberio.sim.origin import SimTransport
+from tracegen.systems.amberio.sim.origin import SimBucket
+from tracegen.systems.amberio.sim.transport import DEFAULT_ENDPOINT, SimTransport
 
 NODE: Final = "n1"
 SECTIONS: Final = {"s3": {"domains": ["s3.us-east-1.amazonaws.com"]}}
@@ -39,9 +39,9 @@ class SimCloud:
 
     def connect(self, edge: SimCluster, rng: random.Random) -> None:
         """Be the origin of this cluster, over routes that faults hit only if it `has_origin_faults`."""
-        routes = edge.origin if edge.has_origin_faults else SimBucket(edge.loop, rng, edge.nodes)
+        routes = edge.sim_bucket if edge.has_origin_faults else SimBucket(edge.loop, rng, edge.nodes)
         for node in edge.nodes:
-            transport = edge.transports[node] = SimTransport(routes, node, rng)
+            transport = edge.transports[node] = _Routes(routes, node, rng, SimTransport(edge.sim_bucket, node, rng))
             transport.serve = partial(self._serve, edge)
             edge.sim_node(node).open_transport = transport.open
 
@@ -71,3 +71,14 @@ class SimCloud:
         response = await send_once(self.cluster, NODE, method, target, content, headers, TIMEOUT_S)
         assert response is not None, "the origin has no faults"
         return response
+
+
+class _Routes(SimTransport):
+    """A node's transport to the cloud, which leaves the requests for its `default` origin to the simulated bucket."""
+
+    def __init__(self, routes: SimBucket, node: str, rng: random.Random, default: SimTransport) -> None:
+        super().__init__(routes, node, rng)
+        self._default = default
+
+    async def send(self, request: HttpRequest) -> HttpResponse:
+        return await (self._default.send if request.url.startswith(DEFAULT_ENDPOINT) else super().send)(request)

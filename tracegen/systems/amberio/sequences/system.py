@@ -23,8 +23,8 @@ from tracegen.mutants.process import call_with, mutants_here
 from tracegen.runner.checking import verify
 from tracegen.runner.report import RunReport, read_report
 from tracegen.runner.run import execute
-from tracegen.systems.amberio.archive.s3 import ProxiedArchive
 from tracegen.systems.amberio.model.steps import Step
+from tracegen.systems.amberio.origin.s3 import ProxiedOrigin
 from tracegen.systems.amberio.sequences.features import ACCESS_KEYS, Setup, merged
 from tracegen.systems.amberio.sequences.generator import STEPS, Generator
 from tracegen.systems.amberio.sequences.real import ProcessDeployment, RealDeployment
@@ -109,7 +109,7 @@ class SequenceSystem(Amberio):
         if lacking := [each for each in drawn.features if each in _LACKING[backend]]:
             notify(f"without {', '.join(lacking)}, which this backend lacks")
         self._setup = replace(drawn, features=tuple(each for each in drawn.features if each not in lacking)).permitted()
-        self._shape, self._archive, self.nodes = self._setup.shape, self._setup.archive, self._setup.shape.node_ids
+        self._shape, self._origin, self.nodes = self._setup.shape, self._setup.origin, self._setup.shape.node_ids
         super().configure(scenario, backend, run_paths, notify)
 
     def own_suite(self, scenario: Scenario) -> Suite:
@@ -123,13 +123,13 @@ class SequenceSystem(Amberio):
         return Suite(workloads, [verify])
 
     @asynccontextmanager
-    async def running_archive(
+    async def running_origin(
         self, cluster: PluginCluster, existing: Sequence[ExistingObject]
-    ) -> AsyncIterator[ProxiedArchive | None]:
+    ) -> AsyncIterator[ProxiedOrigin | None]:
         host = self._deployment.cluster.gateway
         log = self._deployment.log.running(host) if "log_tier" in self._setup.features else nullcontext()
-        async with log, self._deployment.targets.serving(host), super().running_archive(cluster, existing) as archive:
-            yield archive
+        async with log, self._deployment.targets.serving(host), super().running_origin(cluster, existing) as origin:
+            yield origin
 
     def config_of(self, node: Node) -> dict[str, object]:
         return merged(super().config_of(node), self._deployment.sections_of(node), self._config)

@@ -32,8 +32,7 @@ from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.cluster import ExistingObject, NodeState, ProbeResult, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape, OriginShape
-from tracegen.systems.amberio.sim.archive import SimBucket
+from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ORIGIN, ClusterShape, OriginShape, SharedOriginShape
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.audits.disks import audit, corrupt_rows, rows_left, unstored
 from tracegen.systems.amberio.sim.audits.failure_detector import DetectorAudit
@@ -48,17 +47,18 @@ from tracegen.systems.amberio.sim.glitching import Glitching
 from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
 from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.operators import SimOperators
-from tracegen.systems.amberio.sim.origin import DirectConnection, SimTransport
+from tracegen.systems.amberio.sim.origin import SimBucket
 from tracegen.systems.amberio.sim.settings import (
     OPERATOR_KEYS,
     SECRET,
     body_settings,
     cluster_table,
-    draw_archive_limits,
     draw_limits,
+    draw_origin_limits,
     settings_of,
 )
 from tracegen.systems.amberio.sim.simulation import quiet_logs
+from tracegen.systems.amberio.sim.transport import DirectConnection, SimTransport
 from tracegen.systems.amberio.upgrades import AmberioUpgrades
 from tracegen.systems.amberio.workload.native import BLOBS
 
@@ -138,8 +138,8 @@ class SimCluster:
         loop: SimLoop,
         seed: str,
         *,
-        archive: ArchiveShape = NO_ARCHIVE,
-        origin: OriginShape | None = None,
+        origin: OriginShape = NO_ORIGIN,
+        shared_origin: SharedOriginShape | None = None,
         trace: bool = True,
         advanced: AdvancedSettings = ADVANCED_DEFAULTS,
         settings: Settings | None = None,
@@ -165,17 +165,17 @@ class SimCluster:
         self._named_stripes: dict[str, dict[stripes.Named, list[str]]] = {name: {} for name in self._names}
         limits = draw_limits(random.Random(f"{seed}/limits"), shape)
         traces = run_paths.traces if trace else None
-        settings = settings or settings_of(shape, traces, run_paths.disks, limits, archive, advanced=advanced)
-        if origin:
-            cache = CacheSettings(origin.cache_bytes, trace_file=run_paths.cache_trace)
+        settings = settings or settings_of(shape, traces, run_paths.disks, limits, origin, advanced=advanced)
+        if shared_origin:
+            cache = CacheSettings(shared_origin.cache_bytes, trace_file=run_paths.cache_trace)
             settings = msgspec.structs.replace(settings, cache=cache)
-        self._settings, self._is_cache = settings, origin is not None
-        self._evicts = archive.evict_above_bytes > 0
+        self._settings, self._is_cache = settings, shared_origin is not None
+        self._evicts = origin.evict_above_bytes > 0
         self._bucket: SimBucket | None = None
-        if archive.is_there:
+        if origin.is_there:
             rng = random.Random(f"{seed}/archive")
-            self._bucket = SimBucket(loop, rng, self._names, archive.request_lifetime_s, part_bytes=advanced.part_bytes)
-        archive_limits = draw_archive_limits(random.Random(f"{seed}/archive-limits"), shape, archive.request_lifetime_s)
+            self._bucket = SimBucket(loop, rng, self._names, origin.request_lifetime_s, part_bytes=advanced.part_bytes)
+        origin_limits = draw_origin_limits(random.Random(f"{seed}/archive-limits"), shape, origin.request_lifetime_s)
         table = cluster_table(shape)
         self._table = cluster_table(dataclasses.replace(shape, spares=0))  # as it is in the end
         if wrong := next((nodes for nodes in table.table if len(set(nodes)) != shape.factor), None):
@@ -194,31 +194,30 @@ class SimCluster:
                 self.network,
                 self._disks[name],
                 random.Random(f"{seed}/node/{name}"),
-                self._bucket,
-                archive_limits,
+                origin_limits,
             )
             for name in self._names
         }
         for node in self._nodes.values():
             node.on_removed = functools.partial(self._removed, node)
-            if origin or archive.is_attached or shape.version:
+            if shared_origin or origin.is_attached or shape.version:
                 node.access_keys = OPERATOR_KEYS
             if shape.later_code != "same":
                 node.later_bodies = body_settings(shape.later_code, shape)
         self.has_origin_faults = self._is_cache
-        """Do the faults of an archive hit the routes to `origin`?"""
-        self.origin = self._bucket or SimBucket(loop, random.Random(f"{seed}/archive"), self._names)
+        """Do the faults of an origin hit the routes to `sim_bucket`?"""
+        self.sim_bucket = self._bucket or SimBucket(loop, random.Random(f"{seed}/archive"), self._names)
         """The S3 that nodes find at every origin's address."""
         self.transports = {
-            name: SimTransport(self.origin, name, random.Random(f"{seed}/{name}")) for name in self._names
+            name: SimTransport(self.sim_bucket, name, random.Random(f"{seed}/{name}")) for name in self._names
         }
         for name, transport in self.transports.items():
             self._nodes[name].open_transport = transport.open
         self.passed_on: set[bytes] = set()
-        """The bodies that an origin outside `origin` has stored. They need be on no disk."""
+        """The bodies that an origin outside `sim_bucket` has stored. They need be on no disk."""
         self.glitching = Glitching(loop, self._nodes)
         self.operators = SimOperators(tuple(self._nodes.values()), shape, seed)
-        self._quiescence = Quiescence(tuple(self._nodes.values()), shape, archive)
+        self._quiescence = Quiescence(tuple(self._nodes.values()), shape, origin)
         self.pace = random.Random(f"{seed}/pace") if shape.limits == "small" else None
         """Draws how slowly clients send and receive bodies; None if they do so at once."""
 
@@ -254,12 +253,12 @@ class SimCluster:
         return self._names
 
     @property
-    def archive(self) -> SimBucket | None:
-        return self.origin if self.has_origin_faults else self._bucket
+    def origin(self) -> SimBucket | None:
+        return self.sim_bucket if self.has_origin_faults else self._bucket
 
     def origin_connection(self) -> DirectConnection:
         """See `suite.Inspected`."""
-        return DirectConnection(self.origin.fake_bucket)
+        return DirectConnection(self.sim_bucket.fake_bucket)
 
     def sim_node(self, node: str) -> SimNode:
         return self._nodes[node]
@@ -384,7 +383,7 @@ class SimCluster:
             held = self._bucket.objects().items()
             archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
-            self._run_paths.archive_changes.write_bytes(b"".join(lines))
+            self._run_paths.origin_changes.write_bytes(b"".join(lines))
         table, evicts = self._table, self._evicts or self._settings.archive.evict
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += corrupt_rows(self._databases)

@@ -1,4 +1,4 @@
-"""The objects of the simulated archive, and S3's operations on them, without faults or latency."""
+"""The objects of the simulated origin, and S3's operations on them, without faults or latency."""
 
 import hashlib
 from bisect import bisect_left, bisect_right, insort
@@ -6,9 +6,9 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from impl.base.model import PART_BYTES
-from impl.origin.bucket.interface import ArchiveCondition, ArchivedObject, ArchiveEntry, ArchivePage, ObjectLabel
-from tracegen.core.cluster import ArchiveChange
-from tracegen.systems.amberio.archive.metadata import GENERATION, SHIP
+from impl.origin.bucket.interface import ObjectLabel, OriginCondition, OriginEntry, OriginObject, OriginPage
+from tracegen.core.cluster import OriginChange
+from tracegen.systems.amberio.origin.metadata import GENERATION, SHIP
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 
 
@@ -33,9 +33,9 @@ class FakeBucket:
 
     def __init__(self, now_s: Callable[[], float], part_bytes: int = PART_BYTES) -> None:
         self._part_bytes = part_bytes
-        self.changes: list[ArchiveChange] = []
+        self.changes: list[OriginChange] = []
         self.digests: set[str] = set()
-        self.objects: dict[str, tuple[ArchivedObject, bytes]] = {}
+        self.objects: dict[str, tuple[OriginObject, bytes]] = {}
         self.uploads: dict[str, _Upload] = {}
         self._keys: list[str] = []
         self._uploads_made = 0
@@ -43,33 +43,25 @@ class FakeBucket:
         self.sent_at_s = 0.0
         """When the current request was sent."""
 
-    def put_object(self, key: str, body: bytes, label: ObjectLabel, condition: ArchiveCondition) -> str:
+    def put_object(self, key: str, body: bytes, label: ObjectLabel, condition: OriginCondition) -> str:
         return self._store(key, body, hashlib.md5(body, usedforsecurity=False).hexdigest(), label, condition)
 
-    def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[ArchivedObject, bytes]:
-        about, content = self._of(key)
-        if if_match is not None:
-            self._check(key, ArchiveCondition(if_match))
-        if start >= len(content):
-            raise BucketFailure(416, "InvalidRange")
-        return about, content[start:stop]
-
-    def head_object(self, key: str) -> ArchivedObject:
+    def head_object(self, key: str) -> OriginObject:
         return self._of(key)[0]
 
     def delete_object(self, key: str, if_match: str | None) -> None:
-        self._check_write(key, ArchiveCondition(if_match), None)
+        self._check_write(key, OriginCondition(if_match), None)
         if self.objects.pop(key, None) is not None:
             self._keys.remove(key)
-            self._log_change(key, None, ArchiveCondition(if_match), None)
+            self._log_change(key, None, OriginCondition(if_match), None)
 
-    def list_objects(self, prefix: str, after: str | None, limit: int) -> ArchivePage:
+    def list_objects(self, prefix: str, after: str | None, limit: int) -> OriginPage:
         # code points sort as their UTF-8 bytes do
         begin = bisect_left(self._keys, prefix) if after is None or after < prefix else bisect_right(self._keys, after)
         keys = [key for key in self._keys[begin : begin + limit + 1] if key.startswith(prefix)]
         found = (self.objects[key][0] for key in keys[:limit])
-        listed = tuple(ArchiveEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms) for about in found)
-        return ArchivePage(listed, keys[limit - 1] if len(keys) > limit else None)
+        listed = tuple(OriginEntry(about.key, about.size_bytes, about.etag, about.modified_at_ms) for about in found)
+        return OriginPage(listed, keys[limit - 1] if len(keys) > limit else None)
 
     def create_upload(self, key: str, label: ObjectLabel) -> str:
         self._uploads_made += 1
@@ -83,11 +75,11 @@ class FakeBucket:
 
     def copied(self, key: str, if_match: str | None, span: str) -> bytes:
         """The bytes that a copy takes from its source; `span` is like "bytes=0-9", or "" for all."""
-        self._check(key, ArchiveCondition(if_match))
+        self._check(key, OriginCondition(if_match))
         first, _, last = span.removeprefix("bytes=").partition("-")
         return self._of(key)[1][int(first or 0) : int(last) + 1 if last else None]
 
-    def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: ArchiveCondition) -> str:
+    def complete_upload(self, upload: str, parts: Sequence[tuple[int, str]], condition: OriginCondition) -> str:
         """`parts` has the number and the etag of each."""
         begun = self._upload(upload)
         bodies = []
@@ -105,23 +97,23 @@ class FakeBucket:
         self._upload(upload)
         del self.uploads[upload]
 
-    def swap(self, key: str, new: tuple[ArchivedObject, bytes] | None) -> tuple[ArchivedObject, bytes] | None:
+    def swap(self, key: str, new: tuple[OriginObject, bytes] | None) -> tuple[OriginObject, bytes] | None:
         """As another writer, store this very object, or none. Returns what was there."""
         old = self.objects.pop(key, None)
         if new is not None:
             self.objects[key] = new
         self._keys = sorted(self.objects)
         generation, etag = (None, None) if new is None else (generation_of(new[0].metadata), new[0].etag)
-        self.changes.append(ArchiveChange(self._now_s(), key, generation, etag, is_foreign=True))
+        self.changes.append(OriginChange(self._now_s(), key, generation, etag, is_foreign=True))
         return old
 
-    def _store(self, key: str, content: bytes, etag: str, label: ObjectLabel, condition: ArchiveCondition) -> str:
+    def _store(self, key: str, content: bytes, etag: str, label: ObjectLabel, condition: OriginCondition) -> str:
         self._check_write(key, condition, label)
         if key not in self.objects:
             insort(self._keys, key)
         now_ms = EPOCH_MS + int(self._now_s() * 1000)
         metadata, headers = dict(label.metadata), dict(label.headers)
-        about = ArchivedObject(key, len(content), etag, now_ms, label.content_type, metadata, None, headers)
+        about = OriginObject(key, len(content), etag, now_ms, label.content_type, metadata, None, headers)
         self.objects[key] = (about, content)
         self._log_change(key, etag, condition, label)
         self.digests.update(
@@ -129,7 +121,7 @@ class FakeBucket:
         )
         return etag
 
-    def _check_write(self, key: str, condition: ArchiveCondition, label: ObjectLabel | None) -> None:
+    def _check_write(self, key: str, condition: OriginCondition, label: ObjectLabel | None) -> None:
         try:
             self._check(key, condition)
         except BucketFailure:
@@ -140,14 +132,14 @@ class FakeBucket:
         self,
         key: str,
         etag: str | None,
-        condition: ArchiveCondition,
+        condition: OriginCondition,
         label: ObjectLabel | None,
         is_refused: bool = False,
     ) -> None:
         """Log that a write arrived; one without a label is a deletion."""
         metadata = {} if label is None else label.metadata
         self.changes.append(
-            ArchiveChange(
+            OriginChange(
                 self._now_s(),
                 key,
                 generation_of(metadata),
@@ -161,7 +153,7 @@ class FakeBucket:
             )
         )
 
-    def _of(self, key: str) -> tuple[ArchivedObject, bytes]:
+    def _of(self, key: str) -> tuple[OriginObject, bytes]:
         if key not in self.objects:
             raise BucketFailure(404, "NoSuchKey")
         return self.objects[key]
@@ -171,7 +163,7 @@ class FakeBucket:
             raise BucketFailure(404, "NoSuchUpload")
         return self.uploads[upload]
 
-    def _check(self, key: str, condition: ArchiveCondition) -> None:
+    def _check(self, key: str, condition: OriginCondition) -> None:
         is_another = condition.if_match is not None and self._of(key)[0].etag != condition.if_match
         if is_another or (condition.if_absent and key in self.objects):
             raise BucketFailure(412, "PreconditionFailed")

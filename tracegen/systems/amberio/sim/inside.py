@@ -7,14 +7,13 @@ This is the only module that reads the server's private state. It checks nothing
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from pathlib import PurePath
-from typing import Final, NamedTuple, cast
+from typing import Final, NamedTuple
 
 import apsw
 
 from impl.base.errors import InternalError
 from impl.base.model import UPLOAD_PARTS_START, Head, Register, replicated
 from impl.config.tiers import DEFAULT_START
-from impl.origin.bucket.remote import RemoteArchive
 from impl.server.server import Server
 from impl.storage.digests import slot_digests
 from impl.storage.disks import DataDisk
@@ -39,7 +38,7 @@ class StoredRow(NamedTuple):
 
 
 class PartUse(NamedTuple):
-    """A head names a part. `is_archived`: only as its current body, of which the archive keeps a copy for good."""
+    """A head names a part. `is_archived`: only as its current body, of which the origin keeps a copy for good."""
 
     path: str
     is_archived: bool
@@ -200,9 +199,9 @@ class Inside:
         held["changes of leased paths"] = len(self._requests.coordinator._pinning._grants._changes)
         held["recalls of memory"] = uploads._write_budget._is_recalling + uploads.read_budget._is_recalling
         held["registers to recover"] = len(self.running.recoverer._lost)
-        held["fetches from the archive"] = len(self.server.tiering._fetcher._fetching)
-        archives = [cast(RemoteArchive, tier.archive) for tier in self.server.tiering.resolver.tiers()]
-        held["places in the queue for the archive"] = sum(archive._unguarded.waiting for archive in archives)
+        held["fetches from the origin"] = len(self.server.tiering._fetcher._fetching)
+        links = self.server.origins.cache.origins.links.values()
+        held["places in the queues for origins"] = sum(link.waiting for link in links)
         for disk in self._all:
             queue = self._registers._commits[disk]
             held[f"jobs of disk {disk.number}"], held[f"bytes of jobs of disk {disk.number}"] = (

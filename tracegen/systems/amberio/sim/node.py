@@ -6,6 +6,7 @@ import math
 import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from pathlib import Path
 from typing import Any, Final, NoReturn, TypeVar
 
 import msgspec
@@ -23,12 +24,10 @@ from impl.cluster.registry.embedded import Cluster as ClusterTable
 from impl.components.logtier.component import LogTierComponent, OpenLogTier
 from impl.config.schema import Address
 from impl.config.settings import Settings
-from impl.config.tiers import ArchiveSettings
 from impl.node.environment import NodeEnvironment
 from impl.node.startup.bootstrap import Uninitialised
-from impl.origin.bucket.interface import Archive, ArchiveBucket
-from impl.origin.bucket.remote import RemoteArchive
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.bucket.tree import DirectoryTree
 from impl.origin.client.transport import Transport, TransportError
 from impl.origin.environment import OriginEnvironment
 from impl.server.components import COMPONENTS
@@ -43,7 +42,6 @@ from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.errors import HarnessError, HitByAnotherFault
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim import issuer
-from tracegen.systems.amberio.sim.archive import SimBucket
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import Dialler, SimClock, SimLock, SimRandom, SimSpace
 from tracegen.systems.amberio.sim.http import SimRequest
@@ -140,8 +138,7 @@ class SimNode:
         network: SimNetwork,
         disk: SimDisk | SimDisks,
         draw: random.Random,
-        bucket: SimBucket | None = None,
-        archive_limits: ArchiveLimits | None = None,
+        origin_limits: OriginLimits | None = None,
     ) -> None:
         self.name = name
         self.disk = disk
@@ -155,8 +152,8 @@ class SimNode:
         self.open_transport: Callable[[], Awaitable[Transport]] = _no_origins
         self.log_tier: OpenLogTier = _not_simulated
         """Opens its log tier, if its settings have one."""
-        self.directory: Callable[[str, bool], ArchiveBucket] | None = None
-        """With one, its archive is that instead of the simulated S3. It gets the node's name and `was_there`."""
+        self.directory: Callable[[str, bool], DirectoryTree] | None = None
+        """Opens an origin that is a directory. It gets the node's name and `was_there`."""
         self.reread: Callable[[], Settings] = lambda: self.settings
         self.is_guarded = False
         """Do native writes look up their bucket, as on a real node? Faults then fail many before they take a step."""
@@ -170,8 +167,7 @@ class SimNode:
         self._lock = SimLock(loop)
         self._loop = loop
         self._network = network
-        self._bucket = bucket
-        self._archive_limits = archive_limits or ArchiveLimits()
+        self._origin_limits = origin_limits or OriginLimits()
         self._draw = draw
         self._random = SimRandom(draw)
         self._now: _Incarnation | None = None
@@ -302,9 +298,9 @@ class SimNode:
         environment = Environment(
             node=self._environment(is_new),
             origins=OriginEnvironment(
-                open_archive=self._open_archive,
+                open_tree=self._open_tree,
                 open_transport=lambda: self.open_transport(),
-                limits=self._archive_limits,
+                limits=self._origin_limits,
             ),
             components=[
                 LogTierComponent(self.log_tier) if isinstance(each, LogTierComponent) else each for each in COMPONENTS
@@ -322,7 +318,9 @@ class SimNode:
             examine=_examine,
             host=Job(),
         )
-        return await start_server(config, environment)
+        server = await start_server(config, environment)
+        self._check_first_use(server)
+        return server
 
     async def _restart(self, now: _Incarnation) -> None:
         if self._now is now:
@@ -343,14 +341,17 @@ class SimNode:
             is_new=is_new,
         )
 
-    async def _open_archive(self, settings: ArchiveSettings, was_there: bool) -> Archive:
-        assert self._bucket is not None, f"{self.name} asks for an archive that the scenario does not have"
-        if not was_there and (self.disk.is_replaced or self.settings.node(self.name).is_added):
-            self.violations[f"{self.name} came later, and would mistake an unmounted directory for a new archive"] = (
-                None
-            )
-        bucket = self.directory(self.name, was_there) if self.directory else self._bucket.access(self.name)
-        return RemoteArchive(bucket, self._archive_limits, self.clock, self._random)
+    def _open_tree(self, root: Path, was_there: bool) -> DirectoryTree:
+        assert self.directory is not None, f"{self.name} asks for a directory that the scenario does not have"
+        return self.directory(self.name, was_there)
+
+    def _check_first_use(self, server: Server) -> None:
+        default, came_later = (
+            server.origins.resolver.default,
+            self.disk.is_replaced or self.settings.node(self.name).is_added,
+        )
+        if default is not None and came_later and not default.monitor.was_there:
+            self.violations[f"{self.name} came later, and would mistake an unmounted directory for a new origin"] = None
 
     async def _stop(self, now: _Incarnation, server: Server) -> None:
         """Shut the server down as on SIGTERM, and check that nothing of it is left."""
@@ -502,7 +503,7 @@ class SimNode:
                     self.violations[gone] = None
 
     def _removed(self, file: str) -> None:
-        """The node has deleted a file. If that was a part, only bodies that are in the archive may have needed it."""
+        """The node has deleted a file. If that was a part, only bodies that are in the origin may have needed it."""
         if "/slots/" in file and any(self.disk.files(file[file.rindex("/slots/") :])):
             return  # it has moved to another disk, or has a copy there
         self._removed_s = self._loop.time()

@@ -1,255 +1,418 @@
-"""The simulated S3 (`archive.py`) as an origin: a node's `Transport` to it, and its HTTP API.
+"""The simulated origin: S3 in memory, in virtual time, with outages, throttling and lost responses.
 
-Requests take the node's route to the archive, so the same faults hit them. Every endpoint and bucket name leads to the
-one bucket. It checks no signatures, and has no versions, tags or locks.
+It belongs to no node: a request in flight survives its sender, and stored objects survive all nodes. Each node has its
+own route to it, which can be cut off separately, and uses it through the server's own client (`transport.py`).
+All randomness comes from one seeded source. `DirectoryOrigin` is the other kind of origin.
 """
 
 import asyncio
 import contextvars
+import hashlib
+import math
 import random
-from collections.abc import Awaitable, Callable, Sequence
-from datetime import UTC, datetime
-from email.utils import formatdate
-from typing import Final
-from urllib.parse import parse_qsl, unquote, urlsplit
-from xml.sax.saxutils import escape
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
 
-from impl.base.errors import AmberioError
-from impl.origin.bucket.interface import HEADERS, ArchiveCondition, ObjectLabel
-from impl.origin.client.requests import parse
-from impl.origin.client.transport import HttpRequest, HttpResponse, TransportError
-from impl.origin.definition import AccessKey
-from tracegen.core.cluster import Response
-from tracegen.systems.amberio.scripting import xml
-from tracegen.systems.amberio.sim.archive import BYTES_PER_S, SimBucket
-from tracegen.systems.amberio.sim.boto import BucketRequest, Fields
-from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket
+from impl.base.environment import RealDisk
+from impl.base.model import PART_BYTES
+from impl.origin.bucket.directory import DirectoryBucket
+from impl.origin.bucket.interface import ALWAYS, ObjectLabel, OriginObject
+from impl.origin.bucket.retries import READ_STARTS
+from impl.origin.bucket.tree import DirectoryTree
+from impl.origin.client.link import OriginLink
+from tracegen.backends.sim.glitch import Kind, glitch_of_call
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.cluster import ExistingObject, OriginChange, OriginEntry, OriginRoute, Outage, ProbeResult
+from tracegen.systems.amberio.origin.records import is_reserved
+from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
+from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket, generation_of, sha256_of
 
-SILENCE_S: Final = 60.0
-"""When a node gives up on a silent connection, as in `impl/origin/client/http.py`."""
-_OPERATIONS: Final = {
-    "GET": "get_object",
-    "HEAD": "head_object",
-    "PUT": "put_object",
-    "DELETE": "delete_object",
-    "POST": "complete_upload",
-}
-_META: Final = "x-amz-meta-"
+LATENCY_S: Final = (0.005, 0.05)
+BYTES_PER_S: Final = 20e6
 
-
-class SimTransport:
-    """See `Transport`. `serve` gets each request that arrives, and its body. `open_responses` are not closed yet."""
-
-    def __init__(self, bucket: SimBucket, node: str, rng: random.Random) -> None:
-        self.serve: Callable[[HttpRequest, bytes], Awaitable[Response]] = self._serve
-        self.open_responses: set[HttpResponse] = set()
-        self._bucket = bucket
-        self._node = node
-        self._rng = rng
-
-    async def open(self) -> "SimTransport":
-        """A node's `open_transport`. The connections of its last incarnation are gone."""
-        self.open_responses.clear()
-        return self
-
-    async def send(self, request: HttpRequest) -> HttpResponse:
-        route = self._bucket.route(self._node)
-        if route.faults.outage == "refuses":
-            route.done["outage"] += 1
-            raise TransportError("the connection is refused", was_sent=False)
-
-        def arrive() -> Fields:
-            return {"response": contextvars.Context().run(asyncio.ensure_future, self.serve(request, body))}
-
-        try:
-            body = request.body if isinstance(request.body, bytes) else b"".join([each async for each in request.body])
-            sent = BucketRequest(_OPERATIONS[request.method], arrive, _key_in(request.url), len(body))
-            async with asyncio.timeout(SILENCE_S):
-                reply = await self._bucket.send(self._node, sent)
-        except (AmberioError, TimeoutError) as error:
-            raise TransportError(repr(error), was_sent=True) from None
-        if reply == BucketFailure():
-            raise TransportError("the connection broke", was_sent=True)
-        whole = _refusal(reply) if isinstance(reply, BucketFailure) else await asyncio.shield(reply["response"])
-        content = b"" if request.method == "HEAD" else whole.body
-        middle = self._rng.randint(0, len(content))
-        pieces = [content[:middle], None if content and self._rng.random() < route.faults.cut else content[middle:]]
-        return _Arriving(whole, [piece for piece in pieces if piece != b""], self.open_responses)
-
-    async def default_key(self) -> AccessKey:
-        return AccessKey("simulated", "simulated")
-
-    async def close(self) -> None:
-        return None
-
-    async def _serve(self, request: HttpRequest, body: bytes) -> Response:
-        return respond(self._bucket.fake_bucket, request, body)
+WRITES: Final = ("put_object", "delete_object", "complete_upload")
+FASTEST_LATE: Final = 0.3
+"""A late request is delayed by at least this share of `late_s`."""
+FOR_EVER_S: Final = float("inf")
 
 
-class _Arriving:
-    """An `HttpResponse`. The connection breaks at a piece that is None."""
+class BucketRequest(NamedTuple):
+    """A request on its way. `step` executes it and returns its response, and `size_bytes` is the size of its body."""
 
-    def __init__(self, whole: Response, pieces: list[bytes | None], open_responses: set[HttpResponse]) -> None:
-        self.status = whole.status
-        self.headers = {name.decode(): value.decode("latin-1") for name, value in whole.headers.items()}
-        self._pieces = iter(pieces)
-        self._open = open_responses
-        open_responses.add(self)
-
-    async def read(self) -> bytes:
-        if (piece := next(self._pieces, b"")) is None:
-            raise TransportError("the connection broke", was_sent=True)
-        await asyncio.sleep(len(piece) / BYTES_PER_S)
-        return piece
-
-    def close(self) -> None:
-        self._open.discard(self)
+    operation: str
+    step: Callable[[], object]
+    key: str = ""
+    size_bytes: int = 0
 
 
-class DirectConnection:
-    """A client's `Connection` to the bucket, without latency or faults."""
+@dataclass
+class BucketFaults:
+    """The current faults of the origin for all nodes. Each node's route has its own faults in addition.
 
-    def __init__(self, bucket: FakeBucket) -> None:
-        self._bucket = bucket
+    Probabilities are per request. `only` restricts them to these S3 operations; empty means all.
 
-    async def request(
-        self, method: str, target: str, headers: Sequence[tuple[str, str]], body: bytes | None, deadline_s: float
-    ) -> Response:
-        return respond(self._bucket, HttpRequest(method, target, dict(headers), b""), body or b"")
+    - `outage`: no request arrives, and responses to earlier requests are lost.
+    - `slow_s`: each request is delayed by a random time, up to this.
+    - `throttle`: refused with 503 SlowDown, which asks to retry after `retry_after_s` if that is not None.
+    - `fail`: an internal error, 500; half of these requests are executed all the same.
+    - `lose`: executed, but the response is lost; half of these connections break, the others stay silent.
+    - `refuse`: the access keys are no longer valid.
+    """
 
-    def close(self) -> None:
-        return None
+    outage: Outage | None = None
+    slow_s: float = 0.0
+    throttle: float = 0.0
+    retry_after_s: float | None = None
+    fail: float = 0.0
+    lose: float = 0.0
+    refuse: bool = False
+    only: frozenset[str] = frozenset()
 
 
-def respond(bucket: FakeBucket, request: HttpRequest, body: bytes) -> Response:
-    """Execute a request at this instant."""
-    try:
-        return _Request(bucket, request, body).execute()
-    except BucketFailure as failure:
-        return _refusal(failure)
+class SimBucket:
+    """The bucket and its faults; see `tracegen.core.cluster.ControlledOrigin`.
 
+    Requests that were sent more than `request_lifetime_s` ago are refused. `late` counts the requests that are held
+    back now. `done` counts the effects of faults, by name; `requests` counts the requests that arrived, by S3
+    operation, without those that an outage stopped. `in_flight` is the number of requests in progress, `in_flight_most`
+    its maximum so far. `on_change` is called after each write.
+    """
 
-class _Request:
-    def __init__(self, bucket: FakeBucket, request: HttpRequest, body: bytes) -> None:
-        self._bucket = bucket
-        self._method, self._headers, self._body = request.method, request.headers, body
-        self._key = _key_in(request.url)
-        self._query = dict(parse_qsl(urlsplit(request.url).query, keep_blank_values=True))
-        self._if_match = request.headers.get("if-match", "").strip('"') or None
-        self._condition = ArchiveCondition(self._if_match, "if-none-match" in request.headers)
+    def __init__(
+        self,
+        loop: SimLoop,
+        draw: random.Random,
+        nodes: Sequence[str] = (),
+        request_lifetime_s: float = FOR_EVER_S,
+        part_bytes: int = PART_BYTES,
+    ) -> None:
+        self.faults = BucketFaults()
+        self.on_change: Callable[[], None] = lambda: None
+        self.late = 0
+        self.cut_off: set[str] = set()
+        self.refused_keys: set[str] = set()
+        self.failing_keys: set[str] = set()
+        self.done: Counter[str] = Counter()
+        self.requests: Counter[str] = Counter()
+        self.in_flight = 0
+        self.in_flight_most = 0
+        self._loop = loop
+        self._draw = draw
+        self.fake_bucket = FakeBucket(loop.time, part_bytes)
+        self._lifetime_s = request_lifetime_s
+        self._ways = {node: OriginRoute() for node in nodes}
+        self._displaced: dict[str, tuple[OriginObject, bytes] | None] = {}
+        self._left_in_silence: list[_Asked] = []
 
-    def execute(self) -> Response:
-        bucket, key, upload = self._bucket, self._key, self._query.get("uploadId", "")
-        match self._method, bool(key), *sorted(self._query):
-            case "GET" | "HEAD", False, *_:
-                return self._list()
-            case ("GET" | "HEAD", True) | ("GET" | "HEAD", True, "partNumber"):
-                return self._get()
-            case ("PUT", True) | ("PUT", True, "partNumber", "uploadId"):
-                return self._put(upload)
-            case "POST", False, "delete":
-                return _document(DeleteResult="".join(map(self._delete, self._sent("Object", "Key"))))
-            case "POST", True, "uploads":
-                return _document(InitiateMultipartUploadResult=xml(UploadId=bucket.create_upload(key, self._label())))
-            case "POST", True, "uploadId":
-                parts = [(int(number), etag) for number, etag in self._sent("Part", "PartNumber")]
-                etag = bucket.complete_upload(upload, parts, self._condition)
-                return _document(CompleteMultipartUploadResult=xml(ETag=f'"{etag}"'))
-            case "DELETE", True, "uploadId":
-                bucket.abort_upload(upload)
-            case "DELETE", True:
-                bucket.delete_object(key, self._if_match)
-            case _:
-                raise BucketFailure(501, "NotImplemented")
-        return _response(204, {}, b"")
+    # -- for the harness
 
-    def _get(self) -> Response:
-        about = self._bucket.head_object(self._key)
-        if self._if_match not in (None, about.etag):
-            raise BucketFailure(412, "PreconditionFailed")
-        headers = {_META + name: value for name, value in about.metadata.items()} | about.headers
-        headers |= {"etag": f'"{about.etag}"', "content-type": about.content_type}
-        headers["last-modified"] = formatdate(about.modified_at_ms / 1000, usegmt=True)
-        content = self._bucket.objects[self._key][1]
-        if "range" not in self._headers:
-            return _response(200, headers, content)
-        span = _span(self._headers["range"], len(content))
-        headers["content-range"] = f"bytes {span.start}-{span.stop - 1}/{len(content)}"
-        return _response(206, headers, content[span.start : span.stop])
-
-    def _put(self, upload: str) -> Response:
-        body, label = self._body, self._label()
-        if source := unquote(self._headers.get("x-amz-copy-source", "")).removeprefix("/").partition("/")[2]:
-            about = self._bucket.head_object(source)
-            if_match = self._headers.get("x-amz-copy-source-if-match", about.etag).strip('"')
-            body = self._bucket.copied(source, if_match, self._headers.get("x-amz-copy-source-range", ""))
-            if self._headers.get("x-amz-metadata-directive") != "REPLACE":
-                label = ObjectLabel(about.content_type, about.metadata, about.headers)
-        if upload:
-            etag = self._bucket.upload_part(upload, int(self._query["partNumber"]), body)
-        else:
-            etag = self._bucket.put_object(self._key, body, label, self._condition)
-        if source:
-            return _document(**{"CopyPartResult" if upload else "CopyObjectResult": xml(ETag=f'"{etag}"')})
-        return _response(200, {"etag": f'"{etag}"'}, b"")
-
-    def _delete(self, target: tuple[str, str]) -> str:
-        key, etag = target
-        try:
-            self._bucket.delete_object(key, etag or None)
-        except BucketFailure as failure:
-            return xml(Error=xml(Key=escape(key), Code=failure.code))
-        return xml(Deleted=xml(Key=escape(key)))
-
-    def _list(self) -> Response:
-        query = self._query
-        if query.get("delimiter"):
-            raise BucketFailure(501, "NotImplemented")
-        after = query.get("continuation-token") or query.get("start-after") or query.get("marker")
-        page = self._bucket.list_objects(query.get("prefix", ""), after, int(query.get("max-keys", 1000)))
-        listed = xml(IsTruncated=str(bool(page.next_token)).lower(), KeyCount=len(page.objects))
-        for each in page.objects:
-            modified = datetime.fromtimestamp(each.modified_at_ms / 1000, UTC).isoformat()
-            listed += xml(
-                Contents=xml(Key=escape(each.key), ETag=f'"{each.etag}"', Size=each.size_bytes, LastModified=modified)
+    def hold(self, existing: Sequence[ExistingObject], metadata: Mapping[str, str] | None = None) -> None:
+        """Have these objects from the start, each with this metadata."""
+        for each in existing:
+            self.fake_bucket.put_object(
+                each.key, each.body, ObjectLabel(each.content_type, dict(metadata or {})), ALWAYS
             )
-        token = xml(NextContinuationToken=escape(page.next_token)) if page.next_token else ""
-        return _document(ListBucketResult=listed + token)
+        self.fake_bucket.changes.clear()
 
-    def _label(self) -> ObjectLabel:
-        sent = self._headers
-        metadata = {name.removeprefix(_META): value for name, value in sent.items() if name.startswith(_META)}
-        headers = {name: value for name, value in sent.items() if name in HEADERS}
-        return ObjectLabel(sent.get("content-type", "binary/octet-stream"), metadata, headers)
+    def objects(self) -> dict[str, tuple[OriginObject, bytes]]:
+        """All objects by key, as stored."""
+        return dict(self.fake_bucket.objects)
 
-    def _sent(self, item: str, name: str) -> list[tuple[str, str]]:
-        """The name and the ETag of each item of the request's document."""
-        items = parse(self._body).iter(item)
-        return [(each.findtext(name, ""), each.findtext("ETag", "").strip('"')) for each in items]
+    @property
+    def uploads(self) -> int:
+        """Multipart uploads that have begun and are neither completed nor aborted."""
+        return len(self.fake_bucket.uploads)
+
+    def flip_bit(self, key: str) -> None:
+        """Flip a bit of an object, which must not be empty."""
+        about, content = self.fake_bucket.objects[key]
+        corrupt = bytearray(content)
+        corrupt[self._draw.randrange(len(content))] ^= 1 << self._draw.randrange(8)
+        self.fake_bucket.objects[key] = (about, bytes(corrupt))
+
+    def write_foreign(self, share: float) -> int:
+        keys = sorted(
+            {change.key for change in self.fake_bucket.changes if not is_reserved(change.key)} - self._displaced.keys()
+        )
+        for key in self._draw.sample(keys, math.ceil(share * len(keys))):
+            body = self._draw.randbytes(16)
+            about = OriginObject(key, len(body), body.hex(), SimClock(self._loop).now_ms(), "text/plain", {}, None)
+            self._displaced[key] = self.fake_bucket.swap(key, (about, body))
+        return len(self._displaced)
+
+    def revert_foreign(self) -> None:
+        while self._displaced:
+            self.fake_bucket.swap(*self._displaced.popitem())
+
+    def has_route(self, node: str) -> bool:
+        """Return whether this client has a route with faults of its own."""
+        return node in self._ways
+
+    def route(self, node: str) -> OriginRoute:
+        return self._ways[node]
+
+    def end_hanging_requests(self, node: str) -> None:
+        waiting = [asked for asked in self._left_in_silence if asked.name == node]
+        self._left_in_silence = [asked for asked in self._left_in_silence if asked.name != node]
+        for asked in waiting:
+            asked.resolve(BucketFailure())
+
+    async def probe_route(self, node: str, timeout_s: float) -> ProbeResult:
+        began_s = self._loop.time()
+        result: Literal["answered", "broken", "stalled"]
+        try:
+            async with asyncio.timeout(timeout_s):
+                reply = await self.send(node, BucketRequest("list_objects", dict))
+            result = "broken" if reply == BucketFailure() else "answered"
+        except TimeoutError:
+            result = "stalled"
+        return ProbeResult(result, (self._loop.time() - began_s) * 1000)
+
+    async def contents(self) -> dict[str, OriginEntry]:
+        return entries_of(self.fake_bucket.objects)
+
+    def had_part(self, digest: str) -> bool:
+        """Did any object ever have a part with this SHA-256, if split as nodes split bodies?"""
+        return digest in self.fake_bucket.digests
+
+    def changes(self) -> Sequence[OriginChange]:
+        return self.fake_bucket.changes
+
+    # -- a request in flight
+
+    def send(self, name: str, request: BucketRequest) -> "asyncio.Future[object]":
+        """Send a request over the route of this node. The result is that of its step, or a BucketFailure.
+
+        In a silent outage, as for a node in `cut_off`, the result never comes.
+        """
+        asked = _Asked(name, request, self._loop.create_future(), self._loop.time())
+        slow_s = self._draw.random() * self.faults.slow_s
+        if slow_s:
+            self.done["slow"] += 1
+        slow_s += self._slow_s_of_way(name) + asked.held_s("late_call")
+        self._later(slow_s, request.size_bytes, lambda: self._arrive(asked))
+        return asked.future
+
+    def _arrive(self, asked: "_Asked") -> None:
+        fate = self._draw_fate(asked.operation)
+        if self._is_kept_away(asked):
+            return
+        way = self._ways.get(asked.name)
+        if way is not None and (asked.key in self.refused_keys or way.faults.refuses(asked.key)):
+            way.done["refuse"] += 1
+            fate = _Fate(False, BucketFailure(403, "AccessDenied"))
+        elif asked.key in self.failing_keys:
+            fate = _Fate(False, BucketFailure(500, "InternalError"))
+        elif asked.glitch and asked.glitch.kind in ("failed_call", "lost_response"):
+            fate = _Fate(asked.glitch.kind == "lost_response", BucketFailure())
+        else:
+            fate = self._draw_fate_of_way(asked) or fate
+        if fate.late_s:
+            self._hold_back(asked, fate)
+        else:
+            self._execute(asked, fate)
+
+    def _hold_back(self, asked: "_Asked", fate: "_Fate") -> None:
+        self.late += 1
+        if not fate.is_silent:
+            asked.resolve(BucketFailure())
+        self._later(fate.late_s, 0, lambda: self._arrive_late(asked))
+
+    def _arrive_late(self, asked: "_Asked") -> None:
+        self.late -= 1
+        if not self._is_kept_away(asked):
+            self._execute(asked, _Fate(True, None))
+
+    def _execute(self, asked: "_Asked", fate: "_Fate") -> None:
+        if self._loop.time() - asked.at_s > self._lifetime_s:
+            fate = _Fate(False, BucketFailure(403, "RequestTimeTooSkewed"))
+        self.requests[asked.operation] += 1
+        self.in_flight += 1
+        self.in_flight_most = max(self.in_flight, self.in_flight_most)
+        response = None
+        if fate.is_done:
+            self.fake_bucket.sent_at_s = asked.at_s
+            response = asked.step()
+            if asked.operation in WRITES:
+                self.on_change()
+        slow_s = self._slow_s_of_way(asked.name, is_response=True) + asked.held_s("late_response")
+        self._later(slow_s, 0, lambda: self._leave(asked, fate.error or response, fate.is_silent))
+
+    def _leave(self, asked: "_Asked", reply: object, is_silent: bool) -> None:
+        self.in_flight -= 1
+        if is_silent:
+            self._leave_in_silence(asked)
+        elif not self._is_kept_away(asked):
+            asked.resolve(reply)
+
+    def _leave_in_silence(self, asked: "_Asked") -> None:
+        if asked.name in self._ways:
+            self._left_in_silence.append(asked)
+
+    def _is_kept_away(self, asked: "_Asked") -> bool:
+        """Does an outage stop the request or its response here? If it is one that refuses, the sender gets an error."""
+        outage = "silent" if asked.name in self.cut_off else self.faults.outage
+        if outage is None and asked.name in self._ways:
+            way = self._ways[asked.name]
+            outage = way.faults.outage
+            way.done["outage"] += outage is not None
+        if outage is None:
+            return False
+        self.done["outage"] += 1
+        if outage == "refuses":
+            self._later(0.0, 0, lambda: asked.resolve(BucketFailure()))
+        else:
+            self._leave_in_silence(asked)
+        return True
+
+    def _slow_s_of_way(self, name: str, *, is_response: bool = False) -> float:
+        way = self._ways.get(name)
+        if way is None or not way.faults.slow_s or way.faults.slows_responses != is_response:
+            return 0.0
+        way.done["slow"] += 1
+        return way.faults.slow_s + self._draw.uniform(0, way.faults.slow_jitter_s)
+
+    def _draw_fate_of_way(self, asked: "_Asked") -> "_Fate | None":
+        """What a fault on the node's own route does to this request; None if nothing."""
+        way = self._ways.get(asked.name)
+        if way is None:
+            return None
+        faults, operation = way.faults, asked.operation
+        late = 0.0 if operation.startswith(READ_STARTS) else faults.late
+        if not (faults.throttle or faults.lose or faults.cut or late):
+            return None
+        rng, is_half = self._draw.random(), self._draw.random() < 0.5
+        broke = BucketFailure()
+        late_s = self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s
+        shares: Sequence[tuple[float, str, _Fate]] = (
+            (faults.throttle, "throttle", _Fate(False, BucketFailure(503, "SlowDown"))),
+            (faults.cut, "cut", _Fate(is_half, broke)),
+            (faults.lose, "lose", _Fate(True, broke, is_silent=is_half)),
+            (late, "late", _Fate(True, broke, is_silent=is_half, late_s=late_s)),
+        )
+        for share, name, fate in shares:
+            if rng < share:
+                way.done[name] += 1
+                return fate
+            rng -= share
+        return None
+
+    def _draw_fate(self, operation: str) -> "_Fate":
+        rng, is_half = self._draw.random(), self._draw.random() < 0.5
+        faults = self.faults
+        if faults.refuse:
+            self.done["refuse"] += 1
+            return _Fate(False, BucketFailure(403, "InvalidAccessKeyId"))
+        if faults.only and operation not in faults.only:
+            return _Fate(True, None)
+        throttled = faults.throttle
+        failed = throttled + faults.fail
+        if rng < throttled:
+            self.done["throttle"] += 1
+            return _Fate(False, BucketFailure(503, "SlowDown", faults.retry_after_s))
+        if rng < failed:
+            self.done["fail"] += 1
+            return _Fate(is_half, BucketFailure(500, "InternalError"))
+        if rng < failed + faults.lose:
+            self.done["lose"] += 1
+            return _Fate(True, BucketFailure(), is_silent=is_half)
+        return _Fate(True, None)
+
+    def _later(self, more_s: float, size_bytes: int, step: Callable[[], None]) -> None:
+        """Run `step` after latency and transfer time, in an empty context, so that it survives the node's death."""
+        takes_s = self._draw.uniform(*LATENCY_S) + size_bytes / BYTES_PER_S + more_s
+        self._loop.call_later(takes_s, step, context=contextvars.Context())
 
 
-def _key_in(url: str) -> str:
-    parts = urlsplit(url)
-    path = unquote(parts.path).removeprefix("/")
-    return path if ".s3." in parts.netloc else path.partition("/")[2]
+def entries_of(objects: Mapping[str, tuple[OriginObject, bytes]]) -> dict[str, OriginEntry]:
+    """Stored objects, as the harness describes those of any origin."""
+    return {
+        key: OriginEntry(len(content), sha256_of(content), generation_of(about.metadata), about.metadata)
+        for key, (about, content) in objects.items()
+    }
 
 
-def _span(header: str, size_bytes: int) -> range:
-    first, last = header.removeprefix("bytes=").split("-")
-    span = range(size_bytes)[int(first) : int(last) + 1 if last else None] if first else range(size_bytes)[-int(last) :]
-    if not span:
-        raise BucketFailure(416, "InvalidRange")
-    return span
+@dataclass(frozen=True)
+class _Fate:
+    """What happens to a request that has arrived. `error` is returned instead of the response, unless `is_silent`.
+
+    With `late_s`, the request is executed after that time. Its sender gets the error at once, or no response until
+    then.
+    """
+
+    is_done: bool
+    error: BucketFailure | None
+    is_silent: bool = False
+    late_s: float = 0.0
 
 
-def _response(status: int, headers: dict[str, str], body: bytes) -> Response:
-    headers["content-length"] = str(len(body))
-    return Response(status, {name.encode(): value.encode() for name, value in headers.items()}, body)
+class _Asked:
+    """A request, and the future of its sender, which may be gone."""
+
+    def __init__(self, name: str, request: BucketRequest, future: "asyncio.Future[object]", at_s: float) -> None:
+        self.name = name
+        self.operation, self.step, self.key, _ = request
+        self.future = future
+        self.at_s = at_s
+        self.glitch = glitch_of_call(at_s)
+
+    def held_s(self, kind: Kind) -> float:
+        """For how long a glitch of this kind holds it back."""
+        return self.glitch.until_s - self.at_s if self.glitch and self.glitch.kind == kind else 0.0
+
+    def resolve(self, reply: object) -> None:
+        # a failure is passed as a value: if nobody awaits the future, an exception would be logged as never retrieved
+        if not self.future.done():
+            self.future.set_result(reply)
 
 
-def _document(**root: str) -> Response:
-    return _response(200, {}, xml(**root).encode())
+# -- an origin in a directory
+
+HARNESS: Final = "harness"
+DIRECTORY_PAGE: Final = 2
 
 
-def _refusal(failure: BucketFailure) -> Response:
-    return _response(failure.status or 500, {}, xml(Error=xml(Code=failure.code)).encode())
+class DirectoryOrigin:
+    """An origin in a real directory, which simulated nodes share. Their work on it takes virtual time like any other.
+
+    Call `hold` first, and `close` last.
+    """
+
+    def __init__(self, root: Path, loop: SimLoop, seed: int) -> None:
+        root.mkdir()
+        self.root = root
+        self._clock = SimClock(loop)
+        self._random = SimRandom(random.Random(f"{seed}/directory"))
+        self._trees: dict[str, DirectoryTree] = {}
+
+    def access(self, name: str, was_there: bool) -> DirectoryTree:
+        """The origin for a new process of this node. The locks of its last one have ended with that."""
+        if name in self._trees:
+            self._trees[name].close()
+        self._trees[name] = DirectoryTree(self.root, RealDisk(), self._random, was_there)
+        return self._trees[name]
+
+    async def hold(self, existing: Sequence[ExistingObject]) -> None:
+        """Have these objects from the start."""
+        bucket = DirectoryBucket(self.access(HARNESS, was_there=False), OriginLink(self._clock), self._clock)
+        for each in existing:
+            digest = hashlib.sha256(each.body).hexdigest()
+            await bucket.put_object(each.key, each.body, digest, ObjectLabel(each.content_type, {}), ALWAYS)
+
+    def objects(self) -> dict[str, tuple[OriginObject, bytes]]:
+        """All objects by key."""
+        if HARNESS not in self._trees:
+            self.access(HARNESS, was_there=False)
+        tree = self._trees[HARNESS]
+        pages = [tree.page("", None, DIRECTORY_PAGE)]
+        while pages[-1].next_token is not None:
+            pages.append(tree.page("", pages[-1].next_token, DIRECTORY_PAGE))
+        return {each.key: tree.read(each.key, 0, each.size_bytes + 1, None) for page in pages for each in page.objects}
+
+    def close(self) -> None:
+        """Release all locks."""
+        for tree in self._trees.values():
+            tree.close()

@@ -25,18 +25,21 @@ from impl.config.settings import JobSettings, Settings
 from impl.config.source import Errors, Source
 from impl.config.storage import BodySettings, EngineName, StorageSettings
 from impl.config.tiers import ArchiveSettings, CacheSettings, ScanSettings
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.retries import OriginLimits
 from impl.protocol.placement import Site, place
 from impl.protocol.upgrade import NEWEST
 from impl.server.components import ServerSettings
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import codes
 from tracegen.systems.amberio.node_config import GUEST_KEY, KEY, OPERATOR_TOKEN
-from tracegen.systems.amberio.scenario import IMPORT_PAGE, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import IMPORT_PAGE, ClusterShape, OriginShape
 from tracegen.systems.amberio.sim.environment import CLUSTER_ID
 from tracegen.systems.amberio.sim.small_limits import PIECE_BYTES, SMALL_SHARE
+from tracegen.systems.amberio.sim.transport import DEFAULT_ENDPOINT
 
 SLOTS: Final = 64
+ORIGIN_PLACES: Final = {"s3": {"bucket": "simulated", "endpoint": DEFAULT_ENDPOINT}, "directory": {"path": "simulated"}}
+"""The settings `archive.s3` and `archive.directory` of simulated nodes."""
 DRAIN_S: Final = 4.0
 """How long a node may take to finish its requests when asked to stop, as with the process backend."""
 SECRET: Final = "simulated-secret"
@@ -56,7 +59,7 @@ def settings_of(
     traces: Path | None,
     disks: Path,
     limits: Limits,
-    archive: ArchiveShape,
+    origin: OriginShape,
     *,
     advanced: AdvancedSettings,
 ) -> Settings:
@@ -86,9 +89,9 @@ def settings_of(
         jobs=JobSettings(key_rotation=False, upload_metrics=False),
         s3=S3Settings(anonymous=True, simple_keys=True, part_bytes_min=1),
         native=NativeSettings(anonymous=True),
-        cache=CacheSettings(archive.evict_above_bytes or CacheSettings().size_bytes),
-        archive=_archive_settings(archive),
-        init_scan=ScanSettings(archive.holds > 0 and not archive.is_attached, IMPORT_PAGE),
+        cache=CacheSettings(origin.evict_above_bytes or CacheSettings().size_bytes),
+        archive=_archive_settings(origin),
+        init_scan=ScanSettings(origin.holds > 0 and not origin.is_attached, IMPORT_PAGE),
         recovery=RecoverySettings(enabled=False),
         advanced=advanced,
     )
@@ -110,31 +113,29 @@ def draw_limits(draw: random.Random, shape: ClusterShape) -> Limits:
     return limits
 
 
-def draw_archive_limits(draw: random.Random, shape: ClusterShape, request_lifetime_s: float) -> ArchiveLimits:
+def draw_origin_limits(draw: random.Random, shape: ClusterShape, request_lifetime_s: float) -> OriginLimits:
     """Small or large parts, and short or long time-outs. Retries come soon, as runs are short.
 
     Where requests live as long as in production, nodes also wait as long for a response.
     """
-    usual = ArchiveLimits()
+    usual = OriginLimits()
     part_bytes, attempt_s = draw.choice((64 * 1024, 8 * 1024 * 1024)), draw.choice((0.5, 2.0))
-    limits = ArchiveLimits(
+    limits = OriginLimits(
         part_bytes=part_bytes,
         attempt_s=usual.attempt_s if request_lifetime_s >= usual.attempt_s else attempt_s,
         backoff_max_s=1.0,
-        pause_s=0.2,
-        pause_max_s=2.0,
     )
     if shape.limits == "small" and draw.random() < SMALL_SHARE:
-        return dataclasses.replace(limits, in_flight_max=3, waiting_max=8, failures_max=2, retry_budget=5)
+        return dataclasses.replace(limits, in_flight_max=3, waiting_max=8, retry_budget=5)
     return limits
 
 
-def _archive_settings(shape: ArchiveShape) -> ArchiveSettings:
-    """The nodes' archive settings, parsed as from a file. Raises HarnessError for what the server would refuse."""
+def _archive_settings(shape: OriginShape) -> ArchiveSettings:
+    """The nodes' origin settings, parsed as from a file. Raises HarnessError for what the server would refuse."""
     if not shape.is_there:
         return ArchiveSettings()
-    place = {"s3": {"s3": {"bucket": "simulated"}}, "directory": {"directory": {"path": "simulated"}}}[shape.kind]
-    with _parsing("archive", shape.node_config(place)) as source:
+
+    with _parsing("archive", shape.node_config({shape.kind: ORIGIN_PLACES[shape.kind]})) as source:
         return read(ArchiveSettings, source)
 
 

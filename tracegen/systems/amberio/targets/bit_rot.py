@@ -35,7 +35,7 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.targets.crash.archive import anomalies_after_damage
+from tracegen.systems.amberio.targets.crash.origin import anomalies_after_damage
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
@@ -56,7 +56,7 @@ async def _try(directory: Path, seed: int) -> RunResult:
         if (anomaly := await _anomaly_after(copy, contents, damage, rng, is_only_copy)) is not None:
             return RunResult.of([f"{damage}{', in the only copy' if is_only_copy else ''}: {anomaly}"], counts)
         shutil.rmtree(copy)
-    return RunResult.of([anomaly async for anomaly in anomalies_after_damage(directory / "archive", rng)], counts)
+    return RunResult.of([anomaly async for anomaly in anomalies_after_damage(directory / "origin", rng)], counts)
 
 
 # -- a store with more than SQLite's cache holds
@@ -254,7 +254,7 @@ class _Trial:
             if await self._read() != lost:
                 raise BrokenPromise("other registers are lost after a restart")
             if self._backlog() != backlog:
-                raise BrokenPromise(f"the archive's backlog was {backlog}, and is {self._backlog()} after a restart")
+                raise BrokenPromise(f"the origin's backlog was {backlog}, and is {self._backlog()} after a restart")
             if (first := await self._store.records.reserve_rounds(1)) <= self._rounds:
                 raise BrokenPromise(f"round {first} is issued again, after {self._rounds}")
 

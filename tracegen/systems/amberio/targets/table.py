@@ -69,7 +69,7 @@ TARGETS: Final[Mapping[str, SimTarget]] = {
     "log-tier": SimTarget("the log-authoritative tier under faults and crashes", "log_tier.run", 50),
     "store": SimTarget("the store of one node against a model", "store.run", 50),
     "crash": SimTarget("real storage code on all that a crash may leave (FUSE)", "crash.run"),
-    "bit-rot": SimTarget("damaged pages of a large database, and of an archive", "bit_rot", 3),
+    "bit-rot": SimTarget("damaged pages of a large database, and of an origin", "bit_rot", 3),
     "behaviours": SimTarget("the code follows behaviours that TLC generates from a spec", "behaviours.run"),
 }
 

@@ -30,7 +30,7 @@ from tracegen.core.errors import HarnessError
 from tracegen.core.history import RunClock
 from tracegen.core.run_paths import RunPaths
 from tracegen.faults.inject import inject_and_heal
-from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
+from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
 from tracegen.faults.schedule import PlannedFault, plan
 from tracegen.faults.timetable import Timetable
 from tracegen.systems.amberio.generator.base import draw
@@ -132,9 +132,7 @@ class _Run:
         await self._insist(lambda service: service.operations.create(NAME, BLOCKS * BLOCK_BYTES, layout))
         actors = ((self._host, 0.1), (self._host, pick((2.0, 8.0))), (self._view, 1.5), (self._collect, 3.0))
         acting = asyncio.gather(*(self._repeat(*actor) for actor in actors))
-        faults = [
-            each for each in plan(self._scenario, self._scenario.seed) if each.spec.nemesis not in ARCHIVE_NEMESES
-        ]
+        faults = [each for each in plan(self._scenario, self._scenario.seed) if each.spec.nemesis not in ORIGIN_NEMESES]
         await asyncio.gather(asyncio.sleep(self._scenario.duration_s), *map(self._inject, faults))
         self._is_over = True
         self.problems += cluster.unexpected_deaths()

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from tracegen.backends.process import ProcessCluster
 from tracegen.core.run_paths import RunPaths
-from tracegen.systems.amberio.scenario import NO_ARCHIVE, AmberioScenario, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import NO_ORIGIN, AmberioScenario, ClusterShape, OriginShape
 from tracegen.systems.amberio.system import Amberio
 
 STUB = (sys.executable, str(Path(__file__).parent / "stub_node.py"))
@@ -22,10 +22,10 @@ def stub_system(scenario: AmberioScenario, run_paths: RunPaths) -> Amberio:
 
 
 def stub_cluster(
-    root: Path, nodes: int = 2, *, keep: bool = False, archive: ArchiveShape = NO_ARCHIVE
+    root: Path, nodes: int = 2, *, keep: bool = False, origin: OriginShape = NO_ORIGIN
 ) -> AbstractAsyncContextManager[ProcessCluster]:
     scenario = AmberioScenario(
-        "stubs", "description", cluster=ClusterShape(nodes, nodes, nodes // 2 + 1), archive=archive
+        "stubs", "description", cluster=ClusterShape(nodes, nodes, nodes // 2 + 1), origin=origin
     )
     return running(ProcessCluster(stub_system(scenario, RunPaths(root)), RunPaths(root), keep=keep))
 

@@ -30,8 +30,8 @@ def engine() -> None:
     need_engine()
 
 
-def test_a_run_with_a_partition_a_kill_and_an_archive_is_accepted_and_leaves_nothing(tmp_path: Path) -> None:
-    scenario = scenarios.find("archive-partition-and-kill")
+def test_a_run_with_a_partition_a_kill_and_an_origin_is_accepted_and_leaves_nothing(tmp_path: Path) -> None:
+    scenario = scenarios.find("origin-partition-and-kill")
     run_paths = RunPaths(tmp_path / "run")
 
     async def main() -> None:

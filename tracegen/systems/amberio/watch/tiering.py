@@ -1,4 +1,4 @@
-"""The actions of Tiering.tla for nodes and their archive, as TieringTrace.tla replays them."""
+"""The actions of Tiering.tla for nodes and their origin, as TieringTrace.tla replays them."""
 
 from typing import NamedTuple
 
@@ -7,7 +7,7 @@ from tracegen.systems.amberio.watch.register import Action, Register
 
 
 class Probed(NamedTuple):
-    """The result of a Probe: the head that was read, the object found in the archive, and what was on record then."""
+    """The result of a Probe: the head that was read, the object found in the origin, and what was on record then."""
 
     generation: int
     deleted: bool
@@ -36,13 +36,13 @@ class Tiering:
         self.shipping: dict[str, int] = {}
         self.knows: dict[str, int] = {}
         self.record: dict[str, tuple[int, bool]] = {}
-        """node -> (archived, finalized)"""
+        """node -> (shipped, finalized)"""
         self.sent: set[int] = set()
         self.admitted: set[str] = set()
         self.recorded: set[tuple[int, bool]] = set()
 
     def forget_all(self, node: str) -> None:
-        """The node has lost its disk, and with it its record of the archive (ForgetAll)."""
+        """The node has lost its disk, and with it its record of the origin (ForgetAll)."""
         for known in (self.probed, self.shipping, self.knows, self.record):
             known.pop(node, None)
 
@@ -97,7 +97,7 @@ class Tiering:
         return ""
 
     def lose_record(self, node: str) -> None:
-        """The node has lost its record of the archive with the register (LoseRecord)."""
+        """The node has lost its record of the origin with the register (LoseRecord)."""
         self.record[node] = (0, False)
 
     def probe(self, event: Record) -> str:

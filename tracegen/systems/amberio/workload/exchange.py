@@ -26,7 +26,7 @@ NULL_VERSION: Final = 0
 """The id used here for S3's `null` version."""
 _NOTHING_DONE: Final = frozenset({400, 401, 403, 404, 405, 408, 409, 410, 412, 413, 416, 429, 431, 501, 507})
 _MAY_BE_DONE: Final = frozenset({424, 503})
-"""A header says whether it is. 424: it is written, but the archive refuses it."""
+"""A header says whether it is. 424: it is written, but the origin refuses it."""
 _EXPECTED: Final = frozenset({404, 409, 410, 412, 429, 503, 507})
 LIST_LIMIT: Final = 1000
 REQUEST_ID: Final = "x-amberio-client-request-id"

@@ -134,7 +134,7 @@ async def await_responses(under_way: Callable[[], list[str]]) -> list[str]:
 async def write_everywhere(shared: Shared, scenario: AmberioScenario) -> list[str]:
     """One line for each node at which no new write succeeds although all faults are healed."""
     nodes = shared.cluster.nodes
-    may_lag = scenario.archive.lag_bytes_max and not scenario.cluster.heal_every_s
+    may_lag = scenario.origin.lag_bytes_max and not scenario.cluster.heal_every_s
     # Healing does not end a sync that already hangs, so the time counts from the end of that sync.
     hangs_s = max((fault.delay_ms / 1000 for fault in scenario.faults if fault.slows == "syncs"), default=0)
     within_s = SUCCEEDS_S + (BACKLOG_S if may_lag else 0) + hangs_s

@@ -1,6 +1,6 @@
-"""What exists before the load: objects to import from the archive, and writes from before versioning was changed.
+"""What exists before the load: objects to import from the origin, and writes from before versioning was changed.
 
-For clients, archived objects exist from the start: each is found by every read, condition and list, whether it is
+For clients, shipped objects exist from the start: each is found by every read, condition and list, whether it is
 imported yet or not.
 """
 
@@ -11,7 +11,7 @@ from typing import Final
 from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.operations import Listed
-from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape
+from tracegen.systems.amberio.scenario import KEY_PREFIX, OriginShape
 from tracegen.systems.amberio.workload.client import ObjectClient, Shared
 from tracegen.systems.amberio.workload.exchange import content_type
 from tracegen.systems.amberio.workload.mix import Script, body, think
@@ -28,7 +28,7 @@ SIZE_BYTES: Final = 24
 OF_PARTS_BYTES: Final = 66_000
 """The size of a body that is stored in parts although it has no version of its own: only such a body can be evicted."""
 EVICTED_S: Final = 3.0
-"""How long nodes take to evict what is in the archive, in addition to two request lifetimes."""
+"""How long nodes take to evict what is in the origin, in addition to two request lifetimes."""
 FOREVER_US: Final = 1 << 62
 
 
@@ -66,12 +66,12 @@ def existing(shared: Shared, count: int) -> list[ExistingObject]:
     return objects
 
 
-async def write_first(shared: Shared, archive: ArchiveShape) -> None:
-    """Write every second key once, or only the first ones if there are many. With an archive, wait for evictions."""
+async def write_first(shared: Shared, origin: OriginShape) -> None:
+    """Write every second key once, or only the first ones if there are many. With an origin, wait for evictions."""
     node = shared.cluster.nodes[0]
-    size_bytes = SIZE_BYTES if shared.api.is_versioned or not archive.is_there else OF_PARTS_BYTES
+    size_bytes = SIZE_BYTES if shared.api.is_versioned or not origin.is_there else OF_PARTS_BYTES
     keys = [key.removeprefix(shared.prefix) for key in shared.keys[::2][:KEYS_MAX]]
     listed = [Listed(0.0, FIRST, node, "put", key, at, size_bytes) for at, key in enumerate(keys, start=1)]
     await ObjectClient(FIRST, node, shared, Script(listed, shared.prefix)).run(FOREVER_US, think)
-    if archive.evict_above_bytes:
-        await asyncio.sleep(2 * archive.request_lifetime_s + EVICTED_S)
+    if origin.evict_above_bytes:
+        await asyncio.sleep(2 * origin.request_lifetime_s + EVICTED_S)

@@ -94,6 +94,8 @@ class S3:
     async def _make(self, connection: Connection, status: str | None) -> Response:
         target = f"/{self._bucket}"
         response = await connection.request("PUT", target, (), b"", BEGIN_S)
+        if status is None and response.status == 409:  # attaching an origin has created it
+            return await connection.request("HEAD", target, (), None, BEGIN_S)
         if status is None or response.status not in (200, 409):
             return response
         return await connection.request("PUT", f"{target}?versioning", (), versioning(status).encode(), BEGIN_S)

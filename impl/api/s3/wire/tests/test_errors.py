@@ -82,10 +82,10 @@ def test_codes_have_one_status_each(kind: type[AmberioError]) -> None:
 
 
 def test_an_error_of_an_unlisted_class_is_reported_as_its_nearest_base() -> None:
-    class NoQuorumOfArchives(impl.base.errors.NoQuorum):
+    class NoQuorumOfOrigins(impl.base.errors.NoQuorum):
         pass
 
-    assert describe(NoQuorumOfArchives("x")) == describe(impl.base.errors.NoQuorum("x"))
+    assert describe(NoQuorumOfOrigins("x")) == describe(impl.base.errors.NoQuorum("x"))
 
 
 def test_the_cause_of_an_internal_error_is_not_disclosed() -> None:
@@ -102,11 +102,11 @@ S3_CODES = {kind.code for kind in S3} | {
     "RequestHeaderSectionTooLarge",
     "InsufficientStorage",
     "NotShipped",
-    "ArchiveRefused",
-    "ArchiveCorrupted",
+    "OriginRefused",
+    "OriginCorrupted",
     "BadEnvelope",
     "OriginConflict",
     "Fenced",
     "QuotaExceeded",
-    "KMS.NotFoundException",  # S3 has no archive behind it that could refuse an object
+    "KMS.NotFoundException",  # S3 has no origin behind it that could refuse an object
 }

@@ -49,8 +49,8 @@ function effectsOf(rule) {
   const { Expiration: end, NoncurrentVersionExpiration: old, AbortIncompleteMultipartUpload: uploads } = rule;
   const kept = old?.NewerNoncurrentVersions ? `, except the newest ${old.NewerNoncurrentVersions}` : "";
   const effects = [
-    ...(rule.Transitions ?? []).map((transition) => `archive ${when(transition)}`),
-    ...(rule.NoncurrentVersionTransitions ?? []).map((each) => `archive old versions after ${each.NoncurrentDays} days`),
+    ...(rule.Transitions ?? []).map((transition) => `origin ${when(transition)}`),
+    ...(rule.NoncurrentVersionTransitions ?? []).map((each) => `origin old versions after ${each.NoncurrentDays} days`),
     (end?.Days || end?.Date) && `delete ${when(end)}`,
     end?.ExpiredObjectDeleteMarker && "remove delete markers that hide nothing",
     old && `delete old versions ${when({ Days: old.NoncurrentDays })}${kept}`,

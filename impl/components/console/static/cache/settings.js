@@ -1,66 +1,87 @@
-// The dialogs that attach a bucket to an origin, and change that. The API may leave out settings that have their defaults.
+// The dialogs that attach a bucket to an origin, and change that. Their controls are made from the server's
+// declaration of the options (impl/origin/options.py). The API leaves out settings that have their defaults.
 
 import { ask, choice, input } from "../dialogs.js";
+import { $, h } from "../dom.js";
 import { admin, remember, send } from "../requests.js";
 
 const MIB = 1024 ** 2;
-const MODES = [
-  ["shared", "Shared: others may write there too"],
-  ["write_through", "Write-through: only this cluster writes"],
-  ["write_back", "Write-back: only this cluster writes"],
-];
+const OPTIONS = JSON.parse($("origins").dataset.options);
 const CREDENTIALS = { nodes: "Those that each node finds", "-": "An access key", anonymous: "None: it is public" };
-const rate = (name, option) => (mib) => [{ [name]: Math.round(mib * MIB) }, option, Math.round(mib * MIB)];
+const AMOUNT = { type: "number", min: 0, step: "any" };
 
-/** For the value of each control: the fields of the request, and then the arguments of `amberio origin`. */
-const MEANINGS = {
-  url: (url) => [{ url }, "--url", url],
-  endpoint: (url) => [{ endpoint_url: url }, "--origin-endpoint", url],
-  region: (region) => [{ region }, "--region", region],
-  credentials: (source, { key, secret }) => [
-    source === "-"
-      ? { access_key_id: key.trim(), secret_access_key: secret.trim() }
-      : { credentials: source.replace("nodes", "environment") },
-    "--credentials",
-    source,
-  ],
-  mode: (mode) => [{ mode }, "--mode", mode],
-  ignored: () => [{ accepts_ignored_conditions: true }, "--allow-unsafe"],
-  access: (flag) => [{ is_read_only: flag === "--read-only" }, flag],
-  ttl: (seconds) => [{ ttl_s: Number(seconds) }, "--ttl", seconds],
-  stale: (flag) => [{ serves_stale: flag === "--serve-stale" }, flag],
-  down: rate("download_bytes_per_s", "--download-limit"),
-  up: rate("upload_bytes_per_s", "--upload-limit"),
+export const ruleText = ({ prefix, mode }) => `${prefix}=${mode}`;
+
+function parseRule(text) {
+  const at = text.lastIndexOf("=");
+  return { prefix: text.slice(0, Math.max(at, 0)), mode: text.slice(at + 1).trim() };
+}
+
+const typed =
+  (unit, attributes) =>
+  ({ label, name }, value) =>
+    input(label + unit, name, { value, ...attributes });
+const chosen = ({ label, name, choices }, value) => choice(label, name, Object.entries(choices), value);
+
+/** How a kind of option is shown as text, parsed from that text, and given to `amberio origin`, and its control. */
+const PLAIN = { show: (value) => String(value ?? ""), parse: (text) => text, words: (flag, value) => [flag, value] };
+const KINDS = {
+  text: { ...PLAIN, control: typed("", { required: true }) },
+  url: { ...PLAIN, control: typed("", { type: "url", placeholder: "AWS" }) },
+  choice: { ...PLAIN, control: chosen },
+  boolean: {
+    ...PLAIN,
+    parse: (text) => text === "true",
+    words: (flag, isOn) => [flag.split("/")[isOn ? 0 : 1]],
+    control: chosen,
+  },
+  duration: { ...PLAIN, parse: Number, control: typed(" in seconds", { ...AMOUNT, required: true }) },
+  rate: {
+    ...PLAIN,
+    show: (bytes) => String(bytes / MIB || ""),
+    parse: (mib) => Math.round(mib * MIB),
+    control: typed(" of a node, MiB/s", { ...AMOUNT, placeholder: "no limit" }),
+  },
+  rules: {
+    show: (rules) => rules.map(ruleText).join("\n"),
+    parse: (text) => text.split(/\r?\n/).filter(Boolean).map(parseRule),
+    words: (flag, rules) => (rules.length ? rules.map(ruleText) : [""]).flatMap((text) => [flag, text]),
+    control: ({ label, name }, text) =>
+      h("label", `${label}, one on each line`, h("textarea", { name, rows: 2, placeholder: "tmp/=none" }, text)),
+  },
 };
 
 export const isShared = (origin) => (origin.mode ?? "shared") === "shared";
-export const urlOf = ({ location }) => `s3://${location.bucket}/${location.prefix ?? ""}`;
-export const endpointOf = ({ location }) => location.endpoint_url ?? "AWS";
+export const urlOf = ({ location: { directory, bucket, prefix } }) =>
+  directory ? `file://${directory}` : `s3://${bucket}/${prefix ?? ""}`;
+export const placeOf = (origin) =>
+  origin.location.directory ? urlOf(origin) : `${urlOf(origin)} at ${origin.location.endpoint_url ?? "AWS"}`;
 
 export function attach(done) {
-  const initial = { ...valuesOf({ location: {} }), url: "", credentials: "nodes" };
-  const request = ({ bucket, url, ...values }) => {
-    const [fields, options] = changes(initial, values);
-    return admin("PUT", `/buckets/${bucket}/origin`, { url, ...fields }, ["origin", "attach", bucket, url, ...options]);
+  const initial = { ...textsOf({ location: {} }), url: "", credentials: "nodes" };
+  const request = ({ bucket, url, ...texts }) => {
+    const [fields, words] = changes(initial, texts);
+    return admin("PUT", `/buckets/${bucket}/origin`, { url, ...fields }, ["origin", "attach", bucket, url, ...words]);
   };
   const text = "The origin is tested first. A missing bucket is created, and nothing is fetched in advance.";
-  const fields = [input("Bucket", "bucket"), ...controls(initial, MODES, CREDENTIALS)];
+  const fields = [input("Bucket", "bucket"), ...controls(initial, CREDENTIALS)];
   askWithSecret({ title: "Attach bucket", text, fields, verb: "Attach", request, done });
 }
 
 export function change({ bucket, origin }, done) {
-  const initial = valuesOf(origin);
-  const request = (values) => {
-    const [fields, options] = changes(initial, values);
-    return admin("POST", `/buckets/${bucket}/origin`, fields, ["origin", "change", bucket, ...options]);
+  const initial = { ...textsOf(origin), url: urlOf(origin), credentials: "kept" };
+  const request = ({ url, ...texts }) => {
+    const [fields, words] = changes(initial, texts);
+    if (url !== initial.url) words.push("--url", (fields.url = url));
+    return admin("POST", `/buckets/${bucket}/origin`, fields, ["origin", "change", bucket, ...words]);
   };
-  const modes = MODES.filter(([mode]) => isShared({ mode }) === isShared(origin));
   const text = isShared(origin) ? "Another origin starts with an empty cache." : "Another origin gets all objects.";
-  const fields = controls(initial, modes, { kept: "Unchanged", ...CREDENTIALS });
-  askWithSecret({ title: `Origin of ${bucket}`, text, fields, verb: "Save", request, done });
+  const fields = controls(initial, { kept: "Unchanged", ...CREDENTIALS });
+  const form = askWithSecret({ title: `Origin of ${bucket}`, text, fields, verb: "Save", request, done });
+  for (const mode of form.elements.mode.options) mode.disabled = isShared({ mode: mode.value }) !== isShared(origin);
 }
 
-/** The commands that are shown, now and later, have a placeholder for the secret. */
+/** Open a dialog and return its form. The commands that are shown, now and later, have a placeholder for the secret. */
 function askWithSecret({ request, ...dialog }) {
   const shown = (values) => request({ ...values, secret: "SECRET" });
   const run = (values) => {
@@ -69,53 +90,43 @@ function askWithSecret({ request, ...dialog }) {
   };
   ask({ ...dialog, request: shown, run });
   const form = dialog.fields[0].form;
-  const hasAccepted = form.elements.ignored.value === "accept";
   form.onchange = () => {
-    const { credentials, mode, ignored, key, secret, ttl, stale } = form.elements;
+    const { credentials, mode, key, secret } = form.elements;
     for (const each of [key, secret]) each.parentNode.hidden = !(each.required = credentials.value === "-");
-    for (const each of [ttl, stale]) each.parentNode.hidden = mode.value !== "shared";
-    ignored.parentNode.hidden = mode.value === "shared" || hasAccepted;
+    for (const option of OPTIONS) form.elements[option.name].parentNode.hidden = !appliesIn(mode.value, option);
   };
   form.onchange();
+  return form;
 }
 
-function changes(initial, values) {
-  const changed = Object.keys(values).filter((name) => name in MEANINGS && values[name] !== String(initial[name]));
-  const meanings = changed.map((name) => MEANINGS[name](values[name], values));
-  return [Object.assign({}, ...meanings.map(([fields]) => fields)), meanings.flatMap((each) => each.slice(1))];
+const appliesIn = (mode, { applies }) => applies === "always" || (applies === "shared") === (mode === "shared");
+
+/** Return the fields of the request, and the arguments of `amberio origin`, for the controls that were changed. */
+function changes(initial, texts) {
+  const [fields, words] = [{}, []];
+  for (const { name, kind, flag } of OPTIONS.filter((option) => appliesIn(texts.mode, option))) {
+    if (texts[name] === initial[name]) continue;
+    fields[name] = KINDS[kind].parse(texts[name]);
+    words.push(...KINDS[kind].words(flag, fields[name]));
+  }
+  const source = texts.credentials;
+  if (source === initial.credentials) return [fields, words];
+  const key =
+    source === "-"
+      ? { access_key_id: texts.key.trim(), secret_access_key: texts.secret.trim() }
+      : { credentials: source.replace("nodes", "environment") };
+  return [{ ...fields, ...key }, [...words, "--credentials", source]];
 }
 
-const valuesOf = (origin) => ({
-  url: urlOf(origin),
-  endpoint: origin.location.endpoint_url ?? "",
-  region: origin.location.region ?? "us-east-1",
-  credentials: "kept",
-  mode: origin.mode ?? "shared",
-  ignored: origin.accepts_ignored_conditions ? "accept" : "refuse",
-  access: origin.is_read_only ? "--read-only" : "--read-write",
-  ttl: origin.ttl_s ?? 60,
-  stale: origin.serves_stale ? "--serve-stale" : "--no-serve-stale",
-  down: origin.download_bytes_per_s / MIB || "",
-  up: origin.upload_bytes_per_s / MIB || "",
-});
+const textsOf = (origin) =>
+  Object.fromEntries(
+    OPTIONS.map(({ name, kind, preset }) => [name, KINDS[kind].show(origin[name] ?? origin.location[name] ?? preset)]),
+  );
 
-function controls(initial, modes, credentials) {
-  const typed = (label, name, attributes) => input(label, name, { value: initial[name], ...attributes });
-  const chosen = (label, name, texts) => choice(label, name, Object.entries(texts), initial[name]);
-  const amount = { type: "number", min: 0, step: "any" };
-  return [
-    typed("Origin", "url", { required: true, placeholder: "s3://bucket/prefix" }),
-    typed("Endpoint", "endpoint", { type: "url", placeholder: "AWS" }),
-    typed("Region", "region", { required: true }),
-    chosen("Credentials", "credentials", credentials),
-    typed("Access key ID", "key"),
-    typed("Secret key", "secret", { type: "password", autocomplete: "new-password" }),
-    choice("Mode", "mode", modes, initial.mode),
-    chosen("If it ignores conditions", "ignored", { refuse: "Refuse it", accept: "Risk losing a newer object" }),
-    chosen("Writes", "access", { "--read-write": "Allowed", "--read-only": "Refused" }),
-    typed("TTL in seconds", "ttl", { ...amount, required: true }),
-    chosen("Expired objects in an outage", "stale", { "--no-serve-stale": "Refused", "--serve-stale": "Served" }),
-    typed("Download limit of a node, MiB/s", "down", { ...amount, placeholder: "no limit" }),
-    typed("Upload limit of a node, MiB/s", "up", { ...amount, placeholder: "no limit" }),
-  ];
-}
+const controls = (initial, credentials) => [
+  input("Origin", "url", { value: initial.url, required: true, placeholder: "s3://bucket/prefix" }),
+  choice("Credentials", "credentials", Object.entries(credentials), initial.credentials),
+  input("Access key ID", "key", {}),
+  input("Secret key", "secret", { type: "password", autocomplete: "new-password" }),
+  ...OPTIONS.map((option) => KINDS[option.kind].control(option, initial[option.name])),
+];

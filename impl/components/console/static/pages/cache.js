@@ -1,6 +1,6 @@
 // A card for each bucket that has an origin: what the cache has saved, and the state of each node.
 
-import { attach, change, endpointOf, isShared, urlOf } from "../cache/settings.js";
+import { attach, change, isShared, placeOf, ruleText } from "../cache/settings.js";
 import { actionsOf, unpinButton } from "../cache/steering.js";
 import { $, badge, button, h, patch, rowList } from "../dom.js";
 import { counted, duration, number, size } from "../format.js";
@@ -14,6 +14,8 @@ const COLUMNS = { Node: "", Cached: "number", "All buckets": "number wide", Read
 
 let refreshes = 0;
 
+// The configuration defines the default origin, and its reads and bodies are not counted.
+const isDefault = (origin) => origin.scope === "all";
 const percent = (ratio) => `${number(100 * ratio)}%`;
 const statusOf = (bucket) => send(admin("GET", `/buckets/${bucket}/cache`, {}, ["origin", "status", bucket]));
 
@@ -46,14 +48,16 @@ async function refresh() {
 
 function card(status) {
   const { bucket, origin } = status;
-  const actions = Object.entries({ Change: change, ...actionsOf(origin) });
+  const offered = actionsOf(origin);
+  const actions = Object.entries(isDefault(origin) ? { Flush: offered.Flush } : { Change: change, ...offered });
+  const title = isDefault(origin) ? "Default origin" : h("a", { href: linkTo(bucket) }, bucket);
   const pins = (origin.pins ?? []).map((pin) => [`Pinned: ${bucket}/${pin}`, unpinButton(bucket, pin, refresh)]);
   return h(
     "section.card.stack.origin",
     { "aria-label": bucket },
     h(
       "div.title",
-      h("div", h("h2", h("a", { href: linkTo(bucket) }, bucket)), h("p.hint", `${urlOf(origin)} at ${endpointOf(origin)}`)),
+      h("div", h("h2", title), h("p.hint", placeOf(origin))),
       h(
         "span.buttons",
         actions.map(([label, act]) => button(label, () => act(status, refresh), "small")),
@@ -72,7 +76,8 @@ function card(status) {
 
 function settings(origin) {
   const texts = [
-    (origin.mode ?? "shared").replace("_", "-"),
+    (origin.mode ?? "shared").replace("_", "-").replace("none", "on demand"),
+    ...(origin.rules ?? []).map(ruleText),
     origin.is_read_only && "read-only",
     isShared(origin) && `TTL ${duration(origin.ttl_s ?? 60)}`,
     isShared(origin) && origin.serves_stale && "stale reads in outages",
@@ -105,6 +110,7 @@ function figures(status) {
   const lag = most("pending")
     ? [`${duration(most("oldest_s"))} behind`, `up to ${counted(most("pending"), "change")}, ${size(most("pending_bytes"))} on a node`]
     : idle;
+  if (isDefault(status.origin)) return [tile("Lag", ...lag)];
   return [
     status.hit_ratio == null
       ? tile("Hit ratio", "–", "no reads yet")
@@ -115,12 +121,12 @@ function figures(status) {
   ];
 }
 
-function nodeTable({ bucket, nodes, silent }) {
+function nodeTable({ bucket, origin, nodes, silent }) {
   const rows = Object.entries(nodes).map(([node, its]) => [
     node,
-    size(its.usage.cached_bytes),
+    isDefault(origin) ? "–" : size(its.usage.cached_bytes),
     `${size(its.used_bytes)} of ${size(its.limit_bytes)}`,
-    number(its.traffic.reads),
+    isDefault(origin) ? "–" : number(its.traffic.reads),
     state({ origin: its.traffic.trouble, disk: its.disk_trouble }),
   ]);
   rows.push(...Object.entries(silent).map(([node, reason]) => [node, "–", "–", "–", state({ "no answer": reason })]));

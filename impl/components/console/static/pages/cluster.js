@@ -136,8 +136,8 @@ function summary() {
       `on ${counted(disks.length, "disk")}, for all replicas`,
     ),
     lags.length
-      ? tile("Archive", lag, "on the slowest node")
-      : tile("Archive", "None", "objects are on the disks only"),
+      ? tile("Origin", lag, "on the slowest node")
+      : tile("Origin", "None", "objects are on the disks only"),
   ];
 }
 
@@ -154,14 +154,14 @@ function card({ node, address, slots, status, report, moving }) {
   const top = h("div.spread", h("div", h("h4", node), h("p.hint", address)), badge(status, toneOf(status)));
   const silent = h("p.hint", `No answer. It holds replicas of ${counted(slots, "slot")}.`);
   if (!report) return h("div.card.node.stack", top, silent, move(moving));
-  const { archive, healing } = report;
+  const { archive: lag, healing } = report;
   const act = (text, open) =>
     h("button.small", { type: "button", "aria-label": `${text} ${node}`, onclick: () => open(node, report) }, text);
   const known = facts({
     Slots: number(slots),
     "Up for": duration(report.uptime_s),
     Memory: size(report.memory_bytes),
-    "Not yet archived": archive && `${counted(archive.pending, "object")}, ${size(archive.pending_bytes)}`,
+    "Not yet shipped": lag && `${counted(lag.pending, "object")}, ${size(lag.pending_bytes)}`,
     Healing: healing.is_running
       ? "running"
       : healing.behind && `${number(healing.healed)} of ${number(healing.behind)} healed`,

@@ -17,7 +17,7 @@ from tracegen.systems.amberio.model.patterns import ANY, Including, Satisfying, 
 from tracegen.systems.amberio.model.request import NOT_FOUND, Request, read, rule
 from tracegen.systems.amberio.model.rules import versions
 from tracegen.systems.amberio.model.rules.limits import administered_bucket
-from tracegen.systems.amberio.model.rules.recovery import archived_metadata
+from tracegen.systems.amberio.model.rules.recovery import metadata_at_origin
 from tracegen.systems.amberio.model.state import NULL, Bucket, Conflict, ExclusiveOrigin, State, Version
 from tracegen.systems.amberio.model.steps import ROOT, Reply, Step
 
@@ -76,7 +76,7 @@ def read_at_origin(request: Request) -> object:
     if request.step.name == "GetObjectTagging":
         return {"TagSet": Unordered(access.tag_set(version.tags)), "VersionId": ANY}
     ciphertext = Satisfying("ciphertext", lambda found: len(found) > len(version.body) and found != version.body)
-    metadata = {name: ANY if value.startswith("=?") else value for name, value in archived_metadata(version).items()}
+    metadata = {name: ANY if value.startswith("=?") else value for name, value in metadata_at_origin(version).items()}
     headers = {name: version.headers.get(name) for name in versions.STORED_HEADERS if "Website" not in name}
     body = ciphertext if version.encryption else version.body
     return Including(headers | {"Body": body, "Metadata": metadata, "TagCount": len(version.tags) or None})

@@ -51,9 +51,6 @@ def copy_object(request: Request) -> Document:
     if source.checksum and not request["ChecksumAlgorithm"]:
         version = replace(version, checksum=Checksum(source.checksum.algorithm))
     version = replace(version, body=source.body, etag=versions.etag_of(request, version, source.body))
-    if versions.is_copied_by_origin(request, bucket, source, version):
-        has_checksum = request["ChecksumAlgorithm"] or (source.checksum and source.checksum.type == "FULL_OBJECT")
-        version = replace(version, etag=source.etag, checksum=version.checksum if has_checksum else None)
     version = versions.write(request, bucket, key, version)
     may_lack_source = request.step.is_repeated and "VersionId" not in request["CopySource"]
     return {

@@ -54,7 +54,8 @@ def detach(request: Request) -> Document:
 @rule("admin:ListOrigins")
 def list_origins(request: Request) -> list[object]:
     authorize_admin(request)
-    return [
+    default: list[object] = [Including({"bucket": "*"})] if "archive" in request.state.features else []
+    return default + [
         _shown(name, each.origin) if each.origin else Including({"bucket": name})
         for name, each in sorted(request.state.buckets.items())
         if each.origin or each.exclusive
@@ -115,7 +116,7 @@ def cycle_origin(request: Request) -> None:
     state, name = request.state, request["bucket"]
     bucket = request.require(state.buckets.get(name), "there is no such bucket")
     request.require(not (bucket.origin or bucket.exclusive or state.is_logged(name)), "it cannot be attached")
-    request.require(not (state.is_recovered and "archive" in state.features), "the archive may have objects of it")
+    request.require(not (state.is_recovered and "archive" in state.features), "the origin may have objects of it")
     request.require(all(len(key.encode()) < 900 and ".." not in key for key in bucket.objects), "a key does not fit")
     if request["deleted"]:
         request.require(not any(bucket.settings.values()), "its rules may refuse or report a delete")

@@ -78,7 +78,7 @@ def _configuration(bucket: Bucket) -> object:
 @rule("operator:LoseSite")
 def lose_site(request: Request) -> None:
     """All comes back, except unfinished uploads, and the objects of buckets that have no origin."""
-    state, has_archive = request.state, request.state.archive_mode != "none"
+    state, has_archive = request.state, request.state.origin_mode != "none"
     request.require("site_loss" in state.features, "the cluster is not set up for it")
     request.require(has_archive or any(each.exclusive for each in state.buckets.values()), "there is no checkpoint")
     request.require(has_archive or not state.lake.warehouse, "the model does not say what is left of tables")
@@ -103,11 +103,11 @@ def members_after(state: State, count: int | None) -> tuple[str, ...]:
 
 def is_at_origin(state: State, bucket: Bucket) -> bool:
     """Do its objects outlive the site?"""
-    return bool(bucket.exclusive) or state.archive_mode != "none"
+    return bool(bucket.exclusive) or state.origin_mode != "none"
 
 
-def archived_metadata(version: Version) -> dict[str, str]:
-    """As much of its user metadata as an archive has space for (docs/operate/origins.md)."""
+def metadata_at_origin(version: Version) -> dict[str, str]:
+    """As much of its user metadata as an origin has space for (docs/operate/origins.md)."""
     pairs = sorted(version.headers.get("Metadata", {}).items())
     sizes = accumulate(len(name) + len(value) for name, value in pairs)
     return dict(pair for pair, size_bytes in zip(pairs, sizes, strict=True) if size_bytes <= 1700)

@@ -1,4 +1,4 @@
-"""The archive and the log, as far as users see them (docs/operate/origins.md, log-tier.md)."""
+"""The origin and the log, as far as users see them (docs/operate/origins.md, log-tier.md)."""
 
 from dataclasses import replace
 from typing import Final
@@ -32,13 +32,19 @@ def restore_object(request: Request) -> Document:
     return {} if version.restored_until > today else {"HTTPStatus": status}
 
 
-# -- the archive's routes of the native API
+# -- the origin's routes of the native API
 
 
 @rule("archive:GetStatus")
-def get_archive_status(request: Request) -> object:
+def get_origin_status(request: Request) -> object:
     request.require(principal_of(request).is_root, DENIED)
-    return Including({"mode": request.state.archive_mode})
+    return Including({"mode": request.state.origin_mode})
+
+
+@rule("admin:GetShippingStatus")
+def get_shipping_status(request: Request) -> object:
+    authorize_admin(request)
+    return Including({"mode": request.state.origin_mode})
 
 
 @rule("archive:ListIndex")
@@ -55,16 +61,29 @@ def list_index(request: Request) -> object:
 
 
 @rule("archive:Ship", "archive:Retry", "archive:Drop", "archive:Restore")
-def change_archive(request: Request) -> Document:
-    name, key, path = request.step.name, request["Key"], f"{request['Bucket']}/{request['Key']}"
-    bucket = _authorized(request, {"Ship": "s3:PutObject", "Restore": "s3:RestoreObject"}.get(name), key, {})
+def change_origin(request: Request) -> Document:
+    name = request.step.name
+    _authorized(request, {"Ship": "s3:PutObject", "Restore": "s3:RestoreObject"}.get(name), request["Key"], {})
+    return _change_origin(request, name, f"{request['Bucket']}/{request['Key']}")
+
+
+@rule("admin:ShipToOrigin", "admin:RestoreFromOrigin", "admin:ResolveQuarantine")
+def change_origin_as_admin(request: Request) -> Document:
+    authorize_admin(request)
+    names = {"ShipToOrigin": "Ship", "RestoreFromOrigin": "Restore"}
+    return _change_origin(request, names.get(request.step.name) or request["decision"].title(), request["path"])
+
+
+def _change_origin(request: Request, name: str, path: str) -> Document:
+    bucket_name, _, key = path.partition("/")
+    bucket = request.state.buckets.get(bucket_name)
     current = bucket.current(key) if bucket else None
     absent = versions.absence(request, bucket, key, NOT_FOUND) if bucket else NOT_FOUND
     request.require(name != "Drop", NOT_FOUND)  # nothing is quarantined between steps
     if name == "Restore":
         size_bytes = len(request.require(bucket.find(key) if bucket else None, absent).body)
         return {"path": path, "size_bytes": size_bytes, "may_be_evicted": "eviction" in request.state.features}
-    is_logged = request.state.is_logged(request["Bucket"])
+    is_logged = request.state.is_logged(bucket_name)
     request.require(not is_logged or name == "Retry", INVALID)
     if is_logged or not current:
         request.may_fail(absent)  # unless there is a deletion to ship, or a hidden object
@@ -80,7 +99,7 @@ def _authorized(request: Request, action: str | None, key: str | None, keys: Doc
 
 @rule("operator:AwaitArchive")
 def await_origin(request: Request) -> None:
-    request.require("archive" in request.state.features, "no archive")
+    request.require("archive" in request.state.features, "no origin")
 
 
 @rule("operator:PutDuringOutage")

@@ -65,11 +65,12 @@ def upload_part_copy(request: Request) -> Document:
         body = body[first : last + 1]
     upload = _upload(request, bucket, "s3:PutObject")
     part = _add_part(request, upload, body)
-    needs_no_bytes = request["CopySourceIfMatch"] and upload.version.checksum and upload.version.checksum.is_default
-    if needs_no_bytes and versions.is_copied_by_origin(request, bucket, source, upload.version):
-        part = upload.parts[part.number] = replace(part, source=(request["CopySource"]["Key"], source.etag))
     return {
-        "CopyPartResult": {"ETag": part.etag, "LastModified": part.modified, **_checksum(upload, part)},
+        "CopyPartResult": {
+            "ETag": part.etag,
+            "LastModified": part.modified,
+            **part_checksum(upload.version, part.body),
+        },
         "CopySourceVersionId": versions.shown_id(source),
         **upload.version.encryption,
     }
@@ -91,10 +92,6 @@ def complete(request: Request) -> Document:
     version = replace(
         upload.version, body=body, parts=parts, etag=etag_of_parts(request, parts), modified=request.now()
     )
-    for key, etag in (part.source for part in parts if part.source):
-        version = replace(version, checksum=None)
-        if not (source := bucket.current(key)) or source.etag != etag or source.encryption:
-            request.may_fail("400 InvalidPart")
     del bucket.uploads[request["UploadId"]]
     version = versions.write(request, bucket, upload.key, version)
     fields = {
@@ -136,11 +133,7 @@ def list_parts(request: Request) -> Document:
 
 def part_entry(upload: Upload, part: Part) -> Document:
     """A part as CompleteMultipartUpload names it."""
-    return {"PartNumber": part.number, "ETag": part.etag, **_checksum(upload, part)}
-
-
-def _checksum(upload: Upload, part: Part) -> Document:
-    return {} if part.source else part_checksum(upload.version, part.body)
+    return {"PartNumber": part.number, "ETag": part.etag, **part_checksum(upload.version, part.body)}
 
 
 def _upload(request: Request, bucket: Bucket, action: str) -> Upload:

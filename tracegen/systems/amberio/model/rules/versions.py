@@ -17,7 +17,6 @@ from tracegen.systems.amberio.model.request import INVALID, Request
 from tracegen.systems.amberio.model.rules import events
 from tracegen.systems.amberio.model.rules.limits import check_quota_for
 from tracegen.systems.amberio.model.state import (
-    INLINE_BYTES_MAX,
     MASTER_KEYS,
     NULL,
     Bucket,
@@ -258,14 +257,6 @@ def copy_source(request: Request) -> tuple[Bucket, Version]:
     check_customer_key(request, version, "CopySource")
     check_conditions(request, version, "CopySource")
     return bucket, version
-
-
-def is_copied_by_origin(request: Request, bucket: Bucket, source: Version, copy: Version) -> bool:
-    """Is a copy made without its bytes, as the source is not cached? (docs/operate/origins.md, "Copies")"""
-    is_current_here = request["CopySource"]["Bucket"] == bucket.name and "VersionId" not in request["CopySource"]
-    is_plain = not (source.encryption or copy.encryption) and len(source.body) > INLINE_BYTES_MAX
-    is_new = not bucket.objects.get(request["Key"])
-    return bool(bucket.exclusive) and is_current_here and is_plain and is_new and request.either()
 
 
 def byte_range(header: str, size_bytes: int) -> range:

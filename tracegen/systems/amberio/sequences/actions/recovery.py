@@ -1,4 +1,4 @@
-"""Actions on the archive and the log, and checks of what nodes claim about them."""
+"""Actions on the origin and the log, and checks of what nodes claim about them."""
 
 import asyncio
 import re
@@ -7,22 +7,22 @@ from hashlib import sha256
 from typing import Any, Final
 from urllib.parse import parse_qsl
 
-from tracegen.core.cluster import ArchiveEntry, RouteFaults
-from tracegen.systems.amberio.archive.metadata import ACL, ENCRYPTED, TAGS
-from tracegen.systems.amberio.archive.records import is_record_of
+from tracegen.core.cluster import OriginEntry, RouteFaults
 from tracegen.systems.amberio.model.patterns import Including
-from tracegen.systems.amberio.model.rules.recovery import archived_metadata, is_public
+from tracegen.systems.amberio.model.rules.recovery import is_public, metadata_at_origin
 from tracegen.systems.amberio.model.state import NULL, Bucket
 from tracegen.systems.amberio.model.steps import ROOT, Step
+from tracegen.systems.amberio.origin.metadata import ACL, ENCRYPTED, TAGS
+from tracegen.systems.amberio.origin.records import is_record_of
 from tracegen.systems.amberio.scenario import KEY_PREFIX
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.sequences.actions.nodes import change_agreed_setting
 from tracegen.systems.amberio.sequences.actions.operator import Operator
-from tracegen.systems.amberio.sequences.features import ARCHIVE_REQUEST_S, Sections
+from tracegen.systems.amberio.sequences.features import ORIGIN_REQUEST_S, Sections
 
 POLL_S: Final = 0.3
 OUTAGE_S: Final = 3.0
-EVICTED_S: Final = 1.5 * ARCHIVE_REQUEST_S + 2
+EVICTED_S: Final = 1.5 * ORIGIN_REQUEST_S + 2
 """From a shipment until it is finalized, and the evictor has made a pass."""
 _RUN: Final = re.compile(r"_amberio-log/.*-(\d+)-(\d+)-term-")
 """The key of a run, with its first and last entry (docs/reference/log-formats.md)."""
@@ -35,9 +35,9 @@ async def await_origin(operator: Operator) -> None:
 
 
 async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
-    """Write an object that the archive cannot take: no node may claim that it has it, or has read the former one."""
-    archive, state = operator.deployment.cluster.archive, operator.state
-    assert archive is not None
+    """Write an object that the origin cannot take: no node may claim that it has it, or has read the former one."""
+    origin, state = operator.deployment.cluster.origin, operator.state
+    assert origin is not None
     named, path = {"Bucket": put["Bucket"], "Key": put["Key"]}, f"{put['Bucket']}/{put['Key']}"
     faults = {
         "refuses": RouteFaults(outage="refuses"),
@@ -49,22 +49,22 @@ async def put_during_outage(operator: Operator, fault: str, **put: Any) -> None:
         await operator.call("archive:Restore", **named)
     await _await_shipped(operator)
     for node in state.nodes:
-        archive.route(node).faults = faults[fault]
+        origin.route(node).faults = faults[fault]
     if fault in ("refuses", "throttle") and has_former:
-        unread = Including({"archive": Including({"state": "unchecked"})})
+        unread = Including({"origin": Including({"state": "unchecked"})})
         await operator.poll("admin:GetObjectDurability", {"copies": unread}, path=path)
     write = asyncio.create_task(operator.requests.execute(Step(0, ROOT, "s3:PutObject", **put), state))
     await asyncio.sleep(OUTAGE_S)
     if write.done():
-        error = "424 NotShipped" if state.archive_mode == "write_through" else ""
+        error = "424 NotShipped" if state.origin_mode == "write_through" else ""
         expect("the error of a write that is not archived", write.result().reply.error, error)
         expect("whether nothing is said to wait in an outage", await _has_no_lag(operator), False)
     for node in state.nodes:
         if any(each["path"] == path for each in (await operator.call("archive:GetStatus", node))["refused"]):
             await operator.call("archive:Drop", node, **named)
     for node in state.nodes:
-        archive.route(node).faults = RouteFaults()
-        archive.end_hanging_requests(node)
+        origin.route(node).faults = RouteFaults()
+        origin.end_hanging_requests(node)
     await write
     if fault == "key":
         await operator.call("archive:Retry", **named)
@@ -87,7 +87,7 @@ async def give_up_log(operator: Operator) -> None:
 
 
 async def replace_log(operator: Operator) -> None:
-    """Lose the log, and continue from the archive."""
+    """Lose the log, and continue from the origin."""
     await _await_shipped(operator)
     await operator.stop(operator.state.nodes)
     await operator.deployment.lose_log()
@@ -95,8 +95,8 @@ async def replace_log(operator: Operator) -> None:
     await operator.start(operator.state.nodes)
 
 
-async def check_archive(operator: Operator) -> None:
-    """The archive has each object that an index calls archived; and, if no node reports lag, all and no others."""
+async def check_origin_contents(operator: Operator) -> None:
+    """The origin has each object that an index calls shipped; and, if no node reports lag, all and no others."""
     if "archive" not in (state := operator.state).features:
         return
     has_no_lag, indexes = await _has_no_lag(operator), await _of_all(operator, "archive:ListIndex", limit=1000)
@@ -110,21 +110,21 @@ async def check_archive(operator: Operator) -> None:
             if is_complete or (claims.get(f"{name}/{key}") and not state.is_logged(name)):
                 _check_copy(bucket, key, entry)
         if is_complete:
-            expect("deleted objects in the archive", [path for path in held if path.startswith(f"{name}/")], [])
+            expect("deleted objects in the origin", [path for path in held if path.startswith(f"{name}/")], [])
             for key, own in bucket.objects.items():
                 lacking = sum(each.id != NULL for each in own) - sum(is_record_of(at, f"{name}/{key}") for at in held)
-                expect(f"the versions of {name}/{key:.50} that the archive lacks", max(lacking, 0), 0)
+                expect(f"the versions of {name}/{key:.50} that the origin lacks", max(lacking, 0), 0)
 
 
-def _check_copy(bucket: Bucket, key: str, entry: ArchiveEntry | None) -> None:
-    version, what = bucket.objects[key][0], f"in the archive, of {bucket.name}/{key:.50}"
+def _check_copy(bucket: Bucket, key: str, entry: OriginEntry | None) -> None:
+    version, what = bucket.objects[key][0], f"in the origin, of {bucket.name}/{key:.50}"
     expect(f"whether a copy is {what}", entry is not None, True)
     assert entry is not None
     is_plain = entry.sha256 == sha256(version.body).hexdigest()
     expect(
         f"plaintext, ciphertext {what}", (is_plain, ENCRYPTED in entry.metadata), (not version.encryption, not is_plain)
     )
-    own = {name: value for name, value in archived_metadata(version).items() if not value.startswith("=?")}
+    own = {name: value for name, value in metadata_at_origin(version).items() if not value.startswith("=?")}
     expect(f"the metadata {what}", {name: entry.metadata.get(name) for name in own}, own)
     if ACL in entry.metadata or not version.is_imported:  # of an imported object, only withdrawals are shipped
         expect(f"whether the ACL is public {what}", ACL in entry.metadata, is_public(version))
@@ -133,7 +133,7 @@ def _check_copy(bucket: Bucket, key: str, entry: ArchiveEntry | None) -> None:
 
 
 async def check_log(operator: Operator) -> None:
-    """The watermarks are in order, and the archive has runs without a gap up to the high-water mark."""
+    """The watermarks are in order, and the origin has runs without a gap up to the high-water mark."""
     if "log_tier" not in operator.state.features:
         return
     statuses, end = await _of_all(operator, "admin:GetLogStatus"), 0

@@ -42,7 +42,7 @@ async def lose_site(
 
 
 async def lose_site_now(operator: Operator) -> None:
-    """Lose all machines without waiting for anything, and recover from the archive."""
+    """Lose all machines without waiting for anything, and recover from the origin."""
     await _cut_power(operator)
     await _recover(operator, "", 0, 0)
 
@@ -52,7 +52,7 @@ async def _await_safety(operator: Operator) -> str:
     state = operator.state
     if "volumes" in state.features:
         await operator.call("admin:SaveCheckpoint")
-    is_safe = state.archive_mode == "write_through" and state.buckets and not state.nodes[1:]
+    is_safe = state.origin_mode == "write_through" and state.buckets and not state.nodes[1:]
     if is_safe and {"archive_faults", "log_tier", "lifecycle", "targets", "access_logs"}.isdisjoint(state.features):
         return ""
     nothing = Satisfying("none", lambda losses: all(each["kind"] == "no_origin" for each in losses or ()))

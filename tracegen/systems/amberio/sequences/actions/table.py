@@ -83,7 +83,7 @@ SCRIPTS: Final = {
 """The actions that consist of ordinary steps."""
 
 CLAIMS: Final[tuple[Callable[[Operator], Awaitable[None]], ...]] = (
-    recovery.check_archive,
+    recovery.check_origin_contents,
     recovery.check_log,
     claims.check_all,
     master_keys.check_keys,

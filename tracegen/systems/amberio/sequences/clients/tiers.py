@@ -1,4 +1,4 @@
-"""The clients of the archive's routes, of S3 at a sequence number of the log, and of an origin."""
+"""The clients of the routes below `/archive`, of S3 at a sequence number of the log, and of an origin."""
 
 import asyncio
 from collections.abc import Mapping

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from tracegen.faults.registry import ARCHIVE_NEMESES, NEMESES
+from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
 from tracegen.systems.amberio.model.steps import Document
 from tracegen.systems.amberio.sequences.draws.draw import Draw, draws
 
@@ -19,12 +19,12 @@ _OF_ANY_CLUSTER: Final = (
     "mangle",
     "slow_disk",
 )
-_OF_ARCHIVES: Final = tuple(name for name in ARCHIVE_NEMESES if name != "archive_refuse")
+_OF_ORIGINS: Final = tuple(name for name in ORIGIN_NEMESES if name != "origin_refuse")
 
 
 def nemesis_of(name: str) -> str:
-    """An origin has the faults of an archive."""
-    return name.replace("origin_", "archive_")
+    """Return the nemesis of a fault. For example, `default_origin_down` is `origin_down` for the default origin."""
+    return name.removeprefix("default_")
 
 
 def _declare(name: str, weight: float, feature: str) -> None:
@@ -50,7 +50,7 @@ def _declare(name: str, weight: float, feature: str) -> None:
 for _name in _OF_ANY_CLUSTER:
     _declare(_name, 1.0 if _name in ("kill", "power_cut") else 0.25, "faults")
 _declare("disk_full", 3, "full_disks")
-for _name in _OF_ARCHIVES:
-    _declare(_name, 0.3, "archive_faults")
-    if _name.startswith("archive_"):
-        _declare(_name.replace("archive_", "origin_"), 2, "origin_faults")
+for _name in _OF_ORIGINS:
+    _declare(f"default_{_name}", 0.3, "archive_faults")
+    if _name.startswith("origin_"):
+        _declare(_name, 2, "origin_faults")

@@ -12,7 +12,7 @@ from tracegen.systems.amberio.sim.node import SimNode
 def short_of_copies(nodes: Iterable[SimNode], factor: int) -> Iterator[str]:
     """The paths that lack a shard, or whose newest head is not on `factor` replicas together with its parts.
 
-    Bodies that are in the archive may have been evicted, so their parts are not looked for.
+    Bodies that are in the origin may have been evicted, so their parts are not looked for.
     """
     rows: dict[tuple[str, int], dict[str, Register]] = defaultdict(dict)
     holders: dict[tuple[int, str], set[str]] = defaultdict(set)

@@ -7,8 +7,8 @@ When a write is acknowledged, each part of its body is on a write quorum of disk
   it.
 - The parts of an unfinished upload are on a write quorum of disks, and no parts are left of one that is over.
 
-Parts that are in the archive need not be on a disk: a node may evict them. Nor need the body of a replica that
-is behind, where nodes evict: the archive may have replaced it since.
+Parts that are in the origin need not be on a disk: a node may evict them. Nor need the body of a replica that
+is behind, where nodes evict: the origin may have replaced it since.
 """
 
 import hashlib
@@ -31,8 +31,8 @@ from impl.protocol.placement import Table
 from impl.storage.engine import DiskScan, Engine
 from impl.storage.queries import check_page
 from tracegen.backends.sim.vfs import SimDisk, is_intact
-from tracegen.systems.amberio.archive.records import versions_in
 from tracegen.systems.amberio.audits import forgotten
+from tracegen.systems.amberio.origin.records import versions_in
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.inside import digests_in
@@ -57,7 +57,7 @@ def audit(
 ) -> list[str]:
     """One line for each broken promise. Call it when all nodes have stopped, with working disks.
 
-    `archived` has the bodies in the archive, by path.
+    `archived` has the bodies in the origin, by path.
     """
     stored = {node: _digests(disk) for node, disk in disks.items()}
     problems = [
@@ -68,15 +68,15 @@ def audit(
     ]
     heads = {node: _heads(files) for node, files in databases.items()}
     versions = {version_path(each.path, each.id): each.body for each in versions_in(archived)}
-    problems += [f"the archive has a record of {name} without its body" for name in versions if versions[name] is None]
-    in_archive = _archived_parts(heads, {**archived, **{name: body for name, body in versions.items() if body}})
+    problems += [f"the origin has a record of {name} without its body" for name in versions if versions[name] is None]
+    at_origin = _archived_parts(heads, {**archived, **{name: body for name, body in versions.items() if body}})
     for node, of_node in heads.items():
         for path, (ballot, head) in of_node.items():
             needed = digests_in(head)
             is_behind = any(path in other and other[path][0] > ballot for other in heads.values())
             if evicts and is_behind and head.version == NULL_VERSION:
                 needed = {ref.digest for version in head.older for ref in version.parts}
-            lacking = sorted(needed - stored[node].keys() - in_archive)
+            lacking = sorted(needed - stored[node].keys() - at_origin)
             if lacking and not path.startswith(UPLOAD_PARTS_START):
                 problems.append(f"{node} has accepted a head of {path} and not its part {lacking[0][:12]}")
     for path, digest, slot in _uploading(heads, len(table), write_quorum):
@@ -135,7 +135,7 @@ def unstored(
 ) -> list[str]:
     """One line for each part of an acknowledged body that a power cut of all machines could leave on too few disks.
 
-    Parts that have reached the archive may be missing: a retry can acknowledge a write from long ago.
+    Parts that have reached the origin may be missing: a retry can acknowledge a write from long ago.
     """
 
     def holders_of(content: bytes) -> list[str]:
@@ -218,7 +218,7 @@ def _uploading(heads: Mapping[str, Heads], total_slots: int, quorum: int) -> Ite
 
 
 def _archived_parts(heads: Mapping[str, Heads], archived: Mapping[str, bytes]) -> set[str]:
-    """The digests of the parts of archived bodies, split as a head of their path describes."""
+    """The digests of the parts of shipped bodies, split as a head of their path describes."""
     found: set[str] = set()
     for path, (_, head) in (each for of_node in heads.values() for each in of_node.items()):
         body = archived.get(path, b"")

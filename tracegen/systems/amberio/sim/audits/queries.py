@@ -1,7 +1,7 @@
 """Asks the store of a node that is idle every kind of query, in short pages, and compares the results with its rows.
 
 A run sends most queries with only a few of their arguments, and a wrong response from one replica is mostly outvoted.
-This looks at the states that the run has left: versions, markers, tombstones, floors, and records of the archive.
+This looks at the states that the run has left: versions, markers, tombstones, floors, and records of the origin.
 """
 
 import random
@@ -97,7 +97,7 @@ class QueryAudit:
 
     async def of_disks_in_service(self) -> AsyncIterator[Comparison]:
         """The queries that leave out a failed disk."""
-        for part in (self._walks(), self._archive_queues()):
+        for part in (self._walks(), self._origin_queues()):
             async for compared in part:
                 yield compared
 
@@ -204,7 +204,7 @@ class QueryAudit:
         pinning = [path for path, each in rows.items() if each.head and any(one.parts for one in each.head.versions)]
         yield "which heads name parts", await self._pages(with_parts, ""), pinning
 
-    async def _archive_queues(self) -> AsyncIterator[Comparison]:
+    async def _origin_queues(self) -> AsyncIterator[Comparison]:
         store, rows = self._store, self._rows.items()
 
         async def unshipped(after: tuple[int, str]) -> tuple[list[Unshipped], tuple[int, str] | None]:
@@ -217,7 +217,7 @@ class QueryAudit:
             if each.head and each.waits_for_origin
         ]
         waiting.sort(key=lambda each: each.since_ms)
-        yield "what waits for the archive", await self._pages(unshipped, NOTHING_AFTER), waiting
+        yield "what waits for the origin", await self._pages(unshipped, NOTHING_AFTER), waiting
         unfinalized = [(path, each.archived) for path, each in rows if each.archived and not each.is_finalized]
         yield "what is not finalized", await self._short_pages(store.queries.unfinalized), unfinalized
         refused = [(path, each.quarantined) for path, each in rows if each.quarantined]

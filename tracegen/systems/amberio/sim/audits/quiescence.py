@@ -12,7 +12,7 @@ from typing import Final
 
 from impl.base.model import SYSTEM_START, UPLOAD_PARTS_START, object_of
 from impl.protocol.versions import is_flushed
-from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
 from tracegen.systems.amberio.sim.audits import stripes, versions
 from tracegen.systems.amberio.sim.audits.disks import uploads_left
 from tracegen.systems.amberio.sim.inside import Inside, digests_in
@@ -37,14 +37,14 @@ Nodes = Sequence[tuple[SimNode, Inside]]
 class Quiescence:
     """The checks of one cluster."""
 
-    def __init__(self, nodes: Sequence[SimNode], shape: ClusterShape, archive: ArchiveShape) -> None:
+    def __init__(self, nodes: Sequence[SimNode], shape: ClusterShape, origin: OriginShape) -> None:
         self._nodes = nodes
         self._shape = shape
-        self._archive = archive
+        self._origin = origin
         self._scrubs = shape.heal_every_s > 0 and 0 < shape.parts_grace_s <= SOON_S and shape.engine != "memory"
         self._heals = shape.heal_every_s > 0
-        self._finalizes = archive.is_there and archive.request_lifetime_s <= SOON_S
-        self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._finalizes == archive.is_there
+        self._finalizes = origin.is_there and origin.request_lifetime_s <= SOON_S
+        self._forgets = self._heals and 0 < shape.tombstone_grace_s <= SOON_S and self._finalizes == origin.is_there
 
     async def repaired(self) -> list[str]:
         """The damage that nodes fail to repair. Call it before the final reads and writes, which repair, too."""
@@ -55,7 +55,7 @@ class Quiescence:
     async def reached(self) -> list[str]:
         """Everything that keeps the cluster from being quiescent."""
         return await self._lasting(
-            self._damage, self._stripes, _corrupt_rows, self._garbage, self._archiving, self._stalls, _leaks, _beliefs
+            self._damage, self._stripes, _corrupt_rows, self._garbage, self._shipping, self._stalls, _leaks, _beliefs
         )
 
     async def _lasting(self, *checks: Callable[[Nodes], Iterator[str]]) -> list[str]:
@@ -91,7 +91,7 @@ class Quiescence:
             for (slot, digest), uses in inside.uses().items():
                 content = parts.get((slot, digest))
                 archived = [use.is_archived for use in uses]
-                if self._archive.evict_above_bytes and (any(archived) if content is None else all(archived)):
+                if self._origin.evict_above_bytes and (any(archived) if content is None else all(archived)):
                     continue  # all replicas may have evicted it
                 if content is None or digest in unreadable or hashlib.sha256(content).hexdigest() != digest:
                     yield f"{node.name} has no good copy of the part {digest[:12]} of {uses[0].path}"
@@ -105,15 +105,15 @@ class Quiescence:
             yield from stripes.when_quiescent(disks, [inside for _, inside in nodes], self._shape, codes)
 
     def _unshipped(self, nodes: Nodes) -> Iterator[str]:
-        """Objects that the scenario archives get there, whatever the nodes have queued or quarantined."""
+        """Objects that the scenario ships reach the origin, whatever the nodes have queued or quarantined."""
         for node, inside in nodes if self._finalizes else ():
             for path, _, register in inside.rows:
                 if register is None or register.head is None or object_of(path).startswith(SYSTEM_START):
                     continue
-                if self._archive.mode_of(object_of(path)) == "none":
+                if self._origin.mode_of(object_of(path)) == "none":
                     continue
                 if self._heals and register.origin and not is_flushed(register.head):
-                    yield f"{node.name} has versions of {path} that are not queued for the archive"
+                    yield f"{node.name} has versions of {path} that are not queued for the origin"
                 is_due = not register.head.deleted and not register.head.is_imported
                 if is_due and register.archived < register.generation:
                     yield f"{node.name} has generation {register.generation} of {path}, which is not archived"
@@ -128,8 +128,8 @@ class Quiescence:
         ]
         for node, inside in nodes if self._forgets else ():
             for path, _, register in inside.rows:
-                if self._archive.holds and self._archive.mode_of(path) == "none":
-                    continue  # its tombstone hides an object that stays in the archive
+                if self._origin.holds and self._origin.mode_of(path) == "none":
+                    continue  # its tombstone hides an object that stays in the origin
                 if register and register.head and register.head.index and not self._scrubs:
                     continue  # it waits for a flush, which is as rare as scrubbing
                 if register is not None and register.is_tombstone and not object_of(path).startswith(SYSTEM_START):
@@ -149,8 +149,8 @@ class Quiescence:
             for digest in sorted({digest for _, digest in node.parts()} - named):
                 yield f"{node.name} still has the part {digest[:12]}, which nothing names"
 
-    def _archiving(self, nodes: Nodes) -> Iterator[str]:
-        """What is archived gets finalized, and is evicted while the disks hold too much."""
+    def _shipping(self, nodes: Nodes) -> Iterator[str]:
+        """What is shipped gets finalized, and is evicted while the disks hold too much."""
         if not self._finalizes or not self._heals:
             return
         uploading = {
@@ -163,9 +163,9 @@ class Quiescence:
         for node, inside in nodes:
             for path, _, register in inside.rows:
                 if register is not None and 0 < register.archived == register.generation and not register.is_finalized:
-                    yield f"{node.name} has not finalized {path} in the archive"
+                    yield f"{node.name} has not finalized {path} in the origin"
             parts = node.parts()
-            if 0 < self._archive.evict_above_bytes < sum(map(len, parts.values())):
+            if 0 < self._origin.evict_above_bytes < sum(map(len, parts.values())):
                 for part, uses in inside.uses().items():
                     if part in parts and part[1] not in uploading and all(use.is_archived for use in uses):
                         yield f"{node.name} is over its limit, and has not evicted {uses[0].path}"

@@ -10,8 +10,7 @@ from impl.base.errors import NoQuorum
 from impl.base.model import Attributes, Head, ReplicaSet, Stored
 from impl.config.limits import ADVANCED_DEFAULTS
 from impl.node.coordinator.reader import ChosenHead
-from impl.node.interface import BodySource, Listing, ObjectWriter, Written
-from impl.node.parts.uploads import inline
+from impl.node.interface import BodySource, Listing, ObjectWriter, Written, inline
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Write
 from impl.protocol.retention import QuorumTime
@@ -143,7 +142,7 @@ class SteppedNode(TieredView):
     async def awaits_import(self, prefix: str) -> bool:
         return False
 
-    async def archived_envelope(self, path: str) -> str:
+    async def envelope_at_origin(self, path: str) -> str:
         return ""
 
     async def check_free_space(self, path: str) -> None:

@@ -7,7 +7,7 @@ import msgspec
 
 from impl.base.model import RECENT_WRITES_MAX
 from impl.config.apis import RuleSettings, TargetSettings
-from impl.node.parts.uploads import inline
+from impl.node.interface import inline
 from impl.protocol.operations import NO_CONDITION
 from impl.services.jobs.dispatcher import Dispatcher
 from impl.services.objects.writers import Writers

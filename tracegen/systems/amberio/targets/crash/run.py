@@ -27,13 +27,13 @@ from tracegen.systems.amberio.sim.memory_files import MemoryFiles
 from tracegen.systems.amberio.sim.recorder import MARK, DiskOperation
 from tracegen.systems.amberio.sim.simulation import quiet_logs
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
-from tracegen.systems.amberio.targets.crash.archive import anomalies_after_crash
 from tracegen.systems.amberio.targets.crash.log_engine import FAILURES, SUBJECTS, Subject
+from tracegen.systems.amberio.targets.crash.origin import anomalies_after_crash
 from tracegen.systems.amberio.targets.crash.witness import Acknowledged, Witness
 from tracegen.systems.amberio.targets.crash.workload import (
-    ARCHIVE,
     CONFIGURATION,
     FORGOTTEN,
+    ORIGIN,
     PATHS,
     CrashWorkload,
     NodeStorage,
@@ -150,7 +150,7 @@ async def anomalies(directory: Path, engine: str, witness: Witness, acknowledged
         found = [anomaly async for anomaly in _anomalies(storage, witness, acknowledged)]
         if witness.archived:
             found += [
-                anomaly async for anomaly in anomalies_after_crash(directory.with_name(ARCHIVE), witness, acknowledged)
+                anomaly async for anomaly in anomalies_after_crash(directory.with_name(ORIGIN), witness, acknowledged)
             ]
         return found
     except AmberioError as error:

@@ -16,7 +16,7 @@ class Acknowledged:
     """What has been acknowledged so far, and must survive a crash.
 
     `steps` has the number of acknowledged steps for each path, as an index into the register's `asked` states, and
-    `writes` the same for each object in the archive. `rounds` and `incarnation` are the highest numbers given out.
+    `writes` the same for each object in the origin. `rounds` and `incarnation` are the highest numbers given out.
     """
 
     steps: dict[str, int] = field(default_factory=dict)
@@ -36,7 +36,7 @@ class Witness:
         """Every state that each register was ever meant to have, in order."""
         self.parts: dict[Part, bytes] = {}
         self.archived: dict[str, list[bytes | None]] = {}
-        """Every body that each object in the archive was ever meant to have, in order; None for a deletion."""
+        """Every body that each object in the origin was ever meant to have, in order; None for a deletion."""
         self.old_rows: list[tuple[object, ...]] = []
         """The rows of the old-format database that the workload began with, if any."""
         self._responses: list[Callable[[Acknowledged], object]] = []
@@ -54,7 +54,7 @@ class Witness:
         self.parts[part] = content
         return part
 
-    def asks_archive(self, key: str, body: bytes | None) -> Callable[[], None]:
+    def asks_origin(self, key: str, body: bytes | None) -> Callable[[], None]:
         """This object will be written, or deleted. Returns what to call once that was acknowledged."""
         bodies = self.archived.setdefault(key, [None])
         bodies.append(body)

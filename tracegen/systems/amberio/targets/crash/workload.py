@@ -1,6 +1,6 @@
 """Short workloads for the real storage code: operations of a node on one of its disks, drawn from a seed.
 
-An archive that is a directory is on the same disk.
+An origin that is a directory is on the same disk.
 """
 
 import asyncio
@@ -33,7 +33,7 @@ from impl.storage.steps import Decide
 from impl.storage.store import Store
 from impl.storage.uses import Part
 from impl.tracing.tracer import NoTrace
-from tracegen.systems.amberio.targets.crash.archive import write_some
+from tracegen.systems.amberio.targets.crash.origin import write_some
 from tracegen.systems.amberio.targets.crash.witness import Witness
 
 PATHS: Final = ("a", "a/b", "bucket/key", "z")
@@ -43,7 +43,7 @@ LOG_PAGES_MAX: Final = 10
 """Small, so that SQLite runs a few checkpoints even in a short workload."""
 CACHE_BYTES: Final = 1 << 20
 NEVER: Final = 1 << 30
-ARCHIVE: Final = "archive"
+ORIGIN: Final = "origin"
 CONFIGURATION: Final = b"what the nodes of a cluster have agreed on"
 
 
@@ -95,7 +95,7 @@ class CrashWorkload:
         kinds: tuple[Callable[[], Awaitable[None]], ...]
         kinds = (
             *(self._write, self._write, self._write, self._store_body),
-            *(self._discard, self._reserve, self._restart, self._fail, self._fail, self._archive),
+            *(self._discard, self._reserve, self._restart, self._fail, self._fail, self._origin),
             *(partial(self._fail_to_name, restarts=restarts) for restarts in (False, True)),
         )
         if self._engine != "sqlite":  # there, removing a row is a write like any other
@@ -185,8 +185,8 @@ class CrashWorkload:
             self._storage.parts.uses.seen(set(), {part}, 0.0)
             await self._storage.parts.discard(*part)
 
-    async def _archive(self) -> None:
-        await write_some(self._directory.with_name(ARCHIVE), self._witness, self._rng)
+    async def _origin(self) -> None:
+        await write_some(self._directory.with_name(ORIGIN), self._witness, self._rng)
 
     async def _reserve(self) -> None:
         last = await self._storage.store.records.reserve_rounds(10) + 9

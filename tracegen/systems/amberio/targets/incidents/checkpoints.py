@@ -26,9 +26,7 @@ from impl.config.recovery import RecoverySettings, SiteSettings
 from impl.config.settings import JobSettings
 from impl.config.storage import KeySettings
 from impl.keys.master import MasterKeys
-from impl.origin.bucket.interface import Archive, ArchivedObject
-from impl.origin.bucket.remote import RemoteArchive
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.interface import OriginBucket, OriginObject
 from impl.server.server import Server
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
 from impl.services.recovery.layout import CHUNKS, MANIFEST, SETTINGS
@@ -36,10 +34,11 @@ from impl.services.recovery.verification import verify
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
 from tracegen.systems.amberio.scripting import expect, tagging, until, versioning
-from tracegen.systems.amberio.sim.archive import SimBucket
-from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
+from tracegen.systems.amberio.sim.environment import SimClock
+from tracegen.systems.amberio.sim.origin import SimBucket
 from tracegen.systems.amberio.sim.settings import SECRET
-from tracegen.systems.amberio.targets.incidents.archive import THREE
+from tracegen.systems.amberio.sim.transport import open_bucket
+from tracegen.systems.amberio.targets.incidents.origin import THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.transfers import BUCKET, MODES, admin, await_transfer
 
@@ -54,7 +53,7 @@ BLOCK: Final = 4096
 LAYOUT: Final = VolumeLayout(4, BLOCK, 3 * BLOCK, 4 * BLOCK, fanout=2, height=2)
 VOLUME_BYTES: Final = LAYOUT.span_bytes(LAYOUT.height)
 
-Objects = Mapping[str, tuple[ArchivedObject, bytes]]
+Objects = Mapping[str, tuple[OriginObject, bytes]]
 
 
 async def settings_are_saved(site: IncidentSite) -> None:
@@ -66,7 +65,7 @@ async def settings_are_saved(site: IncidentSite) -> None:
         for method, value in (("PUT", ""), ("PUT", "one"), ("DELETE", ""), ("PUT", ""), ("PUT", "two")):
             body = tagging("key", value).encode() if value else b""
             await site.must((200, 204), method, f"/{name}?tagging" if value else f"/{name}", body, at=node)
-            saved = (await _checkpoint(site.cluster.origin.objects())).bodies.get(BUCKETS_START + name)
+            saved = (await _checkpoint(site.cluster.sim_bucket.objects())).bodies.get(BUCKETS_START + name)
             expect(
                 f"whether {name} is saved as {value!r}", saved is not None and value.encode() in saved, method == "PUT"
             )
@@ -76,16 +75,16 @@ async def settings_are_saved(site: IncidentSite) -> None:
     sections = dict.fromkeys(checkpoint.manifest.section(SETTINGS) for checkpoint in checkpoints)
     for order in ([one.taken_ms for one in sections], [one.number for one in sections]):
         expect("the order of the saved settings", order, sorted(set(order)))
-    site.cluster.origin.refused_keys.add(PREFIX + MANIFEST)
+    site.cluster.sim_bucket.refused_keys.add(PREFIX + MANIFEST)
     await site.put(f"{BUCKET}/k")
     await site.must(200, "PUT", f"/{BUCKET}?versioning", versioning("Enabled").encode())
     expect("the losses", await _losses(site), {"state": 0})
     expect("a write before its settings are saved", (await site.ask("PUT", f"{BUCKET}/k", b"new")).status, 503)
-    site.cluster.origin.refused_keys.clear()
+    site.cluster.sim_bucket.refused_keys.clear()
     await site.put(f"{BUCKET}/k")
-    saved = (await _checkpoint(site.cluster.origin.objects())).registers[BUCKETS_START + BUCKET]
+    saved = (await _checkpoint(site.cluster.sim_bucket.objects())).registers[BUCKETS_START + BUCKET]
     expect("the saved versioning", attribute(saved.attributes, "versioning"), "Enabled")
-    objects, record = site.cluster.origin.objects(), _keys(site, f"{PREFIX}.amberio/versions/")[0]
+    objects, record = site.cluster.sim_bucket.objects(), _keys(site, f"{PREFIX}.amberio/versions/")[0]
     damaged = objects | {record: (objects[record][0], objects[record][1].swapcase())}
     expect(
         "the problems without and with a damaged version",
@@ -107,7 +106,7 @@ async def tables_are_written_through(site: IncidentSite) -> None:
 async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
     """While a file or the manifest is hindered, one commit names that file, and sooner or later the next expires it."""
     await _prepare(site, mode, OFTEN)
-    origin, files = site.cluster.origin, list[str]()
+    origin, files = site.cluster.sim_bucket, list[str]()
     cases = list(itertools.product((origin.failing_keys, origin.refused_keys), (True, False), PAUSES_S))
     site.rng.shuffle(cases)
 
@@ -145,7 +144,7 @@ async def _commit_with_hindrances(site: IncidentSite, mode: str) -> None:
 async def write_back_states_its_time(site: IncidentSite) -> None:
     """The origin has all from before `complete_until_ms`, the status counts the rest, and an idle site is silent."""
     await _prepare(site, "write_back", OFTEN)
-    origin, hot = site.cluster.origin, f"{BUCKET}/hot"
+    origin, hot = site.cluster.sim_bucket, f"{BUCKET}/hot"
 
     async def has_passed(time_ms: int) -> bool:
         return (await _checkpoint(origin.objects())).manifest.complete_until_ms > time_ms
@@ -178,7 +177,7 @@ async def write_back_states_its_time(site: IncidentSite) -> None:
 async def checkpoint_is_kept_whole(site: IncidentSite) -> None:
     """Collection leaves just what is needed while volumes change, and any damage is repaired."""
     await _prepare(site, "write_through", replace(OFTEN, verify_every_s=2))
-    origin = site.cluster.origin
+    origin = site.cluster.sim_bucket
 
     async def is_tidy() -> bool:
         with suppress(AmberioError):
@@ -214,7 +213,7 @@ async def checkpoint_moves(site: IncidentSite) -> None:
     await _ask(site, "PUT", "buckets/other/origin", url="s3://cloud/other/", mode="write_back")
 
     async def points(prefix: str, home: str) -> bool:
-        return f"s3://cloud/{home}" in str(await _problems(site.cluster.origin.objects(), prefix))
+        return f"s3://cloud/{home}" in str(await _problems(site.cluster.sim_bucket.objects(), prefix))
 
     await until("the other origin has a pointer", partial(points, "other/", PREFIX))
     for method, fields, home in (("POST", {"url": "s3://cloud/second/"}, "second/"), ("DELETE", {}, "other/")):
@@ -224,12 +223,12 @@ async def checkpoint_moves(site: IncidentSite) -> None:
         await _commit(site, new)
         await site.delete(old)
         await await_transfer(site)
-        has_tables = TABLES[0] in (await _checkpoint(site.cluster.origin.objects(), home)).registers
+        has_tables = TABLES[0] in (await _checkpoint(site.cluster.sim_bucket.objects(), home)).registers
         expect(f"whether {home} has the tables", has_tables, method == "POST")
-        expect(f"the problems of {home}", await _problems(site.cluster.origin.objects(), home), [])
+        expect(f"the problems of {home}", await _problems(site.cluster.sim_bucket.objects(), home), [])
         expect(
             f"whether {home} has the volumes",
-            (await _checkpoint(site.cluster.origin.objects(), home)).volumes_ms > 0,
+            (await _checkpoint(site.cluster.sim_bucket.objects(), home)).volumes_ms > 0,
             True,
         )
     expect("whether the first origin has a pointer", await points(PREFIX, "second/"), True)
@@ -239,7 +238,7 @@ async def checkpoint_moves(site: IncidentSite) -> None:
 async def key_outlasts_checkpoint(site: IncidentSite) -> None:
     """A master key is retired only once a recovery works without it."""
     await _prepare(site, "write_back", NEVER)
-    origin, new = site.cluster.origin, KeySettings(secret="the new master key, of enough length")
+    origin, new = site.cluster.sim_bucket, KeySettings(secret="the new master key, of enough length")
     for node in site.cluster.nodes:
         await site.reconfigure(node, "encryption", keys=(new,))
 
@@ -349,7 +348,7 @@ async def _write_blocks(site: IncidentSite, before: bytes) -> bytes:
 @asynccontextmanager
 async def _verified(site: IncidentSite) -> AsyncIterator[list[Checkpoint]]:
     """Requests overtake each other within. Afterwards, the list has the checkpoint of each state of the origin."""
-    origin, states, checkpoints = site.cluster.origin, list[Objects](), list[Checkpoint]()
+    origin, states, checkpoints = site.cluster.sim_bucket, list[Objects](), list[Checkpoint]()
 
     def keep() -> None:
         now = origin.objects()
@@ -366,13 +365,13 @@ async def _verified(site: IncidentSite) -> AsyncIterator[list[Checkpoint]]:
     checkpoints += await asyncio.gather(*map(_checkpoint, states))
 
 
-def _archive(objects: Objects) -> Archive:
+def _archive(objects: Objects) -> OriginBucket:
     """An origin that stays as it was."""
     loop, rng = cast(SimLoop, asyncio.get_running_loop()), random.Random(0)
     bucket = SimBucket(loop, rng)
     for key, stored in objects.items():
         bucket.fake_bucket.swap(key, stored)
-    return RemoteArchive(bucket.access("operator"), ArchiveLimits(), SimClock(loop), SimRandom(rng))
+    return open_bucket(bucket, "operator", SimClock(loop), rng)
 
 
 def _checkpoint(objects: Objects, prefix: str = PREFIX) -> Awaitable[Checkpoint]:
@@ -380,14 +379,14 @@ def _checkpoint(objects: Objects, prefix: str = PREFIX) -> Awaitable[Checkpoint]
 
 
 async def _problems(objects: Objects, prefix: str = PREFIX, keys: MasterKeys = KEYS) -> list[str]:
-    async def open_origin(*_: object) -> Archive:
+    def open_origin(*_: object) -> OriginBucket:
         return _archive(objects)
 
     return (await verify(_archive(objects), prefix, keys, open_origin)).problems
 
 
 def _keys(site: IncidentSite, *starts: str) -> list[str]:
-    return sorted(key for key in site.cluster.origin.objects() if key.startswith(starts))
+    return sorted(key for key in site.cluster.sim_bucket.objects() if key.startswith(starts))
 
 
 def _server(site: IncidentSite, node: str) -> Server:

@@ -14,7 +14,7 @@ from impl.node.runtime import NodeRuntime
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.scenario import ClusterShape
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.targets.incidents.archive import THROUGH
+from tracegen.systems.amberio.targets.incidents.origin import THROUGH
 from tracegen.systems.amberio.targets.incidents.site import FAST_POLL_S, LARGE, Incident, IncidentSite
 
 NODE: Final = "n1"

@@ -1,4 +1,4 @@
-"""Incidents with bodies that only the archive has, or that a node is about to leave to it (docs/operate/origins.md)."""
+"""Incidents with bodies that only the origin has, or that a node is about to leave to it (docs/operate/origins.md)."""
 
 import asyncio
 from contextlib import suppress
@@ -9,7 +9,7 @@ from impl.base.model import BUCKETS_START
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ModeRule
 from tracegen.systems.amberio.scripting import completion, expect, tagging, until, versioning
-from tracegen.systems.amberio.targets.incidents.archive import BACK, IMPORTING, ONE, THREE
+from tracegen.systems.amberio.targets.incidents.origin import BACK, IMPORTING, ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
 from tracegen.systems.amberio.workload.exchange import header
@@ -17,14 +17,14 @@ from tracegen.systems.amberio.workload.prefill import STATE
 
 
 async def eviction_is_not_confirmed(site: IncidentSite) -> None:
-    """A body is not evicted while the archive does not answer, nor once the archive has lost it."""
+    """A body is not evicted while the origin does not answer, nor once the origin has lost it."""
     await site.put("a")
     await asyncio.sleep(A_WHILE_S)
-    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}a", None)
-    site.archive.faults.outage = "refuses"
+    site.origin.fake_bucket.delete_object(f"{KEY_PREFIX}a", None)
+    site.origin.faults.outage = "refuses"
     await site.put("b", "c")
     await asyncio.sleep(2 * A_WHILE_S)
-    site.archive.faults.outage = None
+    site.origin.faults.outage = None
     await until("another body is evicted", lambda: not site.holders("b") or not site.holders("c"))
     await site.read("a")
     await site.put("a")
@@ -45,18 +45,18 @@ async def small_bodies_are_evicted(site: IncidentSite) -> None:
 
 
 async def small_body_is_not_confirmed(site: IncidentSite) -> None:
-    """An inline body stays if the archive has lost it, or has other bytes."""
+    """An inline body stays if the origin has lost it, or has other bytes."""
     await site.put("deleted", "intact", "replaced", size_bytes=100)
     await site.until_shipped()
-    await site.archive.access("somebody").delete_object(f"{KEY_PREFIX}deleted", None)
+    site.origin.fake_bucket.delete_object(f"{KEY_PREFIX}deleted", None)
     ours, body = site.archived()["replaced"]
-    site.archive.hold([ExistingObject(ours.key, bytes(100), "text/plain")])
-    site.archive.refused_keys.add(f"{KEY_PREFIX}dirty")
+    site.origin.hold([ExistingObject(ours.key, bytes(100), "text/plain")])
+    site.origin.refused_keys.add(f"{KEY_PREFIX}dirty")
     await site.put("dirty", size_bytes=2000)
     await asyncio.sleep(A_WHILE_S)
     expect("the bodies that are left", _inline(site), {"deleted", "dirty", "replaced"})
-    site.archive.refused_keys.clear()
-    site.archive.hold([ExistingObject(ours.key, body, "text/plain")], ours.metadata)
+    site.origin.refused_keys.clear()
+    site.origin.hold([ExistingObject(ours.key, body, "text/plain")], ours.metadata)
     await site.put("deleted")
 
 
@@ -87,13 +87,13 @@ async def slot_has_no_quorum(site: IncidentSite) -> None:
     down = locate(stuck)[1].nodes[:2]
     small, large, shared = [path for path in names if survives(path, down)][:3]
     await asyncio.sleep(A_WHILE_S)
-    site.archive.faults.outage = "refuses"
+    site.origin.faults.outage = "refuses"
     await site.put(stuck, small, size_bytes=1000)
     await site.put(large, shared)
     upload = await begin_upload(site, shared)
     await site.must(200, "PUT", f"{upload}&partNumber=1", site.bodies[shared] or b"")
     await site.stop(*down)
-    site.archive.faults.outage = None
+    site.origin.faults.outage = None
     await until("the others are evicted", lambda: _inline(site) == {stuck} and set(site.holders(large)) <= set(down))
     await asyncio.sleep(4 * A_WHILE_S)
     expect("who has the upload's part", site.holders(shared), sorted(locate(shared)[1].nodes))
@@ -121,10 +121,10 @@ async def import_is_read_in_ranges(site: IncidentSite) -> None:
 
 
 async def unshipped_version_is_lost(site: IncidentSite) -> None:
-    """A node that loses a version which the archive lacks fetches it from a replica. Once shipped, it is evicted."""
+    """A node that loses a version which the origin lacks fetches it from a replica. Once shipped, it is evicted."""
     await site.create("bucket", versioning=versioning("Enabled"))
     await site.until_shipped()
-    site.archive.faults.outage = "refuses"
+    site.origin.faults.outage = "refuses"
     await site.put("bucket/a")
     await until("all nodes have it", lambda: len(site.holders("bucket/a")) == 3)
     site.lose_body("bucket/a", "n2")
@@ -135,13 +135,13 @@ async def unshipped_version_is_lost(site: IncidentSite) -> None:
     site.bodies["bucket/a"] = older
     site.lose_body("bucket/a", "n1")
     await until("n1 has the older one again", lambda: "n1" in site.holders("bucket/a"))
-    site.archive.faults.outage = None
+    site.origin.faults.outage = None
     await until("it is evicted", lambda: not site.holders("bucket/a"))
     await site.must(204, "DELETE", "/bucket/a?versionId=null")
 
 
 async def older_version_shares_a_part(site: IncidentSite) -> None:
-    """An archived object is not evicted while an older version that is not archived has the same bytes."""
+    """A shipped object is not evicted while an older version that is not shipped has the same bytes."""
     await site.create("bucket")
     await site.create("local", versioning=versioning("Enabled"))
     site.bodies["bucket/a"] = body = site.rng.randbytes(LARGE)
@@ -164,7 +164,7 @@ async def reader_hangs_up(site: IncidentSite) -> None:
 
     await site.put("a")
     await until("it is evicted", lambda: not site.holders("a"))
-    site.archive.route("n1").faults.slow_s = 0.3
+    site.origin.route("n1").faults.slow_s = 0.3
     _, response = await asyncio.gather(site.at("n1", give_up()), site.ask("POST", f"{STATE}/restore/a"))
     expect("the other reader's status", response.status, 200)
 
@@ -186,22 +186,22 @@ async def evicted_body_is_tagged(site: IncidentSite) -> None:
     await site.create("bucket")
     await site.put("bucket/a")
     await until("it is evicted", lambda: not site.holders("bucket/a"))
-    site.archive.faults.outage = "refuses"
+    site.origin.faults.outage = "refuses"
     await site.must(200, "PUT", "/bucket/a?tagging", tagging("key", "value").encode())
     totals = await site.durability("n1")
-    expect("the lost and the unchecked objects", (totals.lost, totals.kinds["archive"].unchecked), (0, 1))
-    site.archive.flip_bit(f"{KEY_PREFIX}bucket/a")
-    site.archive.faults.outage = None
+    expect("the lost and the unchecked objects", (totals.lost, totals.kinds["origin"].unchecked), (0, 1))
+    site.origin.flip_bit(f"{KEY_PREFIX}bucket/a")
+    site.origin.faults.outage = None
     await asyncio.sleep(4 * A_WHILE_S)
     expect("the lost objects", (await site.durability("n1")).lost, 1)
     await site.put("bucket/a")
 
 
 async def import_is_corrupt(site: IncidentSite) -> None:
-    """A new cluster does not serve an object that is corrupt in the archive of the old one."""
+    """A new cluster does not serve an object that is corrupt in the origin of the old one."""
     await site.put("a")
     await site.lose_cluster()
-    site.archive.flip_bit(f"{KEY_PREFIX}a")
+    site.origin.flip_bit(f"{KEY_PREFIX}a")
     await site.start("n1")
     await site.must(502, "GET", "a")
     await site.put("a")

@@ -1,4 +1,4 @@
-"""Incidents in which a recovery takes the archive of a site that still runs (spec/recovery/Fence.tla)."""
+"""Incidents in which a recovery takes the origin of a site that still runs (spec/recovery/Fence.tla)."""
 
 import asyncio
 import itertools
@@ -10,13 +10,12 @@ from msgspec.structs import replace
 from impl.base.errors import Fenced
 from impl.config.recovery import RecoverySettings
 from impl.origin.bucket.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
-from impl.origin.bucket.remote import RemoteArchive
-from impl.origin.bucket.retries import ArchiveLimits
 from tracegen.core.cluster import RouteFaults
-from tracegen.systems.amberio.scenario import KEY_PREFIX, ArchiveShape
+from tracegen.systems.amberio.scenario import KEY_PREFIX, OriginShape
 from tracegen.systems.amberio.scripting import POLL_S, expect
-from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
-from tracegen.systems.amberio.targets.incidents.archive import THREE
+from tracegen.systems.amberio.sim.environment import SimClock
+from tracegen.systems.amberio.sim.transport import open_bucket
+from tracegen.systems.amberio.targets.incidents.origin import THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 
 LEASE_S: Final = 1.5
@@ -26,7 +25,7 @@ LATE_S: Final = 4.0
 
 async def replaced_site_stops(site: IncidentSite) -> None:
     """Of two recoveries, one wins. It finds all that is ever acknowledged, however slow the former site's links are."""
-    cluster, origin, acknowledged = site.cluster, site.cluster.origin, set[str]()
+    cluster, origin, acknowledged = site.cluster, site.cluster.sim_bucket, set[str]()
     await site.stop(*cluster.nodes)
     for node in map(cluster.sim_node, cluster.nodes):
         node.settings = replace(node.settings, recovery=RecoverySettings(lease_s=LEASE_S))
@@ -56,24 +55,24 @@ async def replaced_site_stops(site: IncidentSite) -> None:
     expect("whether all nodes refuse writes", writing.done(), True)
     with suppress(Fenced):
         tier = site.inside("n1").server.tiering.resolver.tiers()[0]
-        await site.at("n1", tier.archive.put(f"{KEY_PREFIX}job", b""))
+        await site.at("n1", tier.origin_bucket.put(f"{KEY_PREFIX}job", b""))
     expect("whether a background job can still write", "job" in site.archived(), False)
     origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)  # for the final checks, which need all to be shipped
 
 
 async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
     """The keys that a recovery finds; none if it loses. Its writes are delayed, and it may be killed once."""
-    clock, origin = SimClock(site.cluster.loop), site.cluster.origin
-    archive = RemoteArchive(origin.access(name), ArchiveLimits(), clock, SimRandom(site.rng))
-    archive = archive.guarded(lambda is_write: asyncio.sleep(delay_s * is_write))
-    record, _ = await read_fence(archive, KEY_PREFIX)
+    clock, origin = SimClock(site.cluster.loop), site.cluster.sim_bucket
+    origin_bucket = open_bucket(origin, name, clock, site.rng)
+    origin_bucket = origin_bucket.guarded(lambda is_write: asyncio.sleep(delay_s * is_write))
+    record, _ = await read_fence(origin_bucket, KEY_PREFIX)
 
     async def identify() -> SiteIdentity:
         assert record is not None
         return SiteIdentity(name, record.owner.lineage, 1)
 
     for timeout_s in (site.rng.choice((LEASE_S / 4, 4 * LATE_S)) + 4 * delay_s, 4 * LATE_S):
-        fence = OriginFence(archive, KEY_PREFIX, identify, clock, lease_s=LEASE_S)
+        fence = OriginFence(origin_bucket, KEY_PREFIX, identify, clock, lease_s=LEASE_S)
         with suppress(TimeoutError, Fenced):
             await asyncio.wait_for(fence.hold(), timeout_s)
             return set(origin.objects())
@@ -83,6 +82,6 @@ async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
 
 INCIDENTS: Final = {
     "replaced-site": Incident(
-        replaced_site_stops, THREE, ArchiveShape("s3", "write_through", request_lifetime_s=900), seeds=range(1, 4)
+        replaced_site_stops, THREE, OriginShape("s3", "write_through", request_lifetime_s=900), seeds=range(1, 4)
     )
 }

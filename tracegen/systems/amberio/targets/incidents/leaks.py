@@ -7,7 +7,7 @@ from functools import partial
 from types import MethodType
 from typing import Final
 
-from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 
@@ -89,7 +89,7 @@ INCIDENTS: Final = {
     "garbage-vanishes": Incident(garbage_vanishes, SHAPE),
     "nothing-leaks": Incident(nothing_leaks, SHAPE),
     "nothing-leaks-with-stripes": Incident(nothing_leaks, replace(SHAPE, code="rs 2+1")),
-    "nothing-leaks-with-an-archive": Incident(
-        nothing_leaks, SHAPE, ArchiveShape("s3", "write_back", evict_above_bytes=1, request_lifetime_s=1.0)
+    "nothing-leaks-with-an-origin": Incident(
+        nothing_leaks, SHAPE, OriginShape("s3", "write_back", evict_above_bytes=1, request_lifetime_s=1.0)
     ),
 }

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from tracegen.backends.sim.vfs import is_intact
-from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
 from tracegen.systems.amberio.scripting import expect, until
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 from tracegen.systems.amberio.workload.native import BLOBS
@@ -33,9 +33,9 @@ async def only_row_is_corrupt(site: IncidentSite) -> None:
     totals = await site.durability(node)
     expect("what the ledger calls lost", {each.path for each in totals.examples}, {"rewritten", "deleted"})
     await site.put("rewritten", at=node)
-    if site.cluster.archive is not None:  # or it counts as never written, and stays in the archive
+    if site.cluster.origin is not None:  # or it counts as never written, and stays in the origin
         await site.put("deleted")
-        for path in ("rewritten", "deleted"):  # only the rows showed that the archive's objects are ours
+        for path in ("rewritten", "deleted"):  # only the rows showed that the origin's objects are ours
             await until("the conflict is found", lambda: site.metric("quarantined"))
             await site.must(200, "POST", f"{STATE}/keep-ours/{path}")
     await site.delete("deleted", at=node)
@@ -187,7 +187,7 @@ CODED: Final = replace(THREE, code="rs 2+1")
 ONE: Final = replace(THREE, nodes=1, factor=1, min_write_replicas=1)
 INCIDENTS: Final = {
     "only-row-is-corrupt": Incident(only_row_is_corrupt, ONE),
-    "only-row-of-an-archived-object-is-corrupt": Incident(only_row_is_corrupt, ONE, ArchiveShape("s3", "write_back")),
+    "only-row-of-an-archived-object-is-corrupt": Incident(only_row_is_corrupt, ONE, OriginShape("s3", "write_back")),
     "only-row-of-a-stripe-is-corrupt": Incident(only_row_is_corrupt, replace(CODED, factor=1, min_write_replicas=1)),
     "corruption-after-the-factor-rose": Incident(
         corruption_after_the_factor_rose, replace(ONE, nodes=3, heal_every_s=0)

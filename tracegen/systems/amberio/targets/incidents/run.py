@@ -6,13 +6,12 @@ from typing import Final
 from impl.config.limits import ADVANCED_DEFAULTS
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio.scripting import BrokenPromise, expect
-from tracegen.systems.amberio.sim.archive import DirectoryArchive
 from tracegen.systems.amberio.sim.cluster import SimCluster
+from tracegen.systems.amberio.sim.origin import DirectoryOrigin
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.sim.small_limits import draw_advanced
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
 from tracegen.systems.amberio.targets.incidents import (
-    archive,
     checkpoints,
     clocks,
     disks,
@@ -22,6 +21,7 @@ from tracegen.systems.amberio.targets.incidents import (
     leaks,
     losses,
     moves,
+    origin,
     requests,
     restores,
     services,
@@ -43,7 +43,7 @@ INCIDENTS: Final[Mapping[str, Incident]] = {
         disks,
         restores,
         clocks,
-        archive,
+        origin,
         evictions,
         flushes,
         fences,
@@ -68,12 +68,10 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     run_paths.root.mkdir(parents=True)
     with simulation(seed, SIMULATED_S_MAX) as sim:
         cluster = SimCluster(
-            incident.shape, run_paths, sim.loop, str(seed), archive=incident.archive, trace=False, advanced=advanced
+            incident.shape, run_paths, sim.loop, str(seed), origin=incident.origin, trace=False, advanced=advanced
         )
         sim.at_exit(cluster.close)
-        directory = (
-            DirectoryArchive(run_paths.archive, sim.loop, seed) if incident.archive.kind == "directory" else None
-        )
+        directory = DirectoryOrigin(run_paths.origin, sim.loop, seed) if incident.origin.kind == "directory" else None
         if directory is not None:
             sim.at_exit(directory.close)
         for node in map(cluster.sim_node, cluster.nodes):
@@ -87,14 +85,14 @@ async def _follow(incident: Incident, site: IncidentSite) -> None:
     if site.directory is not None:
         await site.directory.hold(incident.existing)
     if incident.begins_in_outage:
-        site.archive.faults.outage = "refuses"
+        site.origin.faults.outage = "refuses"
     await site.cluster.start(incident.existing)
     await incident.script(site)
     members = await site.cluster.operators.present()
     await site.stop(
         *(node for node in site.cluster.nodes if node not in members and site.cluster.state(node) != "gone")
     )
-    if incident.archive.is_there:
+    if incident.origin.is_there:
         await site.until_shipped()
     await site.read(*site.bodies)
     expect("the list", await site.listed(), sorted(path for path, body in site.bodies.items() if body is not None))

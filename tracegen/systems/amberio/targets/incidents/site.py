@@ -14,15 +14,15 @@ from impl.base.model import INLINE_BODY_BYTES_MAX
 from impl.node.membership.ledger import Durability
 from impl.node.runtime import NodeRuntime
 from impl.node.startup.opening import accept_copies
-from impl.origin.bucket.interface import ArchivedObject
+from impl.origin.bucket.interface import OriginObject
 from tracegen.core.cluster import ExistingObject, Response
 from tracegen.core.errors import HarnessError
-from tracegen.systems.amberio.archive.records import is_reserved
-from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ARCHIVE, ArchiveShape, ClusterShape
+from tracegen.systems.amberio.origin.records import is_reserved
+from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ORIGIN, ClusterShape, OriginShape
 from tracegen.systems.amberio.scripting import POLL_S, TIMEOUT_S, BrokenPromise, expect, send_once, until
-from tracegen.systems.amberio.sim.archive import DirectoryArchive, SimBucket
 from tracegen.systems.amberio.sim.cluster import SimCluster
 from tracegen.systems.amberio.sim.inside import Inside
+from tracegen.systems.amberio.sim.origin import DirectoryOrigin, SimBucket
 from tracegen.systems.amberio.workload.native import BLOBS
 
 LARGE: Final = INLINE_BODY_BYTES_MAX + 1
@@ -39,7 +39,7 @@ Result = TypeVar("Result")
 class IncidentSite:
     """Its methods raise BrokenPromise. `bodies` has what each path must hold by now; None if it is deleted."""
 
-    def __init__(self, cluster: SimCluster, directory: DirectoryArchive | None, seed: str) -> None:
+    def __init__(self, cluster: SimCluster, directory: DirectoryOrigin | None, seed: str) -> None:
         self.cluster = cluster
         self.directory = directory
         self.bodies: dict[str, bytes | None] = {}
@@ -190,17 +190,17 @@ class IncidentSite:
     # -- behind the nodes' backs
 
     @property
-    def archive(self) -> SimBucket:
-        assert self.cluster.archive is not None, "this incident has no archive"
-        return self.cluster.archive
+    def origin(self) -> SimBucket:
+        assert self.cluster.origin is not None, "this incident has no origin"
+        return self.cluster.origin
 
-    def archived(self) -> dict[str, tuple[ArchivedObject, bytes]]:
-        """The objects in the archive, by path."""
-        held = (self.directory or self.archive).objects().items()
+    def archived(self) -> dict[str, tuple[OriginObject, bytes]]:
+        """The objects in the origin, by path."""
+        held = (self.directory or self.origin).objects().items()
         return {key.removeprefix(KEY_PREFIX): each for key, each in held if not is_reserved(key)}
 
     async def until_shipped(self) -> None:
-        """The archive must eventually hold every object, and no other."""
+        """The origin must eventually hold every object, and no other."""
         there = {path: body for path, body in self.bodies.items() if body is not None}
         await until("all is archived", lambda: {path: body for path, (_, body) in self.archived().items()} == there)
 
@@ -271,11 +271,11 @@ class IncidentSite:
 
 
 class Incident(NamedTuple):
-    """A script, whose docstring is the promise, and the cluster that it begins with. `existing` is in the archive."""
+    """A script, whose docstring is the promise, and the cluster that it begins with. `existing` is in the origin."""
 
     script: Callable[[IncidentSite], Awaitable[None]]
     shape: ClusterShape
-    archive: ArchiveShape = NO_ARCHIVE
+    origin: OriginShape = NO_ORIGIN
     existing: tuple[ExistingObject, ...] = ()
     seeds: range = range(1, 3)
     begins_in_outage: bool = False

@@ -7,8 +7,8 @@ from typing import Final
 
 from tracegen.core.cluster import ExistingObject, Response, RouteFaults
 from tracegen.systems.amberio.scripting import expect, texts, until
-from tracegen.systems.amberio.sim.archive import BucketFaults
-from tracegen.systems.amberio.targets.incidents.archive import FORGETTING
+from tracegen.systems.amberio.sim.origin import BucketFaults
+from tracegen.systems.amberio.targets.incidents.origin import FORGETTING
 from tracegen.systems.amberio.targets.incidents.site import FAST_POLL_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.transfers import (
     BUCKET,
@@ -65,7 +65,7 @@ async def objects_are_replaced(site: IncidentSite) -> None:
     async with _disturbed(site, kills=False):
         await asyncio.gather(*(replace_often(f"{BUCKET}/{name}") for name in "wxyz"))
     _delay_writes(site, 0)
-    await until("no request is late", lambda: not site.cluster.origin.late)
+    await until("no request is late", lambda: not site.cluster.sim_bucket.late)
     await _detach(site)
 
 
@@ -81,11 +81,11 @@ async def deletion_is_late(site: IncidentSite) -> None:
         await copy_to(path)
         _delay_writes(site, 1)
         deleting = asyncio.ensure_future(site.delete(path))
-        await until("the deletion is late", lambda: site.cluster.origin.late, FAST_POLL_S)
+        await until("the deletion is late", lambda: site.cluster.sim_bucket.late, FAST_POLL_S)
         _delay_writes(site, 0)
         await deleting
         await copy_to(path)
-        await until("it has arrived", lambda: not site.cluster.origin.late)
+        await until("it has arrived", lambda: not site.cluster.sim_bucket.late)
         await site.read(path)
     await _detach(site)
 
@@ -101,14 +101,14 @@ async def _attach(site: IncidentSite, sizes_bytes: dict[str, int], mode: str) ->
     await prepare(site)
     for name, size_bytes in sizes_bytes.items():
         site.bodies[f"{BUCKET}/{name}"] = body = site.rng.randbytes(size_bytes)
-        site.cluster.origin.hold([ExistingObject(f"first/{name}", body, "text/plain")])
+        site.cluster.sim_bucket.hold([ExistingObject(f"first/{name}", body, "text/plain")])
     await admin(site, "PUT", "origin", url="s3://cloud/first/", mode=mode)
     await await_transfer(site)
 
 
 def _delay_writes(site: IncidentSite, share: float) -> None:
     for node in site.cluster.nodes:
-        site.cluster.origin.route(node).faults = RouteFaults(late=share, late_s=2.0)
+        site.cluster.sim_bucket.route(node).faults = RouteFaults(late=share, late_s=2.0)
 
 
 async def _detach(site: IncidentSite) -> None:
@@ -150,7 +150,7 @@ async def _twice(site: IncidentSite, method: str, target: str, body: bytes = b""
 
 @asynccontextmanager
 async def _disturbed(site: IncidentSite, *, kills: bool = True) -> AsyncIterator[None]:
-    origin, is_over = site.cluster.origin, asyncio.Event()
+    origin, is_over = site.cluster.sim_bucket, asyncio.Event()
 
     async def lose_uploads() -> None:
         while not is_over.is_set():

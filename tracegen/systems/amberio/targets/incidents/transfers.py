@@ -11,10 +11,10 @@ from msgspec.structs import replace
 
 from impl.access.credentials import Credential, Credentials, Identity
 from tracegen.core.cluster import ExistingObject, Response
-from tracegen.systems.amberio.archive.records import is_reserved
 from tracegen.systems.amberio.node_config import OPERATOR_TOKEN
+from tracegen.systems.amberio.origin.records import is_reserved
 from tracegen.systems.amberio.scripting import expect, until
-from tracegen.systems.amberio.targets.incidents.archive import FORGETTING
+from tracegen.systems.amberio.targets.incidents.origin import FORGETTING
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 
 BUCKET: Final = "edge"
@@ -36,7 +36,7 @@ async def origin_is_moved(site: IncidentSite) -> None:
     async with _disturbed(site):
         await admin(site, "DELETE", "origin")
         await await_transfer(site)
-    site.cluster.origin.faults.outage = "refuses"
+    site.cluster.sim_bucket.faults.outage = "refuses"
 
 
 async def objects_are_left(site: IncidentSite) -> None:
@@ -45,12 +45,12 @@ async def objects_are_left(site: IncidentSite) -> None:
     await admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_back")
     await await_transfer(site)
     await site.must(200, "HEAD", f"{BUCKET}/{KEYS[0]}")
-    site.cluster.origin.faults.outage = "refuses"
+    site.cluster.sim_bucket.faults.outage = "refuses"
     await site.delete(f"{BUCKET}/{KEYS[0]}")
     await site.put(f"{BUCKET}/new")
     await admin(site, "DELETE", "origin?objects=leave")
     await asyncio.sleep(A_WHILE_S)
-    site.cluster.origin.faults.outage = None
+    site.cluster.sim_bucket.faults.outage = None
     await await_transfer(site)
     expect("what the origin holds", held(site, "first/"), live(site))
     expect("what the cluster holds", await site.listed(), [])
@@ -77,7 +77,7 @@ async def prepare(site: IncidentSite) -> None:
         path, size_bytes = f"{BUCKET}/{key}", site.rng.choice((9, LARGE))
         if 2 * number < len(KEYS):
             site.bodies[path] = body = site.rng.randbytes(size_bytes)
-            site.cluster.origin.hold([ExistingObject(f"first/{key}", body, "text/plain")])
+            site.cluster.sim_bucket.hold([ExistingObject(f"first/{key}", body, "text/plain")])
         else:
             await site.put(path, size_bytes=size_bytes)
 
@@ -101,7 +101,7 @@ async def _disturbed(site: IncidentSite) -> AsyncIterator[None]:
         await site.cluster.kill(node)
         await site.start(node)
 
-    site.cluster.origin.faults.slow_s = 0.05
+    site.cluster.sim_bucket.faults.slow_s = 0.05
     tasks = asyncio.gather(kill(site.rng.choice(("n2", "n3"))), *(use(f"{BUCKET}/{key}") for key in KEYS[::2]))
     yield
     is_over.set()
@@ -136,7 +136,7 @@ async def flush(site: IncidentSite) -> None:
 
 def held(site: IncidentSite, prefix: str) -> dict[str, int]:
     """The checksums of the origin's objects, by key."""
-    objects = [pair for pair in site.cluster.origin.objects().items() if not is_reserved(pair[0])]
+    objects = [pair for pair in site.cluster.sim_bucket.objects().items() if not is_reserved(pair[0])]
     return {key.removeprefix(prefix): crc32(body) for key, (_, body) in sorted(objects) if key.startswith(prefix)}
 
 

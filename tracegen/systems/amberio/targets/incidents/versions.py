@@ -10,9 +10,9 @@ from zlib import crc32
 from msgspec.structs import replace
 
 from impl.config.recovery import SiteSettings
-from tracegen.systems.amberio.archive.records import RESERVED, is_reserved, versions_in
+from tracegen.systems.amberio.origin.records import RESERVED, is_reserved, versions_in
 from tracegen.systems.amberio.scripting import expect, until, xml
-from tracegen.systems.amberio.targets.incidents.archive import FORGETTING
+from tracegen.systems.amberio.targets.incidents.origin import FORGETTING
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.transfers import (
     BUCKET,
@@ -98,7 +98,7 @@ async def versions_follow_their_bucket(site: IncidentSite) -> None:
     await admin(site, "DELETE", "origin")
     await client.change(site.rng.choice((0, 8)))
     await await_transfer(site)
-    site.cluster.origin.faults.outage = "refuses"
+    site.cluster.sim_bucket.faults.outage = "refuses"
     await client.read()
 
 
@@ -109,7 +109,7 @@ async def versions_arrive_in_order(site: IncidentSite) -> None:
     await prepare(site)
     await admin(site, "PUT", "origin", url="s3://cloud/first/", mode="write_back")
     await await_transfer(site)
-    client, origin, states = VersionedClient(site), site.cluster.origin, []
+    client, origin, states = VersionedClient(site), site.cluster.sim_bucket, []
     await client.set_versioning("Enabled")
     origin.on_change = lambda: states.append(recoverable(site, "first/"))
     origin.faults.slow_s = 0.2
@@ -143,7 +143,7 @@ async def site_is_lost_midway(site: IncidentSite) -> None:
     """With write-through, a site that is lost between any two requests, even during a move, loses no version that was
     acknowledged. Its successor serves them, brings the ordinary objects up to date, and goes on.
     """
-    nodes, origin = [*map(site.cluster.sim_node, site.cluster.nodes)], site.cluster.origin
+    nodes, origin = [*map(site.cluster.sim_node, site.cluster.nodes)], site.cluster.sim_bucket
     for node in nodes:
         node.settings = replace(node.settings, recovery=replace(node.settings.recovery, enabled=True, lease_s=1))
     await prepare(site)
@@ -196,7 +196,7 @@ async def site_is_lost_midway(site: IncidentSite) -> None:
 
 def recoverable(site: IncidentSite, prefix: str) -> defaultdict[str, list[int]]:
     """By path, the checksums of the bodies that a new site would find; -1 for one that is missing."""
-    contents = {key: body for key, (_, body) in site.cluster.origin.objects().items() if key.startswith(prefix)}
+    contents = {key: body for key, (_, body) in site.cluster.sim_bucket.objects().items() if key.startswith(prefix)}
     found = defaultdict[str, list[int]](list)
     for version in versions_in(contents):
         found[version.path].append(-1 if version.body is None else crc32(version.body))

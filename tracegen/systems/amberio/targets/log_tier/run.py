@@ -13,7 +13,7 @@ from typing import Final
 
 import msgspec
 
-from impl.base.errors import AmberioError, ArchiveCorrupted, ChecksumMismatch, OutcomeUnknown
+from impl.base.errors import AmberioError, ChecksumMismatch, OriginCorrupted, OutcomeUnknown
 from impl.base.model import Head, WholeBody
 from impl.components.logtier.errors import HistoryExpired, LogGap
 from impl.components.logtier.service import LogService
@@ -72,7 +72,7 @@ class _Run:
             self._orchestrate(),
             self._inject((*of_nodes, world.pause, world.log_trimmed_early)),
             self._inject((world.log_partitioned, world.log_loses_responses, world.log_restarted)),
-            self._inject((world.archive_down, world.archive_slow, world.archive_loses_responses)),
+            self._inject((world.origin_down, world.origin_slow, world.origin_loses_responses)),
         )
         if not self._model.problems:
             await self._end()
@@ -131,7 +131,7 @@ class _Run:
         if not task.done() or (error := task.exception()) is None:
             return task.done()
         is_excused = isinstance(error, LogGap) and self._model.trimmed_by_hand > 0
-        is_anomaly = isinstance(error, ChecksumMismatch | ArchiveCorrupted | LogGap) and not is_excused
+        is_anomaly = isinstance(error, ChecksumMismatch | OriginCorrupted | LogGap) and not is_excused
         self._model.require(isinstance(error, AmberioError | TimeoutError) and not is_anomaly, f"{name}: {error!r}")
         return False
 

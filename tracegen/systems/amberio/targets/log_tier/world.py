@@ -1,4 +1,4 @@
-"""Three nodes, a log behind an unreliable network, an archive, and the faults of them all."""
+"""Three nodes, a log behind an unreliable network, an origin, and the faults of them all."""
 
 import asyncio
 import random
@@ -17,20 +17,20 @@ from impl.components.logtier.log.interface import BLIND, LogWatermarks
 from impl.components.logtier.service import LogService
 from impl.components.logtier.settings import LogSettings, WalSettings
 from impl.components.logtier.tier import LogEnvironment, LogSizes
-from impl.origin.bucket.remote import RemoteArchive
-from impl.origin.bucket.retries import ArchiveLimits
+from impl.origin.bucket.retries import OriginLimits
 from impl.tracing.tracer import SharedTrace
 from tracegen.backends.sim.loop import Owner, SimLoop
-from tracegen.systems.amberio.sim.archive import BucketFaults, SimBucket
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 from tracegen.systems.amberio.sim.memory_files import MemoryFiles
+from tracegen.systems.amberio.sim.origin import BucketFaults, SimBucket
 from tracegen.systems.amberio.sim.shared_log import SharedLog, SimLogClient
+from tracegen.systems.amberio.sim.transport import open_bucket
 
 
 class LogModel:
     """What the log really took, and the invariants of LogTieringMC.tla for the many runs that TLC does not replay.
 
-    `acknowledged` is the highest sequence number that a client has seen. `manifest` is the archive's.
+    `acknowledged` is the highest sequence number that a client has seen. `manifest` is the origin's.
     """
 
     def __init__(self) -> None:
@@ -70,8 +70,8 @@ class LogModel:
             marks.trimmed <= max(hwm, self.trimmed_by_hand), f"trimmed to {marks.trimmed}, above the HWM {hwm}"
         )
 
-    def check_archive(self, manifest: LogManifest, stored: Collection[str]) -> None:
-        """The archive has changed."""
+    def check_origin_contents(self, manifest: LogManifest, stored: Collection[str]) -> None:
+        """The origin has changed."""
         before, self.manifest = self.manifest, manifest
         if manifest != before:
             self.require(manifest.version == before.version + 1, f"version {before.version} was overwritten unseen")
@@ -81,7 +81,7 @@ class LogModel:
         is_chained = firsts == [1, *(run.last + 1 for run in manifest.runs)][:-1]
         self.require(is_chained, f"the runs have a gap or an overlap: they begin at {firsts}")
         missing = [run.name for run in manifest.runs if run.name not in stored]
-        self.require(not missing, f"the manifest names what the archive lacks: {missing}")
+        self.require(not missing, f"the manifest names what the origin lacks: {missing}")
 
 
 NODES: Final = ("n1", "n2", "n3")
@@ -101,7 +101,7 @@ class LogTierCluster:
         self.counts: Counter[str] = Counter()
         self.nodes: dict[str, tuple[Owner, LogService]] = {}
         self.bucket = SimBucket(loop, rng, NODES)
-        self.bucket.on_change = self._check_archive
+        self.bucket.on_change = self._check_origin
         self._clock = SimClock(loop)
         self.shared = shared = SharedLog(loop, rng)
         shared.on_append, shared.on_trim = self.model.appended, self.model.check_marks
@@ -128,12 +128,12 @@ class LogTierCluster:
         loop.latency = lambda owner: 0.0 if owner is None else 0.02 * rng.random() ** 6
 
     def start(self, name: str) -> None:
-        archive = RemoteArchive(
-            self.bucket.access(name), ArchiveLimits(attempt_s=2, pause_max_s=2), self._clock, self._random()
+        origin_bucket = open_bucket(
+            self.bucket, name, self._clock, random.Random(self._random().token()), OriginLimits(attempt_s=2)
         )
         around = LogEnvironment(
             SimLogClient(self.shared, name),
-            archive,
+            origin_bucket,
             "",
             self._disks[name],
             self._clock,
@@ -157,7 +157,7 @@ class LogTierCluster:
         self.loop.kill(owner)
         meter = service.tier.meter
         self.counts.update(segments=meter.shipped_segments, compactions=meter.compactions, rebuilds=meter.rebuilds)
-        self.counts["reads of the archive"] += meter.cold_reads
+        self.counts["reads of the origin"] += meter.cold_reads
         self.model.require(
             not meter.drill_problems or self.model.trimmed_by_hand > 0, f"a restore drill of {name} has failed"
         )
@@ -216,7 +216,7 @@ class LogTierCluster:
         while self.model.manifest.hwm < seq:
             await self._hold()
 
-    # -- faults of the log and the archive
+    # -- faults of the log and the origin
 
     async def log_partitioned(self, name: str) -> None:
         self.shared.cut_off = set(self.rng.choice(((name,), NODES)))
@@ -231,16 +231,16 @@ class LogTierCluster:
     async def log_restarted(self, name: str) -> None:
         self.model.require(self.shared.cut_power() >= self.model.last, "the log has lost entries")
 
-    async def archive_down(self, name: str) -> None:
-        await self._archive(BucketFaults(outage=self.rng.choice(("refuses", "silent"))))
+    async def origin_down(self, name: str) -> None:
+        await self._origin_bucket(BucketFaults(outage=self.rng.choice(("refuses", "silent"))))
 
-    async def archive_slow(self, name: str) -> None:
-        await self._archive(BucketFaults(slow_s=3.0))
+    async def origin_slow(self, name: str) -> None:
+        await self._origin_bucket(BucketFaults(slow_s=3.0))
 
-    async def archive_loses_responses(self, name: str) -> None:
-        await self._archive(BucketFaults(lose=0.3, fail=0.4))
+    async def origin_loses_responses(self, name: str) -> None:
+        await self._origin_bucket(BucketFaults(lose=0.3, fail=0.4))
 
-    async def _archive(self, faults: BucketFaults) -> None:
+    async def _origin_bucket(self, faults: BucketFaults) -> None:
         self.bucket.faults = faults
         await self._hold()
         self.bucket.faults = BucketFaults()
@@ -257,7 +257,7 @@ class LogTierCluster:
     def _random(self) -> SimRandom:
         return SimRandom(self.rng)
 
-    def _check_archive(self) -> None:
+    def _check_origin(self) -> None:
         stored = self.bucket.objects()
         if manifests.KEY in stored:
-            self.model.check_archive(manifests.decode(stored[manifests.KEY][1]), stored)
+            self.model.check_origin_contents(manifests.decode(stored[manifests.KEY][1]), stored)

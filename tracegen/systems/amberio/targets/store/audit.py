@@ -97,7 +97,7 @@ def _audit_totals(process: StoreProcess, rows: dict[str, Register], cache_bytes:
     backlog = store.registers.backlog
     if not process.failing:  # a corrupt row on a disk that fails may never be counted again
         model.expect_equal("the backlog", (backlog.registers, backlog.size_bytes, backlog.quarantined), expected)
-    model.expect(backlog.grew.is_set() or not heads, "registers wait for the archive, and the shipper is not woken")
+    model.expect(backlog.grew.is_set() or not heads, "registers wait for the origin, and the shipper is not woken")
     model.expect(not any(map(store.registers.is_changing, PATHS)), "a register is changing in an idle store")
     model.expect_equal("what is queued when idle", store.registers.queued, (0, 0))
     cache = store.registers._cache

@@ -32,7 +32,7 @@ from tracegen.systems.amberio.targets.store.watermarks import WatermarkCalls
 # -- how a step can change a register; the store knows no rules, so these need not be the protocol's
 
 StepKind = Literal[
-    "put", "version", "marker", "delete", "absent", "promise", "archive", "quarantined", "forget", "refuse"
+    "put", "version", "marker", "delete", "absent", "promise", "origin", "quarantined", "forget", "refuse"
 ]
 KINDS: Final[dict[StepKind, int]] = {
     "put": 6,
@@ -41,7 +41,7 @@ KINDS: Final[dict[StepKind, int]] = {
     "delete": 3,
     "absent": 1,
     "promise": 2,
-    "archive": 3,
+    "origin": 3,
     "quarantined": 1,
     "forget": 4,
     "refuse": 2,
@@ -63,7 +63,7 @@ def changed(kind: StepKind, found: Register, ballot: Ballot, rng: random.Random)
             return Register(ballot, ballot, found.head)
         case "promise":
             return replace(found, promised=ballot)
-        case "archive" if has_head:
+        case "origin" if has_head:
             return replace(found, archived=found.generation, is_finalized=found.archived == found.generation)
         case "quarantined" if has_head:
             return replace(found, quarantined=Quarantine("refused", ballot.round))

@@ -13,7 +13,7 @@ def test_a_rotation_is_refused_until_all_nodes_encrypt_with_the_new_key() -> Non
     )
 
 
-def test_the_archive_index_continues_after_the_upload_of_a_long_key() -> None:
+def test_the_origin_index_continues_after_the_upload_of_a_long_key() -> None:
     replay(
         Setup(1, 1, ("archive", "write_back", "small_limits")),
         Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
@@ -21,7 +21,7 @@ def test_the_archive_index_continues_after_the_upload_of_a_long_key() -> None:
     )
 
 
-def test_a_node_that_first_starts_after_it_was_added_does_not_begin_an_archive() -> None:
+def test_a_node_that_first_starts_after_it_was_added_does_not_begin_an_origin() -> None:
     replay(
         Setup(seed=1, nodes=3, features=("archive", "write_back", "backups", "site_loss", "membership")),
         Step(1, "root", "admin:ExportConfiguration"),

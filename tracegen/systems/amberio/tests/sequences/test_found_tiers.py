@@ -1,11 +1,11 @@
-"""Bugs around the archive, the log and backups that generated sequences have found."""
+"""Bugs around the origin, the log and backups that generated sequences have found."""
 
 from tracegen.systems.amberio.model.steps import Chosen, Content, Document, Step
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import replay
 
 
-def test_the_archive_index_does_not_show_the_keys_of_a_hidden_bucket_to_the_new_owner_of_its_name() -> None:
+def test_the_origin_index_does_not_show_the_keys_of_a_hidden_bucket_to_the_new_owner_of_its_name() -> None:
     replay(
         Setup(1, 1, ("archive", "log_tier")),
         Step(1, "bob", "s3:CreateBucket", Bucket="photos-2"),
@@ -58,7 +58,7 @@ def test_a_streamed_copy_into_a_shared_bucket_gets_the_requested_checksum() -> N
     )
 
 
-def test_the_archive_gets_the_deletes_that_it_missed_while_a_bucket_was_attached() -> None:
+def test_the_origin_gets_the_deletes_that_it_missed_while_a_bucket_was_attached() -> None:
     replay(
         Setup(1, 3, ("archive", "write_through", "origins", "versioning", "site_loss")),
         Step(1, "alice", "s3:CreateBucket", Bucket="photos"),

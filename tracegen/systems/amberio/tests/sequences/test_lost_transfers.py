@@ -48,7 +48,7 @@ def test_the_next_owner_of_a_name_gets_nothing_of_an_abandoned_bucket(is_version
 
 @pytest.mark.parametrize("is_versioned", [False, True])
 @pytest.mark.parametrize("how", ["abandon", "fetch"])
-def test_stale_copies_in_the_archive_are_kept_but_not_shown(is_versioned: bool, how: str) -> None:
+def test_stale_copies_in_the_origin_are_kept_but_not_shown(is_versioned: bool, how: str) -> None:
     async def script(site: Site) -> None:
         await site.fill("deleted", "kept", "replaced", "reused", is_versioned=is_versioned)
         await site.attach()
@@ -62,12 +62,12 @@ def test_stale_copies_in_the_archive_are_kept_but_not_shown(is_versioned: bool, 
         await site.survives_loss()
         await site.s3("PutObject", Key="reused", Body=b"new")
         await site.survives_loss()
-        expect("whether the archive has kept its copy", await site.is_archived("deleted"), True)
+        expect("whether the origin has kept its copy", await site.is_archived("deleted"), True)
 
     follow(script)
 
 
-def test_a_detach_brings_back_what_a_lost_site_had_not_yet_moved_out_of_the_archive() -> None:
+def test_a_detach_brings_back_what_a_lost_site_had_not_yet_moved_out_of_the_origin() -> None:
     async def script(site: Site) -> None:
         await site.fill("stuck", is_versioned=False)
         with stuck_at("stuck"):
@@ -146,7 +146,7 @@ def test_a_crash_while_stale_copies_are_deleted_leaves_no_delete_marker(changes:
         await operator.start(["n1"])
         await site.until_detached()
         if meanwhile == "nothing":
-            expect("whether the archive has the stale copy", await site.is_archived("deleted"), False)
+            expect("whether the origin has the stale copy", await site.is_archived("deleted"), False)
         expect("the bodies", [body for *_, body in await site.survives_loss()], [b"new"] * (meanwhile == "write"))
 
     follow(script)
@@ -154,7 +154,7 @@ def test_a_crash_while_stale_copies_are_deleted_leaves_no_delete_marker(changes:
 
 @dataclass(frozen=True)
 class Site:
-    """A cluster with an archive, and one bucket."""
+    """A cluster with a default origin, and one bucket."""
 
     operator: Operator
 
@@ -202,7 +202,7 @@ class Site:
 
     async def until_detached(self) -> None:
         async def count() -> int:
-            return len(await self.operator.call("admin:ListOrigins") or ())
+            return sum(each["bucket"] != "*" for each in await self.operator.call("admin:ListOrigins"))
 
         await eventually("the number of origins", count, 0)
         await self.operator.call("admin:SaveCheckpoint")

@@ -1,4 +1,4 @@
-"""A node's archive backlog empties without healing, and without any request of a client."""
+"""A node's origin backlog empties without healing, and without any request of a client."""
 
 from functools import partial
 from pathlib import Path
@@ -10,7 +10,7 @@ from impl.base.model import NO_BALLOT, Ballot
 from impl.protocol.acceptor import on_accept
 from impl.protocol.messages import Accept
 from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.scenario import ArchiveShape, ClusterShape
+from tracegen.systems.amberio.scenario import ClusterShape, OriginShape
 from tracegen.systems.amberio.scripting import until
 from tracegen.systems.amberio.targets.case import Case
 from tracegen.systems.amberio.targets.incidents import run
@@ -35,6 +35,6 @@ def test_a_put_that_only_one_replica_accepted_leaves_its_backlog(
         assert store.registers.backlog.registers == 1
         await until("the backlog is empty", lambda: store.registers.backlog.registers == 0)
 
-    incident = Incident(script, ClusterShape(3, 3, 2, heal_every_s=0.0), ArchiveShape("s3", "write_back"))
+    incident = Incident(script, ClusterShape(3, 3, 2, heal_every_s=0.0), OriginShape("s3", "write_back"))
     monkeypatch.setattr(run, "INCIDENTS", {"unchosen": incident})
     assert run_case(Case(1, "incidents", "unchosen"), tmp_path).found == ()

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tracegen.core.nemesis import FaultSpec
-from tracegen.faults.registry import ARCHIVE_NEMESES, FOR_PLUGINS, NEMESES, OF_RELEASES
+from tracegen.faults.registry import FOR_PLUGINS, NEMESES, OF_RELEASES, ORIGIN_NEMESES
 from tracegen.faults.schedule import plan
 from tracegen.runner.scenario_file import to_toml
 from tracegen.systems.amberio import scenario as scenarios
@@ -75,29 +75,29 @@ def test_parts_are_damaged_only_where_there_are_two_copies_of_them(nemesis: str)
 
 
 @given(SEEDS)
-def test_an_archive_changes_nothing_else_and_its_faults_are_ones_that_a_file_could_hold(seed: int) -> None:
-    """Except for the longer runs that some archives have."""
-    was, was_long = base.ARCHIVE_SHARE, base.LONG_SHARE
+def test_an_origin_changes_nothing_else_and_its_faults_are_ones_that_a_file_could_hold(seed: int) -> None:
+    """Except for the longer runs that some origins have."""
+    was, was_long = base.ORIGIN_SHARE, base.LONG_SHARE
     try:
         base.LONG_SHARE = 0.0  # type: ignore[misc]  # as below
-        base.ARCHIVE_SHARE = 0.0  # type: ignore[misc]  # a constant, of all but this test
+        base.ORIGIN_SHARE = 0.0  # type: ignore[misc]  # a constant, of all but this test
         without = draw(seed)
-        base.ARCHIVE_SHARE = 1.0  # type: ignore[misc]
+        base.ORIGIN_SHARE = 1.0  # type: ignore[misc]
         drawn = draw(seed)
     finally:
-        base.ARCHIVE_SHARE = was  # type: ignore[misc]
+        base.ORIGIN_SHARE = was  # type: ignore[misc]
         base.LONG_SHARE = was_long  # type: ignore[misc]
     read = scenarios.parse(tomllib.loads(to_toml(drawn)), Path("drawn.toml"))
     assert dataclasses.replace(read, path=drawn.path) == drawn
-    others = tuple(fault for fault in drawn.faults if fault.nemesis not in ARCHIVE_NEMESES)
-    assert dataclasses.replace(drawn, archive=without.archive, faults=others) == without
+    others = tuple(fault for fault in drawn.faults if fault.nemesis not in ORIGIN_NEMESES)
+    assert dataclasses.replace(drawn, origin=without.origin, faults=others) == without
     assert all(are_independent(one, other) for one, other in itertools.combinations(drawn.faults, 2))
     assert all(0 < fault.at_s < fault.ends_s < drawn.duration_s for fault in drawn.faults)
 
 
 def test_a_thousand_seeds_draw_everything_there_is() -> None:
     drawn = [draw(seed) for seed in MANY]
-    every = {*OF_NODES, *OF_LINKS, *ARCHIVE_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
+    every = {*OF_NODES, *OF_LINKS, *ORIGIN_NEMESES, "bad_sectors", "disk_lost", "disk_restored", "corrupt_rows"}
     assert {fault.nemesis for one in drawn for fault in one.faults} == every
     not_drawn = {"memory_limit", "packet_loss", "glitches", "foreign_writer", "finalize", *FOR_PLUGINS, *OF_RELEASES}
     assert set(NEMESES) - not_drawn == every, "glitches have a range of their own, and conflicts a scenario"
@@ -106,7 +106,7 @@ def test_a_thousand_seeds_draw_everything_there_is() -> None:
     assert {kind for one in drawn for kind in one.workload.mix} == set(KINDS)
     assert {one.cluster.nodes for one in drawn} == {1, 2, 3, 4, 5, 6, 7}
     assert {one.cluster.factor for one in drawn} == {1, 2, 3, 4, 5}
-    assert {len(one.faults) for one in drawn} == set(range(9)), "up to four, and four of the archive"
+    assert {len(one.faults) for one in drawn} == set(range(9)), "up to four, and four of the origin"
     assert any(one.workload.sizes[-1].max_bytes > 65_536 for one in drawn)
     assert any(
         fault.nemesis == "power_cut" and len(fault.target.split("+")) == one.cluster.nodes > 2

@@ -11,12 +11,12 @@ from checker.tests.support import read_fields
 from tracegen.core.errors import HarnessError
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
-from tracegen.faults.registry import ARCHIVE_NEMESES, FOR_PLUGINS, NEMESES, OF_RELEASES
+from tracegen.faults.registry import FOR_PLUGINS, NEMESES, OF_RELEASES, ORIGIN_NEMESES
 from tracegen.mutants import catalogue
 from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio import scenario as scenarios
-from tracegen.systems.amberio.scenario import AmberioScenario, ArchiveShape, ClusterShape, LoadShape, SizeRange
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape, SizeRange
 from tracegen.systems.amberio.simulator import simulate
 from tracegen.systems.amberio.watch.check import check_run, check_traces
 
@@ -55,7 +55,7 @@ def simulated(root: Path, *faults: FaultSpec, seed: int = 1) -> RunReport:
 
 @pytest.mark.parametrize(
     "nemesis",
-    [kind for kind in NEMESES if kind not in (*ARCHIVE_NEMESES, *CONTAINER_NEMESES, *FOR_PLUGINS, *NEED_MORE)],
+    [kind for kind in NEMESES if kind not in (*ORIGIN_NEMESES, *CONTAINER_NEMESES, *FOR_PLUGINS, *NEED_MORE)],
 )
 def test_each_fault_takes_effect_and_the_cluster_outlives_it(nemesis: str, tmp_path: Path, is_small: bool) -> None:
     fault = ONE_FAULT.get(nemesis, FaultSpec(nemesis, at_s=0.4, for_s=1.0, target="n2"))
@@ -161,50 +161,50 @@ def test_a_partition_may_have_the_shape_of_a_bridge_or_of_a_ring(shape: str, tmp
 
 
 SLOWER = replace(LOAD, think_ms=50.0)
-"""Slow enough that few writes of a path arrive while the archive is busy with one."""
+"""Slow enough that few writes of a path arrive while the origin is busy with one."""
 
 
-def archive_scenario(mode: str, *faults: FaultSpec) -> AmberioScenario:
-    archive = ArchiveShape("s3", mode, request_lifetime_s=1.0)
-    return replace(scenario_of(*faults, duration_s=2.0), archive=archive, workload=SLOWER)
+def origin_scenario(mode: str, *faults: FaultSpec) -> AmberioScenario:
+    origin = OriginShape("s3", mode, request_lifetime_s=1.0)
+    return replace(scenario_of(*faults, duration_s=2.0), origin=origin, workload=SLOWER)
 
 
 @pytest.mark.parametrize(
     ("nemesis", "mode"),
     [
-        ("archive_slow", "write_through"),
-        ("archive_throttle", "write_back"),
-        ("archive_lost_response", "write_through"),
-        ("archive_cut", "write_back"),
-        ("archive_late", "write_back"),
-        ("archive_refuse", "write_back"),
+        ("origin_slow", "write_through"),
+        ("origin_throttle", "write_back"),
+        ("origin_lost_response", "write_through"),
+        ("origin_cut", "write_back"),
+        ("origin_late", "write_back"),
+        ("origin_refuse", "write_back"),
         ("foreign_writer", "write_back"),
     ],
 )
-def test_each_fault_of_the_archive_takes_effect_and_the_archive_holds_what_it_should(
+def test_each_fault_of_the_origin_takes_effect_and_the_origin_holds_what_it_should(
     nemesis: str, mode: str, tmp_path: Path
 ) -> None:
     fault = FaultSpec(nemesis, at_s=0.3, for_s=1.2, target="all", late_s=0.7)
-    report = simulate(archive_scenario(mode, fault), 1, RunPaths(tmp_path / "run"))
+    report = simulate(origin_scenario(mode, fault), 1, RunPaths(tmp_path / "run"))
     assert report.problems == [] and report.inadequate == []
-    held = [json.loads(line) for line in (tmp_path / "run" / "archive.ndjson").read_text().splitlines()]
+    held = [json.loads(line) for line in (tmp_path / "run" / "origin.ndjson").read_text().splitlines()]
     assert {"at_s", "key", "generation", "etag"} <= held[0].keys()
 
 
-def test_an_outage_of_the_archive_costs_no_write_back_a_failure(tmp_path: Path) -> None:
-    fault = FaultSpec("archive_down", at_s=0.3, for_s=1.5, target="all")
+def test_an_outage_of_the_origin_costs_no_write_back_a_failure(tmp_path: Path) -> None:
+    fault = FaultSpec("origin_down", at_s=0.3, for_s=1.5, target="all")
     load = replace(SLOWER, mix={"put": 10, "get": 10})
-    report = simulate(replace(archive_scenario("write_back", fault), workload=load), 1, RunPaths(tmp_path / "run"))
+    report = simulate(replace(origin_scenario("write_back", fault), workload=load), 1, RunPaths(tmp_path / "run"))
     assert report.problems == [] and report.operations["unknown"] == 0
     writes = read_fields(tmp_path / "run")
     refused = {each["status"] for each in writes if each["outcome"] == "failed"}
     assert refused <= {409}, "only what is sent under the id of another write is refused"
 
 
-def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path: Path) -> None:
-    fault = FaultSpec("archive_down", at_s=0.3, for_s=1.5, target="all")
+def test_an_outage_of_the_origin_leaves_no_write_through_acknowledged(tmp_path: Path) -> None:
+    fault = FaultSpec("origin_down", at_s=0.3, for_s=1.5, target="all")
     load = replace(SLOWER, mix={"put": 10, "get": 10})
-    simulate(replace(archive_scenario("write_through", fault), workload=load), 1, RunPaths(tmp_path / "run"))
+    simulate(replace(origin_scenario("write_through", fault), workload=load), 1, RunPaths(tmp_path / "run"))
     (injected,) = read_history(tmp_path / "run").faults
     writes = read_fields(tmp_path / "run")
     during = [
@@ -218,11 +218,11 @@ def test_an_outage_of_the_archive_leaves_no_write_through_acknowledged(tmp_path:
 @pytest.mark.parametrize(
     ("mutant", "found"),
     [
-        ("ack-write-through-early", "and the archive had only had"),
-        ("ship-old-over-new", "the archive went back: "),
+        ("ack-write-through-early", "and the origin had only had"),
+        ("ship-old-over-new", "the origin went back: "),
     ],
 )
-def test_the_final_audit_of_the_archive_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
+def test_the_final_audit_of_the_origin_finds_what_a_mutant_did(mutant: str, found: str, tmp_path: Path) -> None:
     scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)
     faults = tuple(replace(fault, at_s=0.3, for_s=1.5) for fault in scenario.faults)
     report = simulate(
@@ -232,7 +232,7 @@ def test_the_final_audit_of_the_archive_finds_what_a_mutant_did(mutant: str, fou
 
 
 @pytest.mark.parametrize("mutant", ["confirm-before-shipped", "evict-unfinalized", "collect-unfinalized-tombstone"])
-def test_the_traces_show_what_a_mutant_did_with_the_archive(mutant: str, tmp_path: Path) -> None:
+def test_the_traces_show_what_a_mutant_did_with_the_origin(mutant: str, tmp_path: Path) -> None:
     scenario = scenarios.find(catalogue.find(mutant).on_real_nodes)
     unmutated, broken = RunPaths(tmp_path / "unmutated"), RunPaths(tmp_path / "broken")
     simulate(scenario, 1, unmutated)

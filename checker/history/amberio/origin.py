@@ -1,0 +1,208 @@
+"""Compares the writes that reached the origin with those that the nodes' traces claim to have sent.
+
+Each write must have the condition that its `Ship` event claims. A deletion must not remove anything newer than itself,
+unless the bytes were the same as those that the node had seen. And each `Invalidate`, which reports that the origin
+has lost what was on record, must be explained by a late write; otherwise the record or the origin was wrong. An object
+that the origin took must name its `Ship`, or the `Stage` whose upload a `Ship` completed; and one that a trace calls
+`Shipped` must have been taken. An object of another writer may be replaced only if a trace has admitted it.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from itertools import islice, pairwise
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.trace.load import run_events
+
+RECORD: Final = "origin.ndjson"
+LINES_MAX: Final = 20
+_RESERVED: Final = "/.amberio"
+"""Marks the keys that are no objects of clients, such as records of versions and the test of an attachment."""
+_KINDS: Final = ("Stage", "Ship", "Shipped", "Probe", "Invalidate", "Finalize", "Admit")
+
+
+class OriginKeys(msgspec.Struct, frozen=True):
+    """A key in the origin is `prefix` followed by a path. Only paths that begin with `paths` are checked.
+
+    `modes` has the origin mode of the paths with each prefix; the longest one counts.
+    """
+
+    prefix: str
+    paths: str
+    modes: dict[str, str] = {}
+
+    def mode_of(self, path: str) -> str | None:
+        return self.modes.get(max(filter(path.startswith, self.modes), key=len, default=""))
+
+
+class Arrival(msgspec.Struct, frozen=True):
+    """A line of the origin's record, with the fields that are needed here. `etag` is None if the object is gone."""
+
+    key: str
+    generation: int | None
+    etag: str | None
+    condition: str = "none"
+    condition_etag: str | None = None
+    ship: str = ""
+    is_delete: bool = False
+    is_refused: bool = False
+    is_foreign: bool = False
+
+
+class OriginEvent(msgspec.Struct, frozen=True, kw_only=True):
+    """A trace event about the origin, with the fields that are needed here."""
+
+    node: str
+    incarnation: int
+    seq: int
+    event: str
+    path: str
+    cause: tuple[str, ...] = ()
+    generation: int = 0
+    deleted: bool = False
+    etag: str | None = None
+    condition: str = ""
+    condition_etag: str | None = None
+    was_archived: int = 0
+    waited_ms: int = 0
+    time_ms: int = 0
+
+    @property
+    def id(self) -> str:
+        return f"{self.node}.{self.incarnation}.{self.seq}"
+
+
+def check(run: Path, keys: OriginKeys) -> list[str]:
+    """The first contradictions between a run's traces and its origin's record. Raises CannotCheck."""
+    try:
+        writes = msgspec.json.Decoder(Arrival).decode_lines((run / RECORD).read_bytes())
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise CannotCheck(f"{run / RECORD}: {error}; run.json says that the run has this record") from error
+    return list(islice(contradictions(writes, origin_events(run / "traces"), keys), LINES_MAX))
+
+
+def origin_events(traces: Path) -> list[OriginEvent]:
+    """All origin events in the traces of a run."""
+    return list(run_events(traces, _KINDS, OriginEvent))
+
+
+def contradictions(writes: Sequence[Arrival], events: Sequence[OriginEvent], keys: OriginKeys) -> Iterator[str]:
+    """One line for each contradiction. `writes` are in order of arrival; keys outside `keys` are ignored."""
+    ships: defaultdict[str, list[OriginEvent]] = defaultdict(list)
+    deletions: defaultdict[str, set[int]] = defaultdict(set)
+    invalidations: defaultdict[str, list[OriginEvent]] = defaultdict(list)
+    for each in events:
+        if each.event == "Ship":
+            ships[each.path].append(each)
+        elif each.event == "Invalidate" and each.path.startswith(keys.paths):
+            invalidations[each.path].append(each)
+        elif each.deleted:
+            deletions[each.path].add(each.generation)
+    arrived: defaultdict[str, list[Arrival]] = defaultdict(list)
+    for write in writes:
+        if write.key.startswith(keys.prefix + keys.paths) and _RESERVED not in write.key:
+            arrived[write.key.removeprefix(keys.prefix)].append(write)
+    stages = {each.id for each in events if each.event == "Stage"}
+    yield from _never_taken(writes, [each for each in events if each.path.startswith(keys.paths)], stages)
+    admitted = {(each.path, each.etag) for each in events if each.event == "Admit"}
+    for path, own in sorted(arrived.items()):
+        sent = [(_name_in_label(ship, stages), ship) for ship in ships[path]]
+        yield from filter(None, (_is_as_sent(path, write, sent) for write in own if not write.is_foreign))
+        yield from _destroyed(path, own, admitted)
+    for path in sorted(arrived.keys() | invalidations.keys()):
+        done = list(_done(arrived[path], ships[path]))
+        yield from (f"the origin went back: {path} {step}" for step in _removed_newer(done))
+        for invalidation in invalidations[path]:
+            if not _is_explained(invalidation.was_archived, done, invalidation.was_archived in deletions[path]):
+                yield (
+                    f"{invalidation.id} invalidates generation {invalidation.was_archived} of {path}, but no older "
+                    "write reached the origin late: the record was never true"
+                )
+
+
+def _name_in_label(ship: OriginEvent, stages: set[str]) -> str:
+    """The event that the object of a `Ship` names. Several may try to complete the upload of one `Stage`."""
+    return next(iter(stages.intersection(ship.cause)), ship.id)
+
+
+def _is_as_sent(path: str, write: Arrival, sent: Sequence[tuple[str, OriginEvent]]) -> str:
+    """What is wrong with a write; "" if a node's trace has sent exactly this."""
+    named = [ship for name, ship in sent if name == write.ship]
+    if write.ship and not named:
+        return f"{path}: the origin was sent {write.ship}, which no trace has as a Ship of it"
+    if not write.is_delete and not write.is_refused:  # the last request of a refused upload has no metadata
+        if not write.ship:
+            return f"{path}: the origin took a write that names no Ship"
+        if others := {ship.generation for ship in named} - {write.generation}:
+            return f"{path}: the origin took generation {write.generation} from {write.ship}, which says {min(others)}"
+    claimed = named or [ship for _, ship in sent if ship.deleted or not write.is_delete]
+    asked = write.condition, write.condition_etag
+    if any((ship.condition, ship.condition_etag) == asked for ship in claimed):
+        return ""
+    what = "a deletion" if write.is_delete else "a write"
+    claims = ", ".join(f"{ship.id} says {_condition_text(ship.condition, ship.condition_etag)}" for ship in claimed)
+    return f"{path}: {what} arrived with the condition {_condition_text(*asked)}; {claims or 'no trace has sent one'}"
+
+
+def _destroyed(path: str, writes: Sequence[Arrival], admitted: set[tuple[str, str | None]]) -> Iterator[str]:
+    for before, after in pairwise(write for write in writes if not write.is_refused):
+        is_theirs = before.is_foreign and before.etag and not before.generation
+        if is_theirs and not after.is_foreign and (path, before.etag) not in admitted:
+            yield f"{path}: a node has destroyed the object {before.etag} of another writer, which none had admitted"
+
+
+def _never_taken(writes: Sequence[Arrival], events: Sequence[OriginEvent], stages: set[str]) -> Iterator[str]:
+    """Without this, a record that lacks writes would contradict nothing. Deletions do not name their `Ship`."""
+    taken = {write.ship for write in writes if not write.is_refused}
+    puts = (each for each in events if each.event == "Ship" and not each.deleted)
+    untaken = {each.id for each in puts if _name_in_label(each, stages) not in taken}
+    for each in events:
+        if each.event == "Shipped" and untaken.intersection(each.cause):
+            yield f"{each.path}: {each.id} says that the origin took {each.cause[0]}, but it has no record of that"
+
+
+def _condition_text(condition: str, etag: str | None) -> str:
+    return f"{condition} {etag}" if etag else condition
+
+
+Done = tuple[int, str | None]
+"""The generation of a write, and the object's etag after it; None if there is no object."""
+
+
+def _done(writes: Sequence[Arrival], ships: Sequence[OriginEvent]) -> Iterator[Done]:
+    """The writes that changed the object. A deletion has no event id: it is taken for the newest with its condition."""
+    for write in writes:
+        if write.is_refused:
+            continue
+        generation = write.generation or 0
+        if write.is_delete:
+            asked = [ship.generation for ship in ships if ship.deleted and ship.condition_etag == write.condition_etag]
+            generation = max(asked, default=0)
+        yield generation, write.etag
+
+
+def _removed_newer(done: Sequence[Done]) -> Iterator[str]:
+    was, etag = 0, None
+    seen: set[tuple[int, str | None]] = set()
+    for generation, now in done:
+        is_older = now is None and etag is not None and 0 < generation < was
+        if is_older and not any(earlier < generation and each == etag for earlier, each in seen):
+            yield f"was at generation {was}, and then the deletion of generation {generation} removed it"
+        was, etag = generation, now
+        seen.add((was, etag))
+
+
+def _is_explained(archived: int, done: Sequence[Done], is_deletion: bool) -> bool:
+    """Did an older write arrive while the origin held what was on record or newer, or did a newer deletion?"""
+    held = is_deletion  # a deletion counts as held where nothing ever was
+    for generation, etag in done:
+        if held and generation < archived:
+            return True
+        if etag is None and generation > archived:
+            return True  # a node that has not learned of the deletion yet finds nothing
+        held = generation >= archived
+    return False

@@ -1,0 +1,201 @@
+"""What all requests of one node to one origin share: a circuit breaker, bandwidth caps, and counters."""
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+import msgspec
+import structlog
+from prometheus_client import Metric
+from prometheus_client.registry import Collector
+
+from impl.base import metrics
+from impl.base.environment import Clock
+from impl.base.errors import OriginError, OriginUnavailable
+from impl.base.metrics import Distribution
+from impl.base.requester import if_missed
+
+SILENT_AFTER_S: Final = 5.0
+UNANSWERED_MAX: Final = 16
+PROBE_EVERY_S: Final = 1.0
+BURST_S: Final = 0.1
+
+log = structlog.get_logger(__name__)
+
+
+class Traffic(msgspec.Struct):
+    """What one node has done for one bucket since it started. See the metrics of the same names."""
+
+    reads: int = 0
+    read_bytes: int = 0
+    misses: int = 0
+    missed_bytes: int = 0
+    stale_reads: int = 0
+    fetches: int = 0
+    fetched_bytes: int = 0
+    requests: int = 0
+    sent_bytes: int = 0
+    trouble: str | None = None
+    """Why the last request to the origin failed; None if it was answered."""
+
+    def count(self, *, reads: int = 0, size_bytes: int = 0) -> None:
+        """Count what the current request reads; also as missed, if it waits for the origin at any time."""
+
+        def count_miss() -> None:
+            self.misses += reads
+            self.missed_bytes += size_bytes
+
+        self.reads += reads
+        self.read_bytes += size_bytes
+        if_missed(count_miss)
+
+    def add(self, other: "Traffic", sign: int = 1) -> None:
+        """Add the counts of another, or with a `sign` of -1 subtract them."""
+        for name in self.__struct_fields__:
+            if isinstance(count := getattr(other, name), int):
+                setattr(self, name, getattr(self, name) + sign * count)
+
+    def since(self, earlier: "Traffic") -> "Traffic":
+        """What was counted after an earlier copy was made."""
+        (new := msgspec.structs.replace(self)).add(earlier, -1)
+        return new
+
+
+class Bandwidth:
+    """Limits the rate of all transfers in one direction."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._free_at_s = 0.0
+
+    async def spend(self, size_bytes: int, bytes_per_s: int) -> None:
+        """Wait until this rate allows these bytes; 0 is unlimited."""
+        if bytes_per_s:
+            now_s = self._clock.monotonic_s()
+            self._free_at_s = max(self._free_at_s, now_s - BURST_S) + size_bytes / bytes_per_s
+            await self._clock.sleep(max(self._free_at_s - now_s, 0))
+
+
+class Breaker:
+    """A circuit breaker, which keeps requests from piling up in front of an origin that does not respond.
+
+    The circuit opens when requests have gone unanswered for SILENT_AFTER_S, and any response closes it, even an error.
+    While it is open, `OriginClient` sends a write only after a read has been answered. Once UNANSWERED_MAX requests
+    have failed or are waiting, only one read in PROBE_EVERY_S is sent.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._reads = self._failures = 0
+        self._silent_since_s = self._failed_s = self._probed_s = 0.0
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the origin has left requests unanswered for long, and has answered none since."""
+        silent_until_s = self._clock.monotonic_s() if self._reads else self._failed_s
+        return silent_until_s - self._silent_since_s > SILENT_AFTER_S
+
+    def admits_read(self) -> bool:
+        """Return whether a read may be sent now."""
+        is_shedding = self.is_open and self._reads + self._failures >= UNANSWERED_MAX
+        return not is_shedding or self._clock.monotonic_s() - self._probed_s >= PROBE_EVERY_S
+
+    @contextmanager
+    def reading(self) -> Iterator[None]:
+        """Surround the wait for a read's response. A write may take long to send, so it counts only once it fails."""
+        self._probed_s = self._clock.monotonic_s()
+        self._begin_silence(self._probed_s)
+        self._reads += 1
+        try:
+            yield
+        finally:
+            self._reads -= 1
+
+    def answered(self) -> None:
+        """Record that a response has arrived."""
+        self._silent_since_s, self._failures = self._clock.monotonic_s(), 0
+
+    def unanswered(self, sent_s: float) -> None:
+        """Record that a request, which was sent at this monotonic time, has failed without a response."""
+        self._begin_silence(sent_s)
+        self._failed_s, self._failures = self._clock.monotonic_s(), self._failures + 1
+
+    def _begin_silence(self, at_s: float) -> None:
+        if not self._reads and not self._failures:
+            self._silent_since_s = max(self._silent_since_s, at_s)
+
+
+class OriginLink(Collector):
+    """The state of one node's requests to one origin. `name` is the origin's bucket, for the log and the metrics."""
+
+    def __init__(self, clock: Clock, name: str = "") -> None:
+        self._clock = clock
+        self.name = name
+        self.traffic = Traffic()
+        self.up, self.down = Bandwidth(clock), Bandwidth(clock)
+        self.breaker = Breaker(clock)
+        self.outcomes = Counter[tuple[str, str]]()
+        """The number of requests by their operation and their `Classification`, or "abandoned"."""
+        self.times = defaultdict[str, Distribution](metrics.ORIGIN_SECONDS.series)
+        self.retries = self.in_flight = self.waiting = self.corrupted = self.uploads_left = 0
+
+    @contextmanager
+    def request(self, operation: str) -> Iterator[None]:
+        """Surround one request until its response is classified. This counts it, and updates `Traffic.trouble`."""
+        began_s, outcome = self._clock.monotonic_s(), "abandoned"
+        self.traffic.requests += 1
+        self.in_flight += 1
+        try:
+            yield
+            outcome, self.traffic.trouble = "answer", None
+        except OriginError as error:
+            outcome = error.classification
+            self.note_error(error)
+            raise
+        finally:
+            self.in_flight -= 1
+            self.outcomes[operation, outcome] += 1
+            self.times[operation].add(self._clock.monotonic_s() - began_s)
+
+    def collect(self) -> Iterator[Metric]:
+        return link_metrics([self])
+
+    def note_error(self, error: OriginError) -> None:
+        """Record whether an error shows that the origin is in trouble, or that it works."""
+        is_trouble = isinstance(error, OriginUnavailable) or error.reply.status == 503
+        if is_trouble and self.traffic.trouble is None and not error.reply.status:
+            log.warning("the origin does not answer", bucket=self.name, reason=error.detail)
+        reason = f"it answers {error.reply.status}" if error.reply.status else error.detail
+        self.traffic.trouble = reason if is_trouble else None
+
+
+def link_metrics(links: Sequence[OriginLink]) -> Iterator[Metric]:
+    """Yield the metrics of these links, labelled with their names."""
+    of_each: Mapping[metrics.Counter | metrics.Gauge, Callable[[OriginLink], int]] = {
+        metrics.CACHE_READS: lambda link: link.traffic.reads,
+        metrics.CACHE_READ_BYTES: lambda link: link.traffic.read_bytes,
+        metrics.CACHE_MISSES: lambda link: link.traffic.misses,
+        metrics.CACHE_MISSED_BYTES: lambda link: link.traffic.missed_bytes,
+        metrics.CACHE_STALE_READS: lambda link: link.traffic.stale_reads,
+        metrics.CACHE_FETCHES: lambda link: link.traffic.fetches,
+        metrics.CACHE_FETCHED_BYTES: lambda link: link.traffic.fetched_bytes,
+        metrics.ORIGIN_UP: lambda link: link.traffic.trouble is None,
+        metrics.ORIGIN_SENT_BYTES: lambda link: link.traffic.sent_bytes,
+        metrics.ORIGIN_RETRIES: lambda link: link.retries,
+        metrics.ORIGIN_CORRUPTED: lambda link: link.corrupted,
+        metrics.ORIGIN_UPLOADS_LEFT: lambda link: link.uploads_left,
+        metrics.ORIGIN_IN_FLIGHT: lambda link: link.in_flight,
+        metrics.ORIGIN_WAITING: lambda link: link.waiting,
+        metrics.ORIGIN_CIRCUIT_OPEN: lambda link: link.breaker.is_open,
+    }
+    for family, value in of_each.items():
+        yield family.by({(link.name,): value(link) for link in links})
+    yield metrics.ORIGIN_REQUESTS.by({(link.name, *of): count for link in links for of, count in link.outcomes.items()})
+    yield metrics.ORIGIN_SECONDS.by({(link.name, of): times for link in links for of, times in link.times.items()})
+
+
+def bursts(piece: bytes, bytes_per_s: int) -> list[bytes]:
+    """Split a piece so that capped transfers take turns in small steps. An origin closes a connection that idles."""
+    step_bytes = int(bytes_per_s * BURST_S)
+    return [piece[at : at + step_bytes] for at in range(0, len(piece), step_bytes)] if step_bytes else [piece]

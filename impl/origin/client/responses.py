@@ -1,0 +1,232 @@
+"""Bounds and classifies the responses of origins. Every response passes through `receive`.
+
+A request to an origin ends in one of four ways, which `OriginError.classification` names:
+
+- An *answer* says what the origin has, or what it has done. It is a success, or one of the errors NotAtOrigin,
+  OriginChanged and RangeNotAtOrigin.
+- A *refusal* means that the origin has not executed the request, and says nothing about the object. The errors are
+  OriginThrottled, OriginCorrupted and OriginRefused.
+- An *outage* leaves a request without a usable response, and certainly without effect: OriginUnavailable.
+- An *unknown outcome* is the same for a write that was sent, and so may take effect: OriginOutcomeUnknown.
+
+The codes are from the list of error responses in the S3 API reference, and from MinIO's cmd/api-errors.go.
+"""
+
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing, suppress
+from typing import Final
+
+from impl.base.errors import (
+    NotAtOrigin,
+    ObjectRefused,
+    OriginChanged,
+    OriginCorrupted,
+    OriginDenied,
+    OriginError,
+    OriginOutcomeUnknown,
+    OriginRefused,
+    OriginReply,
+    OriginThrottled,
+    OriginUnavailable,
+    RangeNotAtOrigin,
+)
+from impl.origin.client.link import OriginLink, bursts
+from impl.origin.client.requests import OriginRequest, root_of, text_of
+from impl.origin.client.transport import HttpResponse, TransportError
+
+DOCUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
+"""More than a page of a list with the longest keys."""
+OBJECT_BYTES_MAX: Final = 2**60
+BY_CODE: Final[Mapping[str, type[OriginError]]] = {
+    # nothing was done, and a retry may succeed
+    "SlowDown": OriginThrottled,
+    "Throttling": OriginThrottled,
+    "ThrottlingException": OriginThrottled,
+    "RequestLimitExceeded": OriginThrottled,
+    "TooManyRequests": OriginThrottled,
+    "BandwidthLimitExceeded": OriginThrottled,
+    "OperationAborted": OriginThrottled,
+    "ConditionalRequestConflict": OriginThrottled,
+    # S3 gave up on a request without reporting how far it got
+    "InternalError": OriginUnavailable,
+    "ServiceUnavailable": OriginUnavailable,
+    "RequestTimeout": OriginUnavailable,
+    # about the object
+    "NoSuchKey": NotAtOrigin,
+    "NoSuchUpload": NotAtOrigin,
+    "PreconditionFailed": OriginChanged,
+    "InvalidRange": RangeNotAtOrigin,
+    "BadDigest": OriginCorrupted,
+    "InvalidDigest": OriginCorrupted,
+    "XAmzContentSHA256Mismatch": OriginCorrupted,
+    "XAmzContentChecksumMismatch": OriginCorrupted,
+    "IncompleteBody": OriginCorrupted,
+    # the origin is fine, but will never accept this object
+    "KeyTooLongError": ObjectRefused,
+    "KeyTooLong": ObjectRefused,
+    "EntityTooLarge": ObjectRefused,
+    "MetadataTooLarge": ObjectRefused,
+    "InvalidURI": ObjectRefused,
+    "InvalidObjectName": ObjectRefused,
+    "XMinioInvalidObjectName": ObjectRefused,
+    "XMinioInvalidResourceName": ObjectRefused,
+    "XMinioObjectExistsAsDirectory": ObjectRefused,
+    "XMinioParentIsObject": ObjectRefused,
+    # a 400 that is about the cluster's key
+    "ExpiredToken": OriginDenied,
+    "InvalidToken": OriginDenied,
+    "TokenRefreshRequired": OriginDenied,
+    "AuthorizationHeaderMalformed": OriginDenied,
+    # a 403 that is not about permissions
+    "RequestTimeTooSkewed": OriginRefused,
+    # a 404 that is not about the object
+    "NoSuchBucket": OriginRefused,
+}
+BY_STATUS: Final[Mapping[int, type[OriginError]]] = {
+    **dict.fromkeys((301, 307, 401, 403), OriginDenied),
+    404: NotAtOrigin,
+    408: OriginUnavailable,
+    412: OriginChanged,
+    416: RangeNotAtOrigin,
+    429: OriginThrottled,
+    501: OriginRefused,
+}
+"""For responses without a code, such as those to HEAD, and for codes missing from the table."""
+_SUCCESSES: Final = (200, 201, 202, 204, 206)
+_LATE_STATUSES: Final = {"PreconditionFailed": 412, "ConditionalRequestConflict": 409, "InvalidPart": 400}
+_CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
+"""For responses without a body."""
+_OF_ERRORS: Final = (
+    "x-amz-delete-marker",
+    "x-amz-version-id",
+    "x-amz-bucket-region",
+    "content-range",
+    "retry-after",
+    "date",
+)
+
+
+class OriginResponse:
+    """A response whose headers have arrived; their names are in lower case. `bytes_per_s` caps its body, unless 0."""
+
+    def __init__(self, request: OriginRequest, response: HttpResponse, link: OriginLink, bytes_per_s: int) -> None:
+        self._link = link
+        self._bytes_per_s = bytes_per_s
+        self._request = request
+        self._response = response
+        self.status = response.status
+        self.headers = response.headers
+        self.close = response.close
+        self.document = b""
+
+    @property
+    def etag(self) -> str:
+        """The ETag without quotes; "" if there is none."""
+        return self.headers.get("etag", "").strip('"')
+
+    def extent(self) -> tuple[range, int]:
+        """The bytes of the object that the response has, and the object's size. Raises OriginUnavailable."""
+        with suppress(KeyError, ValueError):
+            if self.status != 206:
+                span = range(size_bytes := int(self.headers["content-length"]))
+            else:
+                bounds, size = self.headers["content-range"].removeprefix("bytes ").split("/")
+                first, last = bounds.split("-", 1)
+                span, size_bytes = range(int(first), int(last) + 1), int(size)
+            if span.start <= span.stop <= size_bytes <= OBJECT_BYTES_MAX:
+                return span, size_bytes
+        self.close()
+        raise OriginUnavailable("the origin's response states no valid size")
+
+    async def pieces(self) -> AsyncGenerator[bytes, None]:
+        """Yield the body in pieces. Raises OriginUnavailable if it breaks off, or exceeds its Content-Range."""
+        link = self._link
+        is_object = self._request.is_read and self._request.key is not None and self.status < 300
+        bytes_per_s = self._bytes_per_s if self._request.is_read else 0
+        left_bytes = len(self.extent()[0]) if self.status == 206 and self._request.method == "GET" else None
+        try:
+            while piece := await self._response.read():
+                if left_bytes is not None and (left_bytes := left_bytes - len(piece)) < 0:
+                    break
+                link.traffic.fetched_bytes += len(piece) if is_object else 0
+                for burst in bursts(piece, bytes_per_s):
+                    await link.down.spend(len(burst), bytes_per_s)
+                    yield burst
+            if left_bytes:
+                raise TransportError("a body does not have the size of its Content-Range", was_sent=True)
+        except TransportError as error:
+            link.note_error(failure := failure_of(self._request, "the origin does not answer", str(error)))
+            raise failure from None
+        finally:
+            self.close()
+
+    async def read_all(self, bytes_max: int = DOCUMENT_BYTES_MAX) -> bytes:
+        """Return the whole body. Raises OriginUnavailable if it breaks off, or has more than `bytes_max` bytes."""
+        body = bytearray()
+        async with aclosing(self.pieces()) as pieces:
+            async for piece in pieces:
+                body += piece
+                if len(body) > bytes_max:
+                    raise failure_of(self._request, "the origin's response is too large")
+        return bytes(body)
+
+
+async def receive(request: OriginRequest, response: OriginResponse, *, is_streamed: bool) -> OriginResponse:
+    """Return a response if it is a success, and otherwise raise the OriginError that it stands for.
+
+    If `is_streamed` is true, the body of a success is an object, which the caller must read or close. Any other body
+    is read here into `response.document`, up to DOCUMENT_BYTES_MAX.
+    """
+    is_success = response.status in _SUCCESSES or (response.status == 304 and request.is_read)
+    if is_success and is_streamed:
+        return response
+    document = response.document = await response.read_all()
+    if not is_success:
+        raise _error_of(request, response.status, response.headers, document)
+    if (root := root_of(document)) == "Error":  # S3 sends 200 before a long copy has ended
+        raise _error_of(request, _LATE_STATUSES.get(text_of("Code", document), 500), {}, document)
+    if root.lower() == "html" or (request.creates_etag and not (response.etag or text_of("ETag", document))):
+        raise failure_of(
+            request,
+            "the origin's response is not one of S3",
+            "its answers are not those of S3; is there a proxy in between?",
+        )
+    return response
+
+
+def failure_of(request: OriginRequest, text: str, detail: str = "", *, was_sent: bool = True) -> OriginUnavailable:
+    """Return the error for a request without a usable response. Clients may see `text`, but not the `detail`."""
+    reply = OriginReply(message=detail or text, is_relayed=request.is_relayed)
+    return _unavailable(request, text, reply, was_sent=was_sent)
+
+
+def _unavailable(request: OriginRequest, text: str, reply: OriginReply, *, was_sent: bool) -> OriginUnavailable:
+    if request.is_read:
+        return OriginUnavailable(f"{text}; try again" if request.is_relayed else text, reply)
+    if not was_sent:
+        return OriginUnavailable(f"{text}; nothing was written; try again" if request.is_relayed else text, reply)
+    advice = ", and the write may have taken effect there; read the object to find out" if request.is_relayed else ""
+    return OriginOutcomeUnknown(text + advice, reply)
+
+
+def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], document: bytes) -> OriginError:
+    code = text_of("Code", document) or _CODES.get(status, f"Status{status}")
+    kind = _kind_of(request, status, code)
+    # the message of a denial may name the cluster's credentials
+    message = "" if kind is OriginDenied or status == 403 else text_of("Message", document)
+    shown = tuple((name, headers[name]) for name in _OF_ERRORS if name in headers)
+    reply = OriginReply(status, code, message, shown, request.is_relayed)
+    text = f"the origin answers {status} {code}" + ("" if request.is_relayed else f" to {request.operation}")
+    if kind is OriginUnavailable:
+        return _unavailable(request, text, reply, was_sent=True)
+    if request.is_relayed:
+        return kind(message or text, reply)
+    return kind(f"{text}: {message}" if message else text, reply)
+
+
+def _kind_of(request: OriginRequest, status: int, code: str) -> type[OriginError]:
+    if status == 503 and (BY_CODE.get(code) is OriginThrottled or request.method == "HEAD"):
+        return OriginThrottled  # the response to a HEAD has no code, and nearly every 503 of S3 is SlowDown
+    if not 400 <= status < 500:
+        return BY_STATUS.get(status, OriginUnavailable)
+    return BY_CODE.get(code) or BY_STATUS.get(status, OriginRefused)

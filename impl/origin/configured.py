@@ -1,0 +1,48 @@
+"""Parses the sections `archive` and `init_scan` of the configuration into the record of the default origin."""
+
+import os
+from zlib import crc32
+
+from impl.config.settings import Settings
+from impl.config.tiers import DEFAULT_START, S3ArchiveSettings
+from impl.origin.definition import AccessKey, Location, Origin
+
+
+def default_origin(settings: Settings) -> Origin | None:
+    """Return the origin that the configuration defines for all buckets, or None if it defines none.
+
+    The origin is not tested, because a node must be able to start while its origin is unreachable. The id leaves out
+    the endpoint, which may differ between nodes.
+    """
+    section, s3 = settings.archive, settings.archive.s3 or S3ArchiveSettings()
+    if section.kind == "none":
+        return None
+    if section.directory is not None:
+        location = Location(prefix=section.key_prefix, directory=os.path.normpath(section.directory.absolute()))
+    else:
+        endpoint = s3.endpoint_url or os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
+        location = Location(
+            s3.bucket, section.key_prefix, endpoint.rstrip("/") if endpoint else None, s3.region, s3.addressing
+        )
+    place = f"{location.directory or location.bucket} {location.prefix}"
+    return Origin(
+        id=f"{DEFAULT_START}{crc32(place.encode()):08x}",
+        location=location,
+        credentials="configuration" if s3.access_key_id else "environment",
+        scope="all",
+        mode=section.mode,
+        rules=section.rules,
+        lookups="all" if settings.init_scan.enabled else "own" if settings.site.epoch else "none",
+        connect_timeout_s=s3.connect_s,
+        read_timeout_s=s3.read_s,
+        is_tested=False,
+        accepts_ignored_conditions=True,
+    )
+
+
+def configured_key(settings: Settings) -> AccessKey | None:
+    """Return the key of the origin whose credentials are `configuration`. A record itself never contains a secret."""
+    s3 = settings.archive.s3
+    if s3 is None or not s3.access_key_id or not s3.secret_access_key:
+        return None
+    return AccessKey(s3.access_key_id, s3.secret_access_key, s3.session_token)

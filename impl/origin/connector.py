@@ -1,0 +1,112 @@
+"""Turns the record of an origin into a client or a bucket. Nodes and commands open all origins here."""
+
+import asyncio
+import dataclasses
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from functools import partial
+from pathlib import Path
+
+from impl.base.environment import Clock, Random, RealClock, RealRandom
+from impl.base.errors import OriginUnavailable
+from impl.config.settings import Settings
+from impl.origin.bucket.directory import DirectoryBucket
+from impl.origin.bucket.interface import BucketBackend
+from impl.origin.bucket.remote import RemoteBucket
+from impl.origin.client.client import OriginClient
+from impl.origin.client.link import OriginLink
+from impl.origin.client.transport import Transport, TransportError
+from impl.origin.configured import configured_key, default_origin
+from impl.origin.definition import AccessKey, Origin
+from impl.origin.environment import OriginEnvironment, origin_environment
+
+
+class Connector:
+    """Opens origins on one transport, which is opened at its first use. Close the buckets before the connector."""
+
+    def __init__(self, environment: OriginEnvironment, clock: Clock, random: Random) -> None:
+        self._environment = environment
+        self._clock = clock
+        self._random = random
+        self._transport: Transport | None = None
+        self._opening = asyncio.Lock()
+
+    async def client(self, origin: Origin, key: AccessKey | None, link: OriginLink | None = None) -> OriginClient:
+        """Return a client for the next few requests to an S3 origin.
+
+        Args:
+            key: The origin's access key. It is None if the origin is anonymous, or uses this machine's credentials.
+            link: The link on which the requests are counted. By default they get one of their own.
+
+        Raises:
+            OriginUnavailable: The machine has no credentials, or its certificates cannot be read.
+        """
+        try:
+            transport = self._transport or await self._open_transport()
+            if origin.credentials == "environment" and (key := await transport.default_key()) is None:
+                raise OriginUnavailable(
+                    "there are no AWS credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, "
+                    "or make the origin anonymous"
+                )
+        except TransportError as error:
+            raise OriginUnavailable(str(error)) from None
+        return OriginClient(origin, key, link or OriginLink(self._clock), transport, self._clock)
+
+    def open(self, origin: Origin, key: AccessKey | None, *, was_there: bool = True) -> RemoteBucket:
+        """Like `open_with`, with a fixed `key` as in `client`, and on a link of its own."""
+        link = OriginLink(self._clock)
+        return self.open_with(origin, link, partial(self.client, origin, key, link), was_there=was_there)
+
+    def open_with(
+        self, origin: Origin, link: OriginLink, connect: Callable[[], Awaitable[OriginClient]], *, was_there: bool
+    ) -> RemoteBucket:
+        """Return an origin as a bucket whose keys include the origin's prefix. This sends no request.
+
+        `connect` returns the client for each request to an S3 origin. An empty directory is made into an origin only
+        if `was_there` is false. Otherwise it counts as a missing mount.
+        """
+        limits = self._environment.limits
+        backend: BucketBackend
+        if directory := origin.location.directory:
+            backend = DirectoryBucket(self._environment.open_tree(Path(directory), was_there), link, self._clock)
+        else:
+            from impl.origin.bucket.s3 import S3Bucket  # lazy import: botocore is slow, and a node may have no origin
+
+            backend = S3Bucket(origin, connect, self._clock)
+        if rates := [rate for rate in (origin.upload_bytes_per_s, origin.download_bytes_per_s) if rate]:
+            capped_s = limits.in_flight_max * limits.part_bytes / min(rates)
+            limits = dataclasses.replace(limits, attempt_s=limits.attempt_s + capped_s)
+        return RemoteBucket(backend, link, limits, self._clock, self._random)
+
+    async def close(self) -> None:
+        """Close the connections to all origins."""
+        if self._transport is not None:
+            await self._transport.close()
+
+    async def _open_transport(self) -> Transport:
+        async with self._opening:
+            self._transport = self._transport or await self._environment.open_transport()
+        return self._transport
+
+
+@asynccontextmanager
+async def machine_connector() -> AsyncIterator[Connector]:
+    """Yield a connector for a command that reaches origins without a node."""
+    connector = Connector(origin_environment(), RealClock(), RealRandom())
+    try:
+        yield connector
+    finally:
+        await connector.close()
+
+
+@asynccontextmanager
+async def open_default_origin(settings: Settings) -> AsyncIterator[tuple[RemoteBucket, str]]:
+    """Yield the default origin and the prefix of its keys, for such a command. The settings must define one."""
+    origin = default_origin(settings)
+    assert origin is not None
+    async with machine_connector() as connector:
+        origin_bucket = connector.open(origin, configured_key(settings))
+        try:
+            yield origin_bucket, origin.location.prefix
+        finally:
+            await origin_bucket.close()

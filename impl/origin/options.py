@@ -1,0 +1,220 @@
+"""The options of an origin, declared once for the admin API, the command line and the console. Pure.
+
+To add a setting, add a field to `Origin` (definition.py), and a field of the same name to `OriginOptions`. The API's
+schema, the options of `amberio origin attach`, `amberio origin change` and `amberio cache`, and the console's form
+all follow from that. Then use the setting, and describe it in docs/operate/cache.md.
+"""
+
+import posixpath
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Annotated, Final, Literal, get_args
+
+import msgspec
+from msgspec import Meta
+from msgspec.structs import asdict, replace
+
+from impl.base.errors import InvalidArgument
+from impl.config.tiers import ModeRule
+from impl.origin.definition import REGION, Location, Origin, OriginMode
+
+RATE_MIN: Final = 64 * 1024
+RULES_BYTES_MAX: Final = 8192
+_URL: Final = re.compile(r"s3://([A-Za-z0-9][\w.-]{1,254})(?:/([^\x00-\x1f]{0,512}))?", re.ASCII)
+_ENDPOINT: Final = re.compile(
+    r"https?://([\w-]{1,63}(\.[\w-]{1,63})*|\[[0-9a-fA-F:]+\])(:(?P<port>[0-9]{1,5}))?(/[\w.-]+)*/?", re.ASCII
+)
+
+
+@dataclass(frozen=True)
+class Option:
+    """How people give one setting.
+
+    Attributes:
+        flag: The option of the commands. That of a boolean has the form `--yes/--no`.
+        label: The name of the control in the console.
+        help: One sentence for `--help`.
+        kind: How a value is written: a duration as `5m`, a rate as `10M` for each second, a rule as `logs/=none`.
+        choices: The values of a choice, or "true" and "false" for a boolean, each with its text in the console.
+        applies: The modes in which the setting has an effect. The console hides it in the others.
+    """
+
+    flag: str
+    label: str
+    help: str
+    kind: Literal["text", "url", "choice", "boolean", "duration", "rate", "rules"] = "text"
+    choices: Mapping[str, str] = field(default_factory=dict, hash=False)
+    applies: Literal["always", "shared", "exclusive"] = "always"
+
+
+_Token = Annotated[str, Meta(pattern=r"^[!-~]+\Z", max_length=8192)]
+_Rate = Annotated[int, Meta(ge=0, le=2**50)]
+_Timeout = Annotated[float, Meta(gt=0, le=300)]
+_MODES: Final = {
+    "shared": "Shared: others may write there too",
+    "write_through": "Write-through: only this cluster writes",
+    "write_back": "Write-back: only this cluster writes",
+    "none": "On demand: only this cluster writes",
+}
+_STYLES: Final = {"auto": "Automatic", "path": "Bucket in the path", "virtual": "Bucket in the host name"}
+
+
+class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The settings of a bucket's origin. Those that are left out keep their values, or get their defaults.
+
+    `url` is `s3://BUCKET[/PREFIX]`, or `file:///DIRECTORY` in an exclusive mode. Give an access key, or `credentials`.
+    """
+
+    bucket: str
+    url: str | None = None
+    credentials: Literal["environment", "anonymous"] | None = None
+    access_key_id: _Token | None = None
+    secret_access_key: Annotated[str, Meta(min_length=1, max_length=1024)] | None = None
+    session_token: _Token | None = None
+
+    endpoint_url: Annotated[
+        str | None, Option("--origin-endpoint", "Endpoint", "The origin's S3 endpoint, if not at AWS.", "url")
+    ] = None
+    region: Annotated[
+        Annotated[str, Meta(pattern=rf"^{REGION}\Z")] | None,
+        Option("--region", "Region", "The origin's region, unless it names one itself."),
+    ] = None
+    addressing: Annotated[
+        Literal["auto", "path", "virtual"] | None,
+        Option("--addressing", "Addressing", "How URLs name its bucket: auto, path or virtual.", "choice", _STYLES),
+    ] = None
+    mode: Annotated[
+        OriginMode | None,
+        Option(
+            "--mode",
+            "Mode",
+            "shared (default). For its only writer: write_through, write_back, or none to ship on demand.",
+            "choice",
+            _MODES,
+        ),
+    ] = None
+    rules: Annotated[
+        tuple[ModeRule, ...] | None,
+        Option(
+            "--rule",
+            "Rules by prefix",
+            "Another exclusive mode for some keys (repeatable); '' for no rules.",
+            "rules",
+            applies="exclusive",
+        ),
+    ] = None
+    accepts_ignored_conditions: Annotated[
+        bool | None,
+        Option(
+            "--allow-unsafe/--refuse-unsafe",
+            "If it ignores conditions",
+            "Allow an exclusive mode at an origin that ignores conditions.",
+            "boolean",
+            {"false": "Refuse it", "true": "Risk losing a newer object"},
+            "exclusive",
+        ),
+    ] = None
+    is_read_only: Annotated[
+        bool | None,
+        Option(
+            "--read-only/--read-write",
+            "Writes",
+            "Whether writes are refused.",
+            "boolean",
+            {"false": "Allowed", "true": "Refused"},
+        ),
+    ] = None
+    ttl_s: Annotated[
+        Annotated[float, Meta(ge=0, le=10**10)] | None,
+        Option("--ttl", "TTL", "How soon others' changes are seen; 60s by default.", "duration", applies="shared"),
+    ] = None
+    serves_stale: Annotated[
+        bool | None,
+        Option(
+            "--serve-stale/--no-serve-stale",
+            "Expired objects in an outage",
+            "Whether expired objects are served in an outage.",
+            "boolean",
+            {"false": "Refused", "true": "Served"},
+            "shared",
+        ),
+    ] = None
+    download_bytes_per_s: Annotated[
+        _Rate | None,
+        Option("--download-limit", "Download limit", "Bytes a second for each node; 0 is unlimited.", "rate"),
+    ] = None
+    upload_bytes_per_s: Annotated[
+        _Rate | None, Option("--upload-limit", "Upload limit", "Bytes a second for each node; 0 is unlimited.", "rate")
+    ] = None
+    connect_timeout_s: Annotated[
+        _Timeout | None,
+        Option("--connect-timeout", "Connect timeout", "How long connecting may take; 5s by default.", "duration"),
+    ] = None
+    read_timeout_s: Annotated[
+        _Timeout | None,
+        Option("--read-timeout", "Read timeout", "How soon it must answer a read; 30s by default.", "duration"),
+    ] = None
+
+
+OPTIONS: Final[Mapping[str, Option]] = {
+    name: marker
+    for name, annotation in OriginOptions.__annotations__.items()
+    for marker in get_args(annotation)
+    if isinstance(marker, Option)
+}
+"""The options by the names of their fields. The URL and the credentials are not among them."""
+
+
+def default_of(name: str) -> object:
+    """Return the value that a new origin has for the option with this name."""
+    return getattr(Location() if name in Location.__struct_fields__ else Origin("", Location()), name)
+
+
+def edited(origin: Origin, options: OriginOptions) -> Origin:
+    """Return the origin with the options that are given, other than credentials. Raises InvalidArgument."""
+    given = {name: value for name, value in asdict(options).items() if name in OPTIONS and value is not None}
+    for name, value in given.items():
+        if OPTIONS[name].kind == "rate" and 0 < value < RATE_MIN:
+            raise InvalidArgument(f"{name} is {value}; use at least {RATE_MIN}, or 0 for no limit")
+    if options.endpoint_url is not None:
+        given["endpoint_url"] = _checked_endpoint(options.endpoint_url)
+    location = replace(
+        origin.location, **{name: given.pop(name) for name in Location.__struct_fields__ if name in given}
+    )
+    if options.url is not None:
+        location = with_url(location, options.url)
+    if location.directory:
+        location = Location(directory=location.directory)
+    return _checked(replace(origin, location=location, **given))
+
+
+def with_url(location: Location, url: str) -> Location:
+    """Return the location with the bucket and prefix, or with the directory, of a URL. Raises InvalidArgument."""
+    if re.fullmatch(r"file:///[^\x00-\x1f]{1,1024}", url):
+        return Location(directory=posixpath.normpath("/" + url.removeprefix("file:").lstrip("/")))
+    found = _URL.fullmatch(url)
+    prefix = ((found and found[2]) or "").removesuffix("/")
+    if found is None or (prefix and not {"", ".", ".."}.isdisjoint(prefix.split("/"))):
+        raise InvalidArgument(f"url is {url[:200]!r}; use s3://BUCKET or s3://BUCKET/PREFIX, or file:///DIRECTORY")
+    return replace(location, bucket=found[1], prefix=prefix and f"{prefix}/", directory="")
+
+
+def _checked_endpoint(url: str) -> str | None:
+    found = _ENDPOINT.fullmatch(url)
+    if url and (found is None or int(found["port"] or 0) > 65535):
+        raise InvalidArgument(f'endpoint_url is {url[:200]!r}; use a URL such as https://host:9000, or "" for AWS')
+    return url.rstrip("/") or None
+
+
+def _checked(origin: Origin) -> Origin:
+    if origin.is_shared and (origin.rules or origin.location.directory):
+        subject = "rules need" if origin.rules else "a directory needs"
+        raise InvalidArgument(f"mode is shared, but {subject} an exclusive mode; use write_through or write_back")
+    if origin.location.directory and (origin.upload_bytes_per_s or origin.download_bytes_per_s):
+        raise InvalidArgument("the bandwidth to a directory cannot be limited; set both limits to 0")
+    if len({rule.prefix for rule in origin.rules}) < len(origin.rules):
+        raise InvalidArgument("two rules have the same prefix; give each prefix one mode")
+    if len(msgspec.json.encode(origin.rules)) > RULES_BYTES_MAX:
+        raise InvalidArgument(f"the rules have more than {RULES_BYTES_MAX} bytes; use fewer, with common prefixes")
+    return origin

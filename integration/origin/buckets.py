@@ -1,0 +1,175 @@
+"""Every kind of origin, opened in the same way for the tests in this folder."""
+
+import asyncio
+import itertools
+import os
+import random
+import tempfile
+from collections.abc import Callable, Coroutine, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, TypeVar
+
+from impl.base.environment import RealClock, RealDisk, RealRandom
+from impl.base.errors import OriginUnavailable
+from impl.origin.bucket.interface import OriginBucket, OriginCondition
+from impl.origin.bucket.remote import RemoteBucket
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.bucket.s3 import S3Bucket
+from impl.origin.bucket.tests.rig import in_tree, open_directory
+from impl.origin.bucket.tree import DirectoryTree, ObjectMetadata
+from impl.origin.connector import Connector
+from impl.origin.definition import AccessKey, Location, Origin
+from impl.origin.environment import origin_environment
+from integration.support.cluster import Nodes
+from integration.support.moto_server import Moto
+from integration.support.presets import KEYS
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.systems.amberio.sim.environment import SimClock
+from tracegen.systems.amberio.sim.origin import BucketFaults, SimBucket
+from tracegen.systems.amberio.sim.transport import open_bucket
+
+Result = TypeVar("Result")
+PART_BYTES = 64
+LIMITS = OriginLimits(part_bytes=PART_BYTES)
+PERSISTENT = OriginLimits(part_bytes=PART_BYTES, attempts_max=3, retry_budget=10_000, attempt_s=5)
+IMPATIENT = replace(PERSISTENT, backoff_s=0.0)
+TROUBLE = BucketFaults(throttle=0.1, fail=0.1, lose=0.15, slow_s=0.2)
+MEMORY = Path("/dev/shm")
+QUICK = MEMORY if os.access(MEMORY, os.W_OK) else None
+
+_buckets = itertools.count(1)
+
+
+@dataclass(frozen=True)
+class Opened:
+    """An origin, and how to run its coroutines.
+
+    `is_troubled`: it may raise OriginUnavailable and OriginThrottled. `can_replace_parts_if_match`: moto ignores
+    If-Match when an upload is completed; S3 does not. `can_have_any_key`: moto fails on keys that XML cannot represent.
+    """
+
+    origin_bucket: OriginBucket
+    run: Callable[[Coroutine[Any, Any, Result]], Result]
+    is_troubled: bool = False
+    can_replace_parts_if_match: bool = True
+    can_have_any_key: bool = True
+
+
+@contextmanager
+def in_directory() -> Iterator[Opened]:
+    with tempfile.TemporaryDirectory(dir=QUICK) as root, asyncio.Runner() as runner:
+        origin_bucket = open_directory(Path(root), LIMITS)
+        yield Opened(origin_bucket, runner.run)
+        runner.run(origin_bucket.close())
+
+
+class Forgetful(DirectoryTree):
+    """Every other write is executed, but its answer is lost: the origin repeats it."""
+
+    def __init__(self, root: Path) -> None:
+        super().__init__(root, RealDisk(), RealRandom())
+        self._writes = 0
+
+    def commit(self, about: ObjectMetadata, condition: OriginCondition) -> None:
+        super().commit(about, condition)
+        self._forget()
+
+    def delete(self, key: str, if_match: str | None) -> None:
+        super().delete(key, if_match)
+        self._forget()
+
+    def _forget(self) -> None:
+        self._writes += 1
+        if self._writes % 2:
+            raise OriginUnavailable("the answer is lost")
+
+
+@contextmanager
+def in_forgetful_directory() -> Iterator[Opened]:
+    with tempfile.TemporaryDirectory(dir=QUICK) as root, asyncio.Runner() as runner:
+        tree = Forgetful(Path(root))
+        tree.open()
+        origin_bucket = in_tree(tree, IMPATIENT)
+        yield Opened(origin_bucket, runner.run, is_troubled=True)
+        runner.run(origin_bucket.close())
+
+
+@contextmanager
+def simulated(faults: BucketFaults | None = None, limits: OriginLimits = LIMITS, seed: int = 0) -> Iterator[Opened]:
+    loop = SimLoop()
+    bucket = SimBucket(loop, random.Random(seed))
+    origin_bucket = open_bucket(bucket, "n1", SimClock(loop), random.Random(seed), limits)
+    asyncio.set_event_loop(loop)
+    try:
+        if faults is not None:
+            bucket.faults = faults
+        yield Opened(origin_bucket, loop.run_until_complete, is_troubled=faults is not None)
+        assert not loop.errors
+    finally:
+        asyncio.set_event_loop(None)
+        loop.let_go()
+
+
+@contextmanager
+def in_s3(moto: Moto, limits: OriginLimits = LIMITS) -> Iterator[Opened]:
+    with asyncio.Runner() as runner:
+        origin_bucket = runner.run(open_moto(moto, limits))
+        yield Opened(origin_bucket, runner.run, can_replace_parts_if_match=False, can_have_any_key=False)
+        runner.run(origin_bucket.close())
+
+
+@contextmanager
+def in_own_server(nodes: Nodes) -> Iterator[Opened]:
+    """A bucket of another Amberio cluster, which takes every key that S3 allows."""
+    name = f"bucket-{next(_buckets)}"
+    nodes.client().create_bucket(Bucket=name)
+    url, key = f"http://127.0.0.1:{nodes.ports['n1']}", AccessKey("AKIAALICE", KEYS["AKIAALICE"])
+    with asyncio.Runner() as runner:
+        origin_bucket = open_s3(url, name, OriginLimits(), key)  # no part is below 5 MiB there
+        yield Opened(origin_bucket, runner.run)
+        runner.run(origin_bucket.close())
+
+
+async def open_moto(moto: Moto, limits: OriginLimits = LIMITS) -> RemoteBucket:
+    """Open an origin in a new bucket."""
+    name = f"bucket-{next(_buckets)}"
+    await asyncio.to_thread(moto.client.create_bucket, Bucket=name)
+    return open_s3(moto.url, name, limits)
+
+
+def bucket_of(origin_bucket: RemoteBucket) -> str:
+    """The name of an origin's bucket."""
+    bucket = origin_bucket._bucket
+    assert isinstance(bucket, S3Bucket)
+    return bucket._location.bucket
+
+
+def open_s3(endpoint: str, bucket: str, limits: OriginLimits, key: AccessKey | None = None) -> RemoteBucket:
+    """Open a bucket on a real socket. Closing it closes its connections, too."""
+    connector = Connector(replace(origin_environment(), limits=limits), RealClock(), RealRandom())
+    origin = Origin("", Location(bucket, endpoint_url=endpoint), "configuration")
+    origin_bucket = connector.open(origin, key or AccessKey("key", "secret"))
+    origin_bucket._bucket.close = connector.close
+    return origin_bucket
+
+
+KINDS = ("directory", "forgetful directory", "simulated", "troubled", "s3")
+
+
+@contextmanager
+def opened(kind: str, moto: Moto) -> Iterator[Opened]:
+    """An empty origin of this kind."""
+    with ExitStack() as stack:
+        match kind:
+            case "directory":
+                yield stack.enter_context(in_directory())
+            case "forgetful directory":
+                yield stack.enter_context(in_forgetful_directory())
+            case "simulated":
+                yield stack.enter_context(simulated())
+            case "troubled":
+                yield stack.enter_context(simulated(TROUBLE, PERSISTENT))
+            case "s3":
+                yield stack.enter_context(in_s3(moto))

@@ -1,0 +1,48 @@
+"""No request is sent to the origin long after its head was read: once others assume that it is dead, it must be.
+
+A node whose connection to the origin hangs holds back a request. Another node deletes the object, finalizes that in
+the origin, and forgets it. If the first node then sent its request, the object would stay in the origin for ever.
+"""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from tracegen.core.nemesis import FaultSpec
+from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.operations import Listed
+from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
+from tracegen.systems.amberio.simulator import simulate
+from tracegen.systems.amberio.watch.check import check_traces
+
+pytestmark = pytest.mark.gate
+
+KEYS = ("a", "b", "c", "d", "e", "f")
+
+
+def put(at_s: float, client: str, key: str) -> Listed:
+    return Listed(at_s=at_s, client=f"{client}-{key}", node="n1", kind="put", key=key, size_bytes=10)
+
+
+ONCE = tuple(put(0.6, "first", key) for key in KEYS)
+"""Each of these waits for the origin itself."""
+IN_TURN = (*ONCE, *(put(0.7, "second", key) for key in KEYS))
+"""The second puts wait for the first."""
+DELETES = tuple(Listed(at_s=1.0, client=f"other-{key}", node="n2", kind="delete", key=key) for key in KEYS)
+
+
+@pytest.mark.parametrize("puts", [ONCE, IN_TURN], ids=["once", "in-turn"])
+@pytest.mark.parametrize("seed", range(1, 4))
+def test_what_hung_on_its_way_to_the_origin_is_not_sent_when_others_rely_on_its_being_dead(
+    puts: tuple[Listed, ...], seed: int, tmp_path: Path
+) -> None:
+    hanging = FaultSpec("origin_down", at_s=0.4, for_s=4.0, target="n1", how="stall")
+    shape, origin = ClusterShape(5, 3, 2), OriginShape(kind="s3", mode="write_through", request_lifetime_s=1.0)
+    scenario = AmberioScenario(
+        "late", "description", "tests", 8.0, 1, shape, LoadShape(), faults=(hanging,), path=Path("late.toml")
+    )
+    scenario = replace(scenario, origin=origin, operations=(*puts, *DELETES))
+    report = simulate(scenario, seed, RunPaths(tmp_path / "run"))
+    assert report.problems == []
+    assert check_traces(tmp_path / "run").anomalies == []

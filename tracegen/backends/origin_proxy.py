@@ -1,0 +1,296 @@
+"""An HTTP proxy between one node and its origin, which injects faults into the requests.
+
+The proxy reads a whole request, draws a fault for it, and forwards it on a separate connection. So a request survives
+the node that sent it, and a delayed one may arrive when nobody waits for it any more.
+"""
+
+import asyncio
+import random
+import re
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Final, Literal, cast
+from urllib.parse import unquote
+
+import httptools
+
+from tracegen.backends.proxy import HOST, reset
+from tracegen.core.cluster import OriginRoute
+
+REQUEST_BYTES_MAX: Final = 128 * 1024 * 1024
+"""Far more than a node sends at once: it uploads in parts."""
+RESPONSE_S: Final = 60.0
+FASTEST_LATE: Final = 0.3
+"""A late request is delayed by at least this share of `late_s`."""
+WRITES: Final = ("PUT", "POST", "DELETE")
+_OF_A_HOP: Final = (b"connection", b"keep-alive", b"expect", b"transfer-encoding", b"content-length")
+_ERROR: Final = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{}</Code><Message>{}</Message></Error>"
+
+Fate = Literal["cut request", "cut response", "throttle", "lose", "late"]
+
+
+class Request:
+    """A request from a node, as received."""
+
+    def __init__(self) -> None:
+        self.method = ""
+        self.target = b""
+        self.headers: list[tuple[bytes, bytes]] = []
+        self.body = bytearray()
+
+    @property
+    def is_write(self) -> bool:
+        """Does it change what others can read? Starting, filling or aborting a multipart upload does not."""
+        query = self.target.partition(b"?")[2]
+        is_of_a_part = query.startswith(b"uploads") or b"partNumber=" in query
+        is_abort = self.method == "DELETE" and b"uploadId=" in query
+        return self.method in WRITES and not is_of_a_part and not is_abort
+
+    @property
+    def key(self) -> str:
+        """The object's key, from `/bucket/key?query`; "" if the request is for the bucket."""
+        path = self.target.partition(b"?")[0]
+        return unquote(path.decode("latin-1").lstrip("/").partition("/")[2])
+
+    @property
+    def signed_at(self) -> datetime | None:
+        """When its sender signed it, to the second."""
+        date = next((value for name, value in self.headers if name.lower() == b"x-amz-date"), b"")
+        try:
+            return datetime.strptime(date.decode("latin-1"), "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+        except ValueError:
+            return None
+
+    def forwarded(self) -> bytes:
+        """The request's bytes, for a connection that closes after the response."""
+        lines = [self.method.encode() + b" " + self.target + b" HTTP/1.1\r\n"]
+        lines += [name + b": " + value + b"\r\n" for name, value in self.headers if name.lower() not in _OF_A_HOP]
+        lines.append(b"connection: close\r\ncontent-length: %d\r\n\r\n" % len(self.body))
+        return b"".join(lines) + self.body
+
+
+class OriginProxy:
+    """Listens at the address that a node has for its origin: `address`, set by `open`.
+
+    `origin` is the real address. Requests signed more than `request_lifetime_s` ago are refused, as S3 does after 15
+    minutes. `late` counts the requests that are held back now.
+    """
+
+    def __init__(
+        self, node: str, origin: tuple[str, int], way: OriginRoute, request_lifetime_s: float, seed: str
+    ) -> None:
+        self.node = node
+        self.way = way
+        self.late = 0
+        self.address = ("", 0)
+        self._origin = origin
+        self._lifetime_s = request_lifetime_s
+        self._draw = random.Random(f"{seed}/archive/{node}")
+        self._server: asyncio.Server | None = None
+        self._clients: set[_Client] = set()
+        self._working: set[asyncio.Task[None]] = set()
+
+    async def open(self, host: str = HOST) -> None:
+        """Listen on this address of the harness's machine."""
+        self._server = await asyncio.get_running_loop().create_server(lambda: _Client(self), host, 0)
+        self.address = self._server.sockets[0].getsockname()[:2]
+
+    async def close(self) -> None:
+        """Stop listening, and drop all connections and requests in flight."""
+        if self._server is not None:
+            self._server.close()
+        self.break_connections()
+        for task in self._working:
+            task.cancel()
+        await asyncio.gather(*self._working, return_exceptions=True)
+
+    def break_connections(self, *, only_silent: bool = False) -> None:
+        """Reset the node's connections, or only those that wait for a response that will never come."""
+        for client in tuple(self._clients):
+            if client.is_silent or not only_silent:
+                client.end()
+
+    # -- what becomes of a request
+
+    def joined(self, client: "_Client") -> None:
+        self._clients.add(client)
+        if self.is_refusing():
+            client.end()
+
+    def is_refusing(self) -> bool:
+        """Does an outage reset the connection at this point?"""
+        is_refusing = self.way.faults.outage == "refuses"
+        self.way.done["outage"] += is_refusing
+        return is_refusing
+
+    def left(self, client: "_Client") -> None:
+        self._clients.discard(client)
+
+    def take(self, request: Request, client: "_Client") -> None:
+        """Start to process a request, subject to the current faults."""
+        task = asyncio.get_running_loop().create_task(self._execute(request, client))
+        self._working.add(task)
+        task.add_done_callback(self._working.discard)
+
+    async def _delay(self, *, is_response: bool) -> None:
+        faults = self.way.faults
+        if faults.slow_s and faults.slows_responses == is_response:
+            self.way.done["slow"] += 1
+            await asyncio.sleep(faults.slow_s + self._draw.uniform(0, faults.slow_jitter_s))
+
+    async def _execute(self, request: Request, client: "_Client") -> None:
+        faults = self.way.faults
+        fate, is_half = self._draw_fate(request), self._draw.random() < 0.5
+        await self._delay(is_response=False)
+        if self._is_kept_away(client):
+            return
+        if faults.refuses(request.key):
+            self.way.done["refuse"] += 1
+            client.respond(_failure(request, 403, "AccessDenied", "Access Denied"))
+            return
+        if fate is not None:
+            self.way.done[fate.partition(" ")[0]] += 1
+        match fate:
+            case "throttle":
+                client.respond(_failure(request, 503, "SlowDown", "please reduce your request rate"))
+                return
+            case "cut request":
+                client.end()
+                return
+            case "late":
+                if is_half:
+                    client.end()
+                await self._hold_back(self._draw.uniform(FASTEST_LATE, 1.0) * faults.late_s)
+        response = await self._ask(request)
+        await self._delay(is_response=True)
+        if self._is_kept_away(client):
+            return
+        if fate == "cut response":
+            client.respond(response[: len(response) // 2])
+            client.end()
+        elif fate == "lose" and (is_half or not faults.lose):
+            client.end()  # even if the fault is over by now, as no response will follow
+        elif fate == "lose":
+            client.is_silent = True
+        else:
+            client.respond(response)
+
+    async def _hold_back(self, seconds: float) -> None:
+        self.late += 1
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            self.late -= 1
+
+    def _draw_fate(self, request: Request) -> Fate | None:
+        faults = self.way.faults
+        shares: Sequence[tuple[float, Fate]] = (
+            (faults.throttle, "throttle"),
+            (faults.cut / 2, "cut request"),
+            (faults.cut / 2, "cut response"),
+            (faults.lose, "lose"),
+            (faults.late if request.is_write else 0.0, "late"),
+        )
+        rng = self._draw.random()
+        for share, fate in shares:
+            if rng < share:
+                return fate
+            rng -= share
+        return None
+
+    def _is_kept_away(self, client: "_Client") -> bool:
+        """Does an outage stop the request or its response here?"""
+        outage = self.way.faults.outage
+        if outage is not None:
+            self.way.done["outage"] += 1
+        if outage == "refuses":
+            client.end()
+        elif outage == "silent":
+            client.is_silent = True
+        return outage is not None
+
+    async def _ask(self, request: Request) -> bytes:
+        """Forward the request to the origin. Returns the response's bytes, for a connection that stays open."""
+        signed_at = request.signed_at
+        if signed_at is not None and (datetime.now(UTC) - signed_at).total_seconds() > self._lifetime_s:
+            self.way.done["refused as old"] += 1
+            return _failure(request, 403, "RequestTimeTooSkewed", "the request is too old")
+        try:
+            async with asyncio.timeout(RESPONSE_S):
+                reader, writer = await asyncio.open_connection(*self._origin)
+                try:
+                    writer.write(request.forwarded())
+                    response = await reader.read(-1)
+                finally:
+                    writer.close()
+        except (OSError, TimeoutError) as error:
+            return _failure(request, 500, "InternalError", f"the origin does not answer: {error}")
+        head, _, body = response.partition(b"\r\n\r\n")
+        status, *lines = head.split(b"\r\n")
+        kept = [line for line in lines if line.partition(b":")[0].lower() != b"connection"]
+        return b"\r\n".join([status, *kept]) + b"\r\n\r\n" + body
+
+
+def _failure(request: Request, status: int, code: str, why: str) -> bytes:
+    content = _ERROR.format(code, why).encode()
+    head = f"HTTP/1.1 {status} {code}\r\ncontent-type: application/xml\r\ncontent-length: {len(content)}\r\n\r\n"
+    return head.encode() + (b"" if request.method == "HEAD" else content)
+
+
+class _Client(asyncio.Protocol):
+    """One connection from the node, with one request at a time. `is_silent`: its response will never come."""
+
+    def __init__(self, proxy: OriginProxy) -> None:
+        self.is_silent = False
+        self._proxy = proxy
+        self._parser = httptools.HttpRequestParser(self)
+        self._request = Request()
+        self._transport: asyncio.Transport | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+        self._proxy.joined(self)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._transport = None
+        self._proxy.left(self)
+
+    def data_received(self, data: bytes) -> None:
+        try:
+            self._parser.feed_data(data)
+        except httptools.HttpParserError:
+            self.end()
+
+    def on_url(self, url: bytes) -> None:
+        self._request.target += url
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self._request.headers.append((name, value))
+
+    def on_headers_complete(self) -> None:
+        self._request.method = self._parser.get_method().decode()
+        self._request.target = re.sub(b"^http://[^/]*", b"", self._request.target)  # as it is sent to an HTTP proxy
+        expected = any(name.lower() == b"expect" for name, _ in self._request.headers)
+        if self._proxy.is_refusing():
+            self.end()
+        elif expected and self._proxy.way.faults.outage is None:
+            self.respond(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+    def on_body(self, body: bytes) -> None:
+        self._request.body += body
+        if len(self._request.body) > REQUEST_BYTES_MAX:
+            self.end()
+
+    def on_message_complete(self) -> None:
+        request, self._request = self._request, Request()
+        self._proxy.take(request, self)
+
+    def respond(self, response: bytes) -> None:
+        """Send the response, if the connection is still open."""
+        if self._transport is not None:
+            self._transport.write(response)
+
+    def end(self) -> None:
+        """Reset the connection."""
+        if self._transport is not None:
+            reset(self._transport)

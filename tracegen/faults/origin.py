@@ -1,0 +1,186 @@
+"""Faults on the routes from the nodes to their S3 origin."""
+
+import asyncio
+from typing import ClassVar, Final
+
+from tracegen.core.cluster import Cluster, ControlledOrigin, OriginWithOtherWriters, ProbeResult, RouteFaults
+from tracegen.core.errors import HarnessError
+from tracegen.core.nemesis import PROBE_TIMEOUT_S, Capability, Effect, Nemesis, per_node
+
+
+class _OriginFault(Nemesis[Cluster]):
+    needs = Capability.ORIGIN
+    may_hit_all = True
+
+    @property
+    def origin(self) -> ControlledOrigin:
+        if self.cluster.origin is None:
+            raise HarnessError(f'{self.name} needs an origin of kind s3; set [origin] kind = "s3"')
+        return self.cluster.origin
+
+    @property
+    def routes(self) -> list[RouteFaults]:
+        return [self.origin.route(node).faults for node in self.nodes]
+
+    async def probe(self, timeout_s: float) -> dict[str, ProbeResult]:
+        """Send a request as each target would."""
+        results = await asyncio.gather(*(self.origin.probe_route(node, timeout_s) for node in self.nodes))
+        return dict(zip(self.nodes, results, strict=True))
+
+    def end_hanging_requests(self) -> None:
+        for node in self.nodes:
+            self.origin.end_hanging_requests(node)
+
+
+class OriginDown(_OriginFault):
+    """An outage: `reset` refuses connections, and `stall` never responds."""
+
+    name = "origin_down"
+    predicate = "cannot reach the origin"
+    parameters = ("how",)
+
+    async def inject(self) -> None:
+        for route in self.routes:
+            route.outage = "refuses" if self.spec.how == "reset" else "silent"
+
+    async def hold(self) -> Effect:
+        probes = await self.probe(PROBE_TIMEOUT_S)
+        hits = await self.count_until_end(lambda node: self.origin.route(node).done["outage"])
+        wanted = "broken" if self.spec.how == "reset" else "stalled"
+        details = (f"{node} {probe}, {hits[node]} requests of its own" for node, probe in probes.items())
+        return Effect(all(probe.result == wanted for probe in probes.values()), "; ".join(details))
+
+    async def heal(self) -> None:
+        for route in self.routes:
+            route.outage = None
+        self.end_hanging_requests()
+
+
+class OriginSlow(_OriginFault):
+    """Each request is delayed; in the direction "in", each response."""
+
+    name = "origin_slow"
+    predicate = "has a slow origin"
+    parameters = ("delay_ms", "delay_jitter_ms", "direction")
+
+    async def inject(self) -> None:
+        for route in self.routes:
+            route.slow_s, route.slow_jitter_s = self.spec.delay_ms / 1000, self.spec.delay_jitter_ms / 1000
+            route.slows_responses = self.spec.direction == "in"
+
+    async def hold(self) -> Effect:
+        spec = self.spec
+        # with a margin for a busy machine
+        probes = await self.probe(4 * PROBE_TIMEOUT_S + 2 * (spec.delay_ms + spec.delay_jitter_ms) / 1000)
+        await self.wait_out()
+        are_late = all(each.result == "answered" and each.took_ms >= spec.delay_ms for each in probes.values())
+        return Effect(are_late, per_node("{}", probes))
+
+    async def heal(self) -> None:
+        for route in self.routes:
+            route.slow_s = route.slow_jitter_s = 0.0
+
+
+class _RequestFault(_OriginFault):
+    """Hits a share of the requests. It takes effect if it hits any: not every node needs to have sent one."""
+
+    parameters: ClassVar[tuple[str, ...]] = ("share",)
+    setting: ClassVar[str]
+    """Its field of `RouteFaults`."""
+
+    async def inject(self) -> None:
+        for route in self.routes:
+            setattr(route, self.setting, self.spec.share)
+
+    async def hold(self) -> Effect:
+        hits = await self.count_until_end(lambda node: self.origin.route(node).done[self.setting])
+        return Effect(any(hits.values()), f"requests to the origin that it hit: {per_node('{}', hits)}")
+
+    async def heal(self) -> None:
+        for route in self.routes:
+            setattr(route, self.setting, 0.0)
+
+
+class OriginThrottle(_RequestFault):
+    """Some requests are refused with 503 SlowDown, and have no effect."""
+
+    name = "origin_throttle"
+    predicate = "is throttled by the origin"
+    setting = "throttle"
+
+
+class OriginLostResponse(_RequestFault):
+    """Some requests are executed, but their senders get no response."""
+
+    name = "origin_lost_response"
+    predicate = "loses responses of the origin"
+    setting = "lose"
+
+    async def heal(self) -> None:
+        await super().heal()
+        self.end_hanging_requests()
+
+
+class OriginCut(_RequestFault):
+    """Connections break in the middle of the body of a request or a response."""
+
+    name = "origin_cut"
+    predicate = "has its transfers to the origin cut"
+    setting = "cut"
+
+
+class OriginLate(_RequestFault):
+    """Some writes are held back, and arrive after writes that were sent later; possibly after the fault is over."""
+
+    name = "origin_late"
+    predicate = "has late writes to the origin"
+    setting = "late"
+    parameters = ("share", "late_s")
+
+    async def inject(self) -> None:
+        await super().inject()
+        for route in self.routes:
+            route.late_s = self.spec.late_s
+
+
+class OriginRefuse(_RequestFault):
+    """The origin denies access to some keys, always the same ones."""
+
+    name = "origin_refuse"
+    predicate = "is denied some keys of the origin"
+    setting = "refuse"
+
+
+class ForeignWriter(_OriginFault):
+    """Someone else writes some of the keys, and reverts that in the end. Until then, no node may replace them."""
+
+    name = "foreign_writer"
+    predicate = "finds another writer's objects in the origin"
+    needs = Capability.SIMULATION
+    parameters = ("share",)
+
+    @property
+    def writable(self) -> OriginWithOtherWriters:
+        origin = self.origin
+        assert isinstance(origin, OriginWithOtherWriters), "the simulator's origin has them"
+        return origin
+
+    async def hold(self) -> Effect:
+        written = self.writable.write_foreign(self.spec.share)
+        await self.wait_out()
+        return Effect(written > 0, f"objects written: {written}")
+
+    async def heal(self) -> None:
+        self.writable.revert_foreign()
+
+
+NEMESES: Final = (
+    OriginDown,
+    OriginSlow,
+    OriginThrottle,
+    OriginLostResponse,
+    OriginCut,
+    OriginLate,
+    OriginRefuse,
+    ForeignWriter,
+)

@@ -1,1 +1,0 @@
-"""The S3 server that Amberio archives to or caches during a run, and the checks against what it holds."""

@@ -1,0 +1,130 @@
+"""An S3 server for the nodes of a run: `python -m tracegen.systems.amberio.origin.s3_server HOST PORT BUCKET LOG`.
+
+It wraps moto, which keeps objects in memory, and adds two guarantees of S3 that moto lacks: writes are atomic, also
+when they are concurrent, and preconditions are enforced. Each change to an object is written to LOG as a line
+(`OriginChange`) before it is acknowledged.
+"""
+
+import logging
+import sys
+import threading
+import time
+from collections.abc import Iterable
+from datetime import UTC, datetime
+from typing import Any, BinaryIO, Final
+from urllib.parse import parse_qs
+
+import msgspec
+from moto.core.models import DEFAULT_ACCOUNT_ID
+from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoRequestHandler, create_backend_app
+from moto.s3.models import s3_backends
+from werkzeug.serving import make_server
+
+from tracegen.core.cluster import OriginChange
+from tracegen.systems.amberio.origin.metadata import GENERATION, SHIP
+
+_VARIABLE: Final = "HTTP_X_AMZ_META_{}"
+"""The WSGI variable of a metadata header."""
+_FAILED: Final = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{}</Code><Message>{}</Message></Error>"
+
+
+class OriginBucket:
+    """A WSGI application: moto's S3, one request at a time."""
+
+    def __init__(self, bucket: str, log: BinaryIO) -> None:
+        self._bucket = bucket
+        self._log = log
+        self._lock = threading.Lock()
+        self._moto = DomainDispatcherApplication(create_backend_app)
+        s3_backends[DEFAULT_ACCOUNT_ID]["aws"].create_bucket(bucket, "us-east-1")
+
+    def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
+        if environ["REQUEST_METHOD"] in ("GET", "HEAD"):
+            with self._lock:  # nobody sees a change before it is logged
+                return list(self._moto(environ, start_response))
+        # WSGI decodes the bytes of a path as Latin-1
+        path = environ["PATH_INFO"].encode("latin-1").decode("utf-8", "replace")
+        key = path.removeprefix(f"/{self._bucket}/")
+        with self._lock:
+            before = self._object(key)
+            wrong = self._failed_precondition(environ, before)
+            if wrong:
+                status, code = wrong
+                environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
+                self._log_change(key, None, environ, is_refused=True)
+                start_response(status, [("Content-Type", "application/xml")])
+                return [_FAILED.format(code, "a precondition does not hold").encode()]
+            statuses: list[str] = []
+
+            def begin(status: str, *about: Any) -> Any:
+                statuses.append(status)
+                return start_response(status, *about)
+
+            response = list(self._moto(environ, begin))
+            after = self._object(key)
+            if after is not before:
+                self._log_change(key, after, environ)
+            elif statuses and statuses[0].startswith("412"):
+                self._log_change(key, None, environ, is_refused=True)
+            return response
+
+    def _object(self, key: str) -> Any:
+        """The object that moto has under this key."""
+        return s3_backends[DEFAULT_ACCOUNT_ID]["aws"].buckets[self._bucket].keys.get(key)
+
+    def _failed_precondition(self, environ: dict[str, Any], found: Any) -> tuple[str, str] | None:
+        """S3's response if a precondition does not hold when an upload is completed; moto does not check it there."""
+        if environ["REQUEST_METHOD"] != "POST" or "uploadId" not in parse_qs(environ["QUERY_STRING"]):
+            return None
+        if_match = environ.get("HTTP_IF_MATCH")
+        if if_match is not None and found is None:
+            return "404 NOT FOUND", "NoSuchKey"
+        if if_match is not None and if_match.strip('"') != found.etag.strip('"'):
+            return "412 PRECONDITION FAILED", "PreconditionFailed"
+        if environ.get("HTTP_IF_NONE_MATCH") == "*" and found is not None:
+            return "412 PRECONDITION FAILED", "PreconditionFailed"
+        return None
+
+    def _log_change(self, key: str, found: Any, environ: dict[str, Any], *, is_refused: bool = False) -> None:
+        about = {} if found is None else found.metadata
+        # in a multipart upload, the object has metadata that its last request lacks
+        generation, ship = (
+            str(about.get(f"x-amz-meta-{name}") or environ.get(_VARIABLE.format(name.upper().replace("-", "_")), ""))
+            for name in (GENERATION, SHIP)
+        )
+        if_match = environ.get("HTTP_IF_MATCH")
+        change = OriginChange(
+            time.monotonic(),  # this clock is the machine's, so the harness reads the same one
+            key,
+            int(generation) if generation.isdigit() else None,
+            None if found is None else str(found.etag).strip('"'),
+            condition="etag_is" if if_match else "absent" if environ.get("HTTP_IF_NONE_MATCH") == "*" else "none",
+            condition_etag=if_match.strip('"') if if_match else None,
+            ship=ship,
+            is_delete=environ["REQUEST_METHOD"] == "DELETE",
+            is_refused=is_refused,
+            sent_at_s=_sent_at_s(environ.get("HTTP_X_AMZ_DATE", "")),
+        )
+        self._log.write(msgspec.json.encode(change) + b"\n")
+
+
+def _sent_at_s(signed: str) -> float:
+    """When a request was signed, to the second, on the clock of the changes; 0 if unknown."""
+    try:
+        at = datetime.strptime(signed, "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+    except ValueError:
+        return 0.0
+    return time.monotonic() - (datetime.now(UTC) - at).total_seconds()
+
+
+def main() -> None:
+    """Serve until killed."""
+    host, port, bucket, log = sys.argv[1:]
+    logging.getLogger("werkzeug").setLevel(logging.CRITICAL)
+    with open(log, "ab", buffering=0) as file:
+        origin = OriginBucket(bucket, file)
+        make_server(host, int(port), origin, threaded=True, request_handler=MotoRequestHandler).serve_forever()
+
+
+if __name__ == "__main__":
+    main()
