@@ -417,6 +417,11 @@ class OriginReply(NamedTuple):
     headers: tuple[tuple[str, str], ...] = ()
     is_relayed: bool = False
 
+    @property
+    def etag(self) -> str:
+        """The ETag among the headers, without quotes; "" if there is none."""
+        return dict(self.headers).get("etag", "").strip('"')
+
 
 class OriginError(AmberioError):
     """Base of the errors of requests to an origin, in every mode. `reply` is what the origin has said, if anything."""
@@ -446,6 +451,10 @@ class OriginOutcomeUnknown(OriginUnavailable):
     """A write was sent to the origin, and got no definite response. The write may take effect, now or later."""
 
     classification, outcome = "unknown", "unknown"
+
+
+class OtherBytesStored(OriginOutcomeUnknown):
+    """The origin has confirmed a write with the ETag or the checksum of other bytes. `reply.etag` names them."""
 
 
 class LookupExpired(OriginUnavailable):
@@ -520,6 +529,10 @@ class Fenced(OriginRefused):
 
 class ObjectRefused(OriginRefused):
     """The origin refuses this one object because of its key, size or metadata, but accepts others."""
+
+
+class ObjectAltered(ObjectRefused):
+    """The origin has stored other bytes than it was sent for this object, namely those of `reply.etag`."""
 
 
 class OriginReadOnly(AmberioError):

@@ -72,7 +72,7 @@ class Connector:
         else:
             from impl.origin.bucket.s3 import S3Bucket  # lazy import: botocore is slow, and a node may have no origin
 
-            backend = S3Bucket(origin, connect, self._clock)
+            backend = S3Bucket(origin, connect)
         if rates := [rate for rate in (origin.upload_bytes_per_s, origin.download_bytes_per_s) if rate]:
             capped_s = limits.in_flight_max * limits.part_bytes / min(rates)
             limits = dataclasses.replace(limits, attempt_s=limits.attempt_s + capped_s)

@@ -171,8 +171,12 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
         return self.mode == "shared"
 
     def may_mistake(self, key: str) -> bool:
-        """Whether it might take this key for another. Such keys are refused, as they would evade policies."""
-        return has_dot_segment(key) or (self.merges_slashes and ("//" in f"/{key}" or "\\" in key))
+        """Return whether the origin might take this key for another. Such keys would evade policies, and are refused.
+
+        Only AWS, and an origin that has passed the test, is trusted with empty segments and backslashes.
+        """
+        is_literal = not self.merges_slashes and (self.is_tested or self.location.endpoint_url is None)
+        return has_dot_segment(key) or (not is_literal and ("//" in f"/{key}" or "\\" in key))
 
 
 def is_reserved(key: str) -> bool:

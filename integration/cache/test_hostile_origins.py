@@ -1,16 +1,18 @@
-"""Shared buckets whose origin sends garbage, or nothing."""
+"""Buckets whose origin sends garbage, misleading responses, or nothing."""
 
+import io
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from impl.config.schema import MIB
-from integration.support.attached import attached
+from integration.support.attached import attached, refusal
 from integration.support.cluster import WAIT_S, Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto
 from integration.support.presets import ADMINISTERED
@@ -23,8 +25,9 @@ NESTED = f"<ListBucketResult>{'<a>' * 5000}{'</a>' * 5000}</ListBucketResult>"
 def answer_with(moto: Moto, head: str, body: str) -> None:
     def answer(request: dict[str, Any]) -> Fault:
         request["wsgi.input"].read(int(request.get("CONTENT_LENGTH") or 0))
+        sent = "" if request["REQUEST_METHOD"] == "HEAD" else body
         with suppress(OSError):
-            request["werkzeug.socket"].sendall(f"HTTP/1.1 {head}\r\nConnection: close\r\n\r\n{body}".encode())
+            request["werkzeug.socket"].sendall(f"HTTP/1.1 {head}\r\nConnection: close\r\n\r\n{sent}".encode())
         return "cut"
 
     moto.trouble = answer
@@ -70,6 +73,65 @@ def test_garbage_is_neither_a_success_nor_a_500(
     reply = nodes.request(line.replace(" ", f" /{name}"), b"body" if line.startswith("P") else None)
     assert reply.status == status
     assert line.startswith("GET") or reply.headers["x-amberio-outcome"] == "unknown"
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_through"])
+@pytest.mark.parametrize("body", ["404 page not found", "<Error><Code>NoSuchBucket</Code></Error>"])
+def test_a_404_that_is_not_about_the_key_is_no_absence(nodes: Nodes, moto: Moto, mode: str, body: str) -> None:
+    bucket = attached(nodes, moto, mode=mode)
+    bucket.clients[0].put("written", b"body")
+    bucket.origin.put("unread", b"body")
+    answer_with(moto, "404 Not Found\r\nx-amz-request-id: 1", body)
+    for line in ("DELETE /written", "HEAD /unread", "GET /unread"):
+        assert nodes.request(line.replace(" ", f" /{bucket.name}")).status not in (200, 204, 404), line
+    moto.reset()
+    wait_until(lambda: nodes.request(f"GET /{bucket.name}/unread").body == b"body")
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_through"])
+def test_a_write_fails_if_the_origin_stores_other_bytes(nodes: Nodes, moto: Moto, mode: str) -> None:
+    def alter(request: dict[str, Any]) -> None:
+        if request["REQUEST_METHOD"] == "PUT" and request["PATH_INFO"].endswith("/k"):
+            request["wsgi.input"] = io.BytesIO(request["wsgi.input"].read(int(request["CONTENT_LENGTH"])).upper())
+
+    bucket = attached(nodes, moto, mode=mode)
+    moto.trouble = alter
+    reply = nodes.request(f"PUT /{bucket.name}/k", b"first")
+    assert reply.status >= 400 and b"other bytes" in reply.body and bucket.origin.get("k") == b"FIRST"
+    moto.reset()
+    bucket.clients[1].put("k", b"second")
+    assert bucket.origin.get("k") == b"second"
+
+
+def test_last_modified_after_a_write_is_the_origins(nodes: Nodes, moto: Moto, monkeypatch: pytest.MonkeyPatch) -> None:
+    bucket = attached(nodes, moto)
+    application = moto._application
+
+    def like_s3(request: dict[str, Any], start: Any) -> Any:
+        omitted = "last-modified" if request["REQUEST_METHOD"] == "PUT" else ""
+        return application(request, lambda status, pairs: start(status, [p for p in pairs if p[0].lower() != omitted]))
+
+    monkeypatch.setattr(moto, "_application", like_s3)
+    monkeypatch.setattr("moto.s3.models.utcnow", lambda: datetime(2020, 1, 2, tzinfo=UTC).replace(tzinfo=None))
+    bucket.clients[0].put("k", b"body")
+    assert bucket.clients[1].head_object(Key="k")["LastModified"] == datetime(2020, 1, 2, tzinfo=UTC)
+    assert [line.split()[0] for line in moto.seen if "/k?" in line] == ["PUT", "HEAD"]
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_through"])
+def test_clients_do_not_see_a_test_object_that_cannot_be_deleted(nodes: Nodes, moto: Moto, mode: str) -> None:
+    moto.trouble = lambda request: "conflict" if request["REQUEST_METHOD"] == "DELETE" else None
+    bucket = attached(nodes, moto, mode=mode)
+    assert bucket.origin.listed() and not bucket.clients[0].listed()
+    assert "CommonPrefixes" not in bucket.clients[0].list_objects_v2(Delimiter="/")
+    assert "Uploads" not in bucket.clients[0].list_multipart_uploads()
+
+
+@pytest.mark.parametrize("mode", ["shared", "write_through"])
+def test_a_key_with_a_dot_segment_never_reaches_the_origin(nodes: Nodes, moto: Moto, mode: str) -> None:
+    bucket = attached(nodes, moto, mode=mode)
+    assert refusal(bucket.clients[0].put, "public/../secret") == (400, "InvalidArgument")
+    assert not [line for line in moto.seen if "secret" in line]
 
 
 def test_an_object_with_as_much_metadata_as_s3_allows_is_read(nodes: Nodes, moto: Moto) -> None:

@@ -164,7 +164,7 @@ def test_a_request_for_the_wrong_region_is_repeated_in_the_right_one() -> None:
 
     async def main() -> None:
         client = dataclasses.replace(Wire().client, transport=Mock(send=send))
-        bucket = S3Bucket(client.origin, partial(asyncio.sleep, 0, client), client.clock)
+        bucket = S3Bucket(client.origin, partial(asyncio.sleep, 0, client))
         await bucket.delete_object("a", None)
         await bucket.delete_object("b", None)
 

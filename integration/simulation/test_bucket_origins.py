@@ -20,8 +20,8 @@ IN_GATE: Final = ("import-beside-writes",)
 def attached(scenario: AmberioScenario) -> AmberioScenario:
     """Return the scenario with the origin as its bucket's own.
 
-    The audit expects that nothing is shipped in the mode `none`. For objects that the origin had before, that holds only
-    with `init_scan`, which an attached origin does not have. Scenarios with such objects therefore lose those rules.
+    The audit expects that nothing is shipped in the mode `none`. For objects that the origin had before, that holds
+    only with `init_scan`, which an attached origin does not have. So scenarios with such objects lose those rules.
     """
     origin = scenario.origin
     rules = tuple(rule for rule in origin.rules if rule.mode != "none" or not origin.holds)

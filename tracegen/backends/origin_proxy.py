@@ -9,13 +9,15 @@ import random
 import re
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from http import HTTPStatus
 from typing import Final, Literal, cast
 from urllib.parse import unquote
 
 import httptools
 
+from tracegen.backends.origin_responses import draw_response, s3_error
 from tracegen.backends.proxy import HOST, reset
-from tracegen.core.cluster import OriginRoute
+from tracegen.core.cluster import OriginRoute, Response
 
 REQUEST_BYTES_MAX: Final = 128 * 1024 * 1024
 """Far more than a node sends at once: it uploads in parts."""
@@ -24,7 +26,6 @@ FASTEST_LATE: Final = 0.3
 """A late request is delayed by at least this share of `late_s`."""
 WRITES: Final = ("PUT", "POST", "DELETE")
 _OF_A_HOP: Final = (b"connection", b"keep-alive", b"expect", b"transfer-encoding", b"content-length")
-_ERROR: Final = "<?xml version='1.0' encoding='UTF-8'?><Error><Code>{}</Code><Message>{}</Message></Error>"
 
 Fate = Literal["cut request", "cut response", "throttle", "lose", "late"]
 
@@ -45,6 +46,12 @@ class Request:
         is_of_a_part = query.startswith(b"uploads") or b"partNumber=" in query
         is_abort = self.method == "DELETE" and b"uploadId=" in query
         return self.method in WRITES and not is_of_a_part and not is_abort
+
+    @property
+    def stored(self) -> bytes | None:
+        """The body if the request is a PutObject, and otherwise None."""
+        is_copy = any(name.lower() == b"x-amz-copy-source" for name, _ in self.headers)
+        return bytes(self.body) if self.method == "PUT" and b"?" not in self.target and not is_copy else None
 
     @property
     def key(self) -> str:
@@ -148,6 +155,9 @@ class OriginProxy:
             self.way.done["refuse"] += 1
             client.respond(_failure(request, 403, "AccessDenied", "Access Denied"))
             return
+        if (drawn := draw_response(self.way, self._draw, request.method, request.key, request.stored)) is not None:
+            client.respond(_encode(request, drawn))
+            return
         if fate is not None:
             self.way.done[fate.partition(" ")[0]] += 1
         match fate:
@@ -232,9 +242,13 @@ class OriginProxy:
 
 
 def _failure(request: Request, status: int, code: str, why: str) -> bytes:
-    content = _ERROR.format(code, why).encode()
-    head = f"HTTP/1.1 {status} {code}\r\ncontent-type: application/xml\r\ncontent-length: {len(content)}\r\n\r\n"
-    return head.encode() + (b"" if request.method == "HEAD" else content)
+    return _encode(request, s3_error(status, code, why))
+
+
+def _encode(request: Request, response: Response) -> bytes:
+    lines = [f"HTTP/1.1 {response.status} {HTTPStatus(response.status).phrase}".encode()]
+    lines += [name + b": " + value for name, value in response.headers.items()]
+    return b"\r\n".join(lines) + b"\r\n\r\n" + (b"" if request.method == "HEAD" else response.body)
 
 
 class _Client(asyncio.Protocol):

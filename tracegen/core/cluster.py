@@ -97,6 +97,10 @@ class RouteFaults:
     - `late`: a write arrives up to `late_s` after it was sent, and others overtake it. Until then its sender gets no
       response, or, half the time, a broken connection.
     - `refuse`: 403 AccessDenied for this share of all keys, always the same ones.
+    - `gateway`: a gateway responds with a page of its own, such as a 404 that is no error of S3.
+    - `deny`: the origin responds that the access key is revoked or has expired, or that the bucket is missing.
+    - `malform`: the response to a read lacks fields, or has impossible sizes.
+    - `alter`: a PutObject is confirmed with the ETag of other bytes, and its own bytes are not stored.
     """
 
     outage: Outage | None = None
@@ -109,6 +113,10 @@ class RouteFaults:
     late: float = 0.0
     late_s: float = 0.0
     refuse: float = 0.0
+    gateway: float = 0.0
+    deny: float = 0.0
+    malform: float = 0.0
+    alter: float = 0.0
 
     def refuses(self, key: str) -> bool:
         """Is access to this key denied? The same for every node and at any time; never for the cluster's state."""

@@ -151,6 +151,38 @@ class OriginRefuse(_RequestFault):
     setting = "refuse"
 
 
+class OriginGateway(_RequestFault):
+    """A gateway in front of the origin responds to some requests with its own pages."""
+
+    name = "origin_gateway"
+    predicate = "gets a gateway's pages in place of the origin's responses"
+    setting = "gateway"
+
+
+class OriginDeny(_RequestFault):
+    """The origin responds to some requests that the access key is not valid, or that the bucket does not exist."""
+
+    name = "origin_deny"
+    predicate = "is denied the origin's bucket"
+    setting = "deny"
+
+
+class OriginMalform(_RequestFault):
+    """The responses to some reads lack fields, or have impossible sizes."""
+
+    name = "origin_malform"
+    predicate = "gets malformed responses from the origin"
+    setting = "malform"
+
+
+class OriginAlter(_RequestFault):
+    """Some writes are confirmed with the ETag of other bytes."""
+
+    name = "origin_alter"
+    predicate = "has its writes altered by the origin"
+    setting = "alter"
+
+
 class ForeignWriter(_OriginFault):
     """Someone else writes some of the keys, and reverts that in the end. Until then, no node may replace them."""
 
@@ -182,5 +214,9 @@ NEMESES: Final = (
     OriginCut,
     OriginLate,
     OriginRefuse,
+    OriginGateway,
+    OriginDeny,
+    OriginMalform,
+    OriginAlter,
     ForeignWriter,
 )

@@ -14,6 +14,7 @@ from impl.components.logtier.errors import LogGap
 from impl.origin.bucket.interface import OriginBucket
 
 KEY: Final = "first-log"
+CLAIM_BYTES_MAX: Final = 4096
 
 
 class Claim:
@@ -41,6 +42,6 @@ class Claim:
 
     async def _read(self) -> bytes | None:
         try:
-            return b"".join([chunk async for chunk in (await self._origin_bucket.get(self._key)).chunks])
+            return await (await self._origin_bucket.get(self._key)).read(CLAIM_BYTES_MAX)
         except NotAtOrigin:
             return None

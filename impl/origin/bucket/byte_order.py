@@ -8,19 +8,27 @@ further lists fill the gaps. At a store that has S3's order, these add nothing.
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from impl.base.errors import OriginUnavailable
 from impl.origin.bucket.interface import OriginEntry, OriginPage
 from impl.origin.definition import has_dot_segment
 
+REQUESTS_PER_PAGE_MAX: Final = 2048
 _AFTER_FOLDER: Final = "/\U0010ffff"
 
 ListObjects = Callable[[str, str | None, int], Awaitable[OriginPage]]
+
+
+def check_advances(after: str, last_key: str) -> None:
+    """Raise OriginUnavailable unless a page that is not the last ends beyond its start, in either order."""
+    if last_key <= after and last_key.split("/") <= after.split("/"):
+        raise OriginUnavailable("the origin returns a page that does not advance its list; try again")
 
 
 async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str, limit: int) -> OriginPage:
     """The next objects after a key, or after "" the first ones. Raises what `list_objects` does."""
     found: dict[str, OriginEntry] = {}
     ends: list[str] = []
-    scans = [(prefix, after)]
+    scans, requests = [(prefix, after)], 0
     if after.startswith(prefix) and after:  # the walk is past `a/` when it reaches `a.txt`
         passed = (after[:at] for at in range(len(prefix), len(after) + 1) if after[at:] < "/")
         scans += ((f"{name}/", "") for name in passed if not has_dot_segment(name))
@@ -28,6 +36,8 @@ async def page_in_byte_order(list_objects: ListObjects, prefix: str, after: str,
         if "//" in f"/{within}" or (ends and within >= min(ends)):
             continue
         while True:
+            if (requests := requests + 1) > REQUESTS_PER_PAGE_MAX:
+                raise OriginUnavailable(f"{REQUESTS_PER_PAGE_MAX} responses of the origin have not filled one page")
             page = await _page(list_objects, within, start, limit)
             found |= {each.key: each for each in page.objects if each.key > after}
             if page.next_token is None or (start := page.next_token) > after:

@@ -16,7 +16,7 @@ from typing import Final, Protocol, runtime_checkable
 
 import msgspec
 
-from impl.base.errors import InvalidArgument
+from impl.base.errors import InvalidArgument, OriginCorrupted
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.bucket.native import NativeRequests
 from impl.protocol.retention import NO_LOCK, ObjectLock
@@ -28,6 +28,8 @@ DIGEST_NAME: Final = "amberio-sha256"
 MD5_NAME: Final = "amberio-md5"
 """The same for the first MD5_CHARS of its MD5, at an origin whose ETags are MD5s."""
 MD5_CHARS: Final = 12
+PUTS_MAX: Final = 2
+"""How often an object is sent if the origin stores other bytes."""
 METADATA_BYTES_MAX: Final = 2048 - len(DIGEST_NAME) - 64 - len(MD5_NAME) - MD5_CHARS
 """Names and values together; S3 has space for 2048 bytes."""
 CONTENT_TYPE: Final = "application/octet-stream"
@@ -102,6 +104,12 @@ class Fetched:
     start: int
     stop: int
     chunks: AsyncIterator[bytes]
+
+    async def read(self, bytes_max: int) -> bytes:
+        """Return all of the bytes. The origin decides their number, so more than `bytes_max` raise OriginCorrupted."""
+        if (size_bytes := self.stop - self.start) > bytes_max:
+            raise OriginCorrupted(f"{self.about.key} has {size_bytes} bytes, but can have at most {bytes_max}")
+        return b"".join([chunk async for chunk in self.chunks])
 
 
 class OriginBucket(Protocol):

@@ -13,7 +13,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from functools import cache
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 from urllib.parse import parse_qsl, quote, unquote_plus
 
 import botocore.session
@@ -23,24 +23,27 @@ from botocore.parsers import ResponseParserError, create_parser
 from botocore.serialize import create_serializer
 from msgspec.structs import replace
 
-from impl.base.environment import Clock
 from impl.base.errors import (
     KeyUnavailable,
     NotAtOrigin,
+    ObjectAltered,
     ObjectRefused,
     OriginChanged,
     OriginDenied,
     OriginError,
     OriginRefused,
     OriginUnavailable,
+    OtherBytesStored,
     RangeNotSatisfiable,
 )
-from impl.origin.bucket.byte_order import page_in_byte_order
+from impl.config.tiers import KEY_BYTES_MAX
+from impl.origin.bucket.byte_order import check_advances, page_in_byte_order
 from impl.origin.bucket.interface import (
     CONTENT_TYPE,
     DIGEST_NAME,
     MD5_CHARS,
     MD5_NAME,
+    PUTS_MAX,
     ObjectLabel,
     OriginCondition,
     OriginEntry,
@@ -53,12 +56,9 @@ from impl.origin.bucket.native import NativeVersion
 from impl.origin.bucket.remote import INLINE_HASH_BYTES_MAX
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
-from impl.origin.client.responses import OriginResponse, failure_of
+from impl.origin.client.responses import OBJECT_BYTES_MAX, OriginResponse, not_from_s3
 from impl.origin.definition import REGION, Location, Origin
-from impl.protocol.retention import NO_LOCK, ObjectLock
-
-BUCKET_KNOWN_S: Final = 60.0
-"""For this long after the origin has shown that it has the bucket, a HEAD's 404 is taken to be about the key."""
+from impl.protocol.retention import ObjectLock
 
 log = structlog.get_logger(__name__)
 
@@ -70,6 +70,8 @@ _FIELDS: Final = {
 }
 """boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in a response."""
 
+_LISTS: Final = frozenset({"Contents", "Versions", "DeleteMarkers", "TagSet"})
+
 Response = Mapping[str, Any]
 """boto3's response to a request."""
 
@@ -77,23 +79,35 @@ Response = Mapping[str, Any]
 class S3Bucket:
     """See `BucketBackend`. Keys include the origin's prefix. `connect` returns a client with the current key."""
 
-    def __init__(self, origin: Origin, connect: Callable[[], Awaitable[OriginClient]], clock: Clock) -> None:
+    def __init__(self, origin: Origin, connect: Callable[[], Awaitable[OriginClient]]) -> None:
         self._origin = origin
         self._connect = connect
-        self._clock = clock
         self._location = replace(origin.location, prefix="")
-        self._known_until_s = clock.monotonic_s()
+        self._has_md5_etags = origin.has_md5_etags
 
     async def put_object(
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
     ) -> str:
-        if self._origin.has_md5_etags:
-            md5 = _md5(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(_md5, body)
-            label = replace(label, metadata={**label.metadata, MD5_NAME: md5})
-        given = {**_described(label), **_conditions(condition), "ChecksumSHA256": _base64(sha256)}
-        if label.lock != NO_LOCK:  # many stores then insist on this checksum
-            given["ContentMD5"] = _base64(hashlib.md5(body, usedforsecurity=False).hexdigest())
-        return _etag(await self._call_with_tags("put_object", {"Key": key, "Body": body, **given}, label.tags))
+        md5 = _md5(body) if len(body) <= INLINE_HASH_BYTES_MAX else await asyncio.to_thread(_md5, body)
+        given = {"Key": key, "Body": body, "ChecksumSHA256": _base64(sha256), "ContentMD5": _base64(md5)}
+        if self._has_md5_etags:
+            label = replace(label, metadata={**label.metadata, MD5_NAME: md5[:MD5_CHARS]})
+        # The shipper repeats a shipment itself, since each attempt is a step of Tiering.tla.
+        for _ in range(1 if WRITE in label.metadata else PUTS_MAX):
+            try:
+                sent = given | _described(label) | _conditions(condition)
+                etag = _etag(await self._call_with_tags("put_object", sent, label.tags))
+            except OtherBytesStored as error:
+                # The previous object is gone, so the condition now is that the wrong bytes are still there.
+                condition, reply = OriginCondition(error.reply.etag), error.reply
+            else:
+                self._learn_etags(etag, body)
+                return etag
+        raise ObjectAltered(
+            f"the origin stores other bytes than it is sent for {key}, whose content type is {label.content_type}; "
+            "check what is in front of the origin, or write the object with another content type",
+            reply,
+        )
 
     async def get_object(self, key: str, start: int, stop: int, if_match: str | None) -> tuple[OriginObject, bytes]:
         try:
@@ -111,11 +125,9 @@ class S3Bucket:
             return _unless_directory(_object_in(key, await self._call("head_object", {"Key": key})))
         except OriginDenied:
             raise
-        except (NotAtOrigin, OriginRefused) as error:
-            # only the response to a GET says whether the reason is the key or, for example, a missing bucket
-            if isinstance(error, OriginRefused) or self._clock.monotonic_s() >= self._known_until_s:
-                with suppress(RangeNotSatisfiable):
-                    await self._read(key, 0, 1, None)
+        except OriginRefused:
+            with suppress(RangeNotSatisfiable):  # Only the response to a GET says whether the key is the reason.
+                await self._read(key, 0, 1, None)
             raise
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
@@ -136,10 +148,13 @@ class S3Bucket:
             OriginEntry(found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]))
             for found in response.get("Contents", ())
         )
+        if any(
+            len(each.key.encode()) > KEY_BYTES_MAX or not 0 <= each.size_bytes <= OBJECT_BYTES_MAX for each in objects
+        ):
+            raise OriginUnavailable("the origin lists an object whose key or size S3 does not allow")
         if not response["IsTruncated"]:
             return OriginPage(objects, None)
-        if not objects:
-            raise OriginUnavailable("list_objects: an empty page that is not the last; try again")
+        check_advances(after or "", objects[-1].key if objects else "")
         return OriginPage(objects, objects[-1].key)
 
     async def create_upload(self, key: str, label: ObjectLabel) -> str:
@@ -237,7 +252,13 @@ class S3Bucket:
         about, body = _unless_directory(_object_in(key, response)), response["Body"]
         if len(body) != min(stop, about.size_bytes) - start:
             raise OriginUnavailable(f"get_object {key}: {len(body)} bytes received out of {given['Range']}")
+        self._learn_etags(about.etag, body)
         return about, body
+
+    def _learn_etags(self, etag: str, body: bytes) -> None:
+        """Note if an untested origin has MD5s as ETags. Its fence shows that, and is read before any shipment."""
+        if not self._origin.is_tested and not self._has_md5_etags and 0 < len(body) <= INLINE_HASH_BYTES_MAX:
+            self._has_md5_etags = etag == _md5(body)
 
     async def _call(
         self,
@@ -252,15 +273,15 @@ class S3Bucket:
         try:
             response = await self._send(request, is_streamed=body_bytes_max > 0)
         except NotAtOrigin as error:
-            if request.method != "HEAD":
-                self._known_until_s = self._clock.monotonic_s() + BUCKET_KNOWN_S
             raise missing(str(error), error.reply) from error
-        self._known_until_s = self._clock.monotonic_s() + BUCKET_KNOWN_S
+        if model.name in ("GetObject", "HeadObject"):
+            response.extent()  # It raises an error unless the sizes are valid.
         body = await response.read_all(body_bytes_max) if body_bytes_max else b""
         try:
-            return {**_decode(model, response.headers, response.document.strip()), "Body": body}
-        except ResponseParserError as error:
-            raise failure_of(request, "the origin's response is not one of S3") from error
+            decoded = _decode(model, response.headers, response.document.strip())
+        except (ResponseParserError, ValueError, LookupError, OverflowError, RuntimeError) as error:
+            raise not_from_s3(request) from error
+        return _Fields(request, {**decoded, "Body": body})
 
     async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
         """Send a request. Like AWS's clients, repeat it if the origin replies that the bucket is in another region."""
@@ -270,7 +291,8 @@ class S3Bucket:
             raise OriginUnavailable(f"the origin's credentials cannot be read: {error}") from error
 
         def at(location: Location) -> OriginClient:
-            return dataclasses.replace(client, origin=replace(client.origin, location=location))
+            known = replace(client.origin, location=location, has_md5_etags=self._has_md5_etags)
+            return dataclasses.replace(client, origin=known)
 
         try:
             return await at(tried := self._location).send(request, is_streamed=is_streamed)
@@ -280,6 +302,19 @@ class S3Bucket:
                 raise
         self._location = replace(tried, region=region)
         return await at(self._location).send(request, is_streamed=is_streamed)
+
+
+class _Fields(dict[str, Any]):
+    """The fields of a response. If one is missing that S3 always sends, asking for it raises OriginUnavailable."""
+
+    def __init__(self, request: OriginRequest, fields: Response) -> None:
+        super().__init__(fields)
+        self._request = request
+        for name in _LISTS & self.keys():
+            self[name] = [_Fields(request, entry) for entry in self[name]]
+
+    def __missing__(self, name: str) -> NoReturn:
+        raise not_from_s3(self._request)
 
 
 @cache
@@ -299,7 +334,7 @@ def _encode(model: Any, given: dict[str, Any]) -> OriginRequest:
         headers |= content_md5(body)
     if "ChecksumSHA256" in given:  # so that signing need not hash the body again
         headers[PAYLOAD_HASH] = base64.b64decode(given["ChecksumSHA256"]).hex()
-    return OriginRequest(encoded["method"], given.get("Key"), query, headers, body, model.name)
+    return OriginRequest(encoded["method"], given.get("Key"), query, headers, body, model.name, lambda: headers)
 
 
 def _decode(model: Any, headers: Mapping[str, str], body: bytes) -> Response:
@@ -320,7 +355,7 @@ def _unless_directory(about: OriginObject) -> OriginObject:
 
 
 def _md5(body: bytes) -> str:
-    return hashlib.md5(body, usedforsecurity=False).hexdigest()[:MD5_CHARS]
+    return hashlib.md5(body, usedforsecurity=False).hexdigest()
 
 
 def _described(label: ObjectLabel) -> dict[str, Any]:
@@ -391,5 +426,5 @@ def _ms(moment: datetime) -> int:
     return round(moment.timestamp() * 1000)
 
 
-def _base64(sha256: str) -> str:
-    return base64.b64encode(bytes.fromhex(sha256)).decode()
+def _base64(digest: str) -> str:
+    return base64.b64encode(bytes.fromhex(digest)).decode()

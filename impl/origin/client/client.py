@@ -9,15 +9,16 @@ from typing import Final
 import msgspec
 
 from impl.base.environment import Clock
-from impl.base.errors import AmberioError, OriginError, OriginUnavailable
+from impl.base.errors import AmberioError, NotAtOrigin, OriginError, OriginUnavailable, RangeNotAtOrigin
 from impl.base.requester import current_read
 from impl.origin.client.link import SILENT_AFTER_S, OriginLink, bursts
-from impl.origin.client.requests import OriginRequest, signed
-from impl.origin.client.responses import OriginResponse, failure_of, receive
+from impl.origin.client.requests import FIRST_BYTE, OriginRequest, signed
+from impl.origin.client.responses import OriginResponse, check_stored, failure_of, not_from_s3, receive
 from impl.origin.client.transport import HttpResponse, Transport, TransportError
 from impl.origin.definition import SITE_START, AccessKey, Origin
 
 RETRY_DELAYS_S: Final = (0.0, 0.1)
+HEADS_MAX: Final = 3
 PIECE_BYTES: Final = 64 * 1024
 
 
@@ -41,6 +42,29 @@ class OriginClient:
             OriginError: The request has not succeeded. responses.py explains the subclasses.
             AmberioError: Reading the request's own body has failed.
         """
+        if request.method == "HEAD" and request.key is not None:
+            return await self._head(request)
+        response = await self._send(request, is_streamed=is_streamed)
+        check_stored(request, response, has_md5_etags=self.origin.has_md5_etags)
+        return response
+
+    async def _head(self, request: OriginRequest) -> OriginResponse:
+        """Send a HEAD. Its 404 may come from a gateway or mean that the bucket is missing, so a GET must confirm it."""
+        get = OriginRequest(
+            "GET",
+            request.key,
+            {name: value for name, value in request.query.items() if name == "versionId"},
+            {**request.headers, "range": FIRST_BYTE},
+            operation=request.operation and "GetObject",
+        )
+        for _ in range(HEADS_MAX):
+            with suppress(NotAtOrigin):
+                return await self._send(request, is_streamed=False)
+            with suppress(RangeNotAtOrigin):  # Unless the GET raises NotAtOrigin, the object exists by now.
+                (await self._send(get, is_streamed=True)).close()
+        raise not_from_s3(request)
+
+    async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
         if request.is_read and not self.link.breaker.admits_read():
             self.link.traffic.trouble = self.link.traffic.trouble or "it leaves all requests unanswered"
             raise self._not_sent(request)
@@ -103,7 +127,8 @@ class OriginClient:
 
     def _is_fetch(self, request: OriginRequest) -> bool:
         """Return whether a request reads an object for the cache, and not for a shipment or the checkpoint."""
-        is_probe = request.method == "HEAD" and not self.origin.is_shared and current_read() is None
+        asks_for_metadata = request.method == "HEAD" or request.headers.get("range") == FIRST_BYTE
+        is_probe = asks_for_metadata and not self.origin.is_shared and current_read() is None
         return request.is_read and request.key is not None and SITE_START not in request.key and not is_probe
 
     async def _metered(self, body: bytes | AsyncIterator[bytes], errors: list[AmberioError]) -> AsyncIterator[bytes]:

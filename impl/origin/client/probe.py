@@ -1,8 +1,10 @@
 """Finds out what an origin supports, in a number of requests that does not depend on what it holds.
 
-Some stores accept a condition and do not check it. So each condition is tried where it must fail, on a temporary key.
+Some stores accept a condition and do not check it, so each condition is tried where it must fail. The temporary objects
+are below the reserved prefix. No client sees them, even if they cannot be deleted afterwards.
 """
 
+from collections.abc import Sequence
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from hashlib import md5
@@ -12,15 +14,15 @@ from xml.sax.saxutils import escape
 
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, NegativeResponse
+from impl.base.errors import AmberioError, NegativeResponse, NotAtOrigin, OriginError, OriginThrottled
 from impl.origin.client.client import OriginClient
-from impl.origin.client.requests import OriginRequest, check_host, content_md5, text_of
-from impl.origin.definition import Origin
+from impl.origin.client.requests import OriginRequest, check_host, content_md5, parse, text_of
+from impl.origin.client.responses import OriginResponse
+from impl.origin.definition import RESERVED, Origin
 
-KEY_START: Final = ".amberio-probe-"
+KEY_START: Final = RESERVED + "probes/"
 _BODY: Final = b"probe"
 _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
-_FAILING: Final = {"If-Match": _OTHER_ETAG, "If-None-Match": "*"}
 
 
 async def region_of(client: OriginClient) -> str:
@@ -57,7 +59,7 @@ async def probe(client: OriginClient, token: str) -> Origin:
         origin = replace(origin, has_md5_etags=trial.etag == md5(_BODY, usedforsecurity=False).hexdigest())
         if not origin.is_shared and not origin.exclusive_since_ms:
             origin = replace(origin, exclusive_since_ms=await trial.modified_at_ms())
-        merges_slashes = await trial.is_executed(OriginRequest("HEAD", "/" + trial.key))
+        merges_slashes = not await trial.keeps_keys_apart()
         return replace(origin, merges_slashes=merges_slashes, ignored_conditions=await trial.ignored_conditions())
     finally:
         await trial.clean_up()
@@ -67,13 +69,14 @@ class _Trial:
     def __init__(self, client: OriginClient, key: str) -> None:
         self._client = client
         self._location = client.origin.location
-        self._versions: dict[str, None] = {}
+        self._written: dict[tuple[str, str], None] = {}
+        """The keys that were written, each with the id of a version or ""."""
         self.key = key
         self.etag = ""
-        """That of the last response."""
+        """The ETag of the object that `write` has made."""
 
     async def write(self) -> None:
-        await self._call(OriginRequest("PUT", self.key, headers=content_md5(_BODY), body=_BODY))
+        self.etag = (await self._call(_put(self.key, _BODY))).etag
 
     async def modified_at_ms(self) -> int:
         """The object's Last-Modified, or else now. It has whole seconds, so this waits for the next one."""
@@ -83,23 +86,48 @@ class _Trial:
             return round(1000 * parsedate_to_datetime(response.headers.get("last-modified", "")).timestamp())
         return self._client.clock.now_ms()
 
+    async def keeps_keys_apart(self) -> bool:
+        """Return whether keys that differ only as the spellings of a path do are different objects.
+
+        A store may treat keys differently in each operation, so a read, a write, a copy and both kinds of delete must
+        all show this. A refusal shows nothing: MinIO refuses such keys in URLs, but merges them in DeleteObjects.
+        """
+        folder, _, name = self.key.rpartition("/")
+        aliases = (f"/{self.key}", f"{folder}//{name}", f"{folder}\\{name}")
+        for alias in aliases:
+            try:
+                await self._call(OriginRequest("GET", alias))
+            except NotAtOrigin:
+                continue
+            except OriginError as error:
+                if not 300 <= error.reply.status < 500 or isinstance(error, OriginThrottled):
+                    raise
+            return False
+        if await self.is_executed(self._copy(aliases[1], self.key + "-copy", {})):
+            return False
+        is_accepted = await self.is_executed(_put(aliases[1], b"other"))
+        await self.is_executed(OriginRequest("DELETE", aliases[1]))
+        await self.is_executed(self._batch_delete(aliases[1:]))
+        is_intact = await self.is_executed(OriginRequest("GET", self.key, headers={"if-match": f'"{self.etag}"'}))
+        if not is_intact:
+            await self.write()
+        return is_accepted and is_intact
+
     async def ignored_conditions(self) -> tuple[str, ...]:
-        source = quote(f"{self._location.bucket}/{self._location.prefix}{self.key}")
-        copying = {"x-amz-copy-source": source, "x-amz-metadata-directive": "REPLACE", "x-amz-meta-copy": "true"}
-        is_ignored = {}
-        for name, value in _FAILING.items():
-            failing = {name.lower(): value}
-            put = OriginRequest("PUT", self.key, headers=failing | content_md5(b"other"), body=b"other")
-            is_ignored[f"PutObject {name}"] = await self.is_executed(put)
-            is_ignored[f"CopyObject {name}"] = await self.is_executed(
-                OriginRequest("PUT", self.key, {}, copying | failing)
-            )
-            is_ignored[f"CompleteMultipartUpload {name}"] = await self._completes(failing)
-        is_ignored["DeleteObjects If-Match"] = await self._deletes_in_batch()
-        await self.write()
-        delete = OriginRequest("DELETE", self.key, headers={"if-match": _OTHER_ETAG})
-        is_ignored["DeleteObject If-Match"] = await self.is_executed(delete)
-        return tuple(sorted(name for name, ignored in is_ignored.items() if ignored))
+        """Return the conditions that a write passes although they do not hold, on an object or on a missing key."""
+        ignored = set()
+        for operation in ("PutObject", "CopyObject", "CompleteMultipartUpload"):
+            missing = f"{self.key}-{operation}"
+            for key, name in ((self.key, "If-None-Match"), (self.key, "If-Match"), (missing, "If-Match")):
+                if await self._writes(operation, key, {name.lower(): _OTHER_ETAG if name == "If-Match" else "*"}):
+                    ignored.add(f"{operation} {name}")
+        await self.is_executed(self._batch_delete([self.key], f"<ETag>{_OTHER_ETAG}</ETag>"))
+        if not await self.is_executed(OriginRequest("GET", self.key)):
+            ignored.add("DeleteObjects If-Match")
+            await self.write()
+        if await self.is_executed(OriginRequest("DELETE", self.key, headers={"if-match": _OTHER_ETAG})):
+            ignored.add("DeleteObject If-Match")
+        return tuple(sorted(ignored))
 
     async def is_executed(self, request: OriginRequest) -> bool:
         try:
@@ -111,31 +139,50 @@ class _Trial:
         return True
 
     async def clean_up(self) -> None:
-        for query in [{"versionId": version} for version in self._versions] or [{}]:
+        for key, version in self._written:
             with suppress(AmberioError):  # the key may not delete, or the bucket has a default retention
-                await self._client.call(OriginRequest("DELETE", self.key, query))
+                await self._client.call(OriginRequest("DELETE", key, {"versionId": version} if version else {}))
 
-    async def _completes(self, failing: dict[str, str]) -> bool:
-        upload = {"uploadId": text_of("UploadId", await self._call(OriginRequest("POST", self.key, {"uploads": ""})))}
+    async def _writes(self, operation: str, key: str, condition: dict[str, str]) -> bool:
+        if operation == "PutObject":
+            return await self.is_executed(_put(key, b"other", condition))
+        if operation == "CopyObject":
+            return await self.is_executed(self._copy(self.key, key, condition))
+        upload = {
+            "uploadId": text_of("UploadId", (await self._client.call(OriginRequest("POST", key, {"uploads": ""})))[1])
+        }
         try:
-            sent = OriginRequest("PUT", self.key, upload | {"partNumber": "1"}, content_md5(b"part"), b"part")
+            sent = OriginRequest("PUT", key, upload | {"partNumber": "1"}, content_md5(b"part"), b"part")
             part = f'<Part><PartNumber>1</PartNumber><ETag>"{(await self._client.call(sent))[0].etag}"</ETag></Part>'
             document = f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode()
-            return await self.is_executed(OriginRequest("POST", self.key, upload, failing, document))
+            return await self.is_executed(OriginRequest("POST", key, upload, condition, document))
         finally:
             with suppress(AmberioError):  # it was completed
-                await self._client.call(OriginRequest("DELETE", self.key, upload))
+                await self._client.call(OriginRequest("DELETE", key, upload))
 
-    async def _deletes_in_batch(self) -> bool:
-        target = f"<Key>{escape(self._location.prefix + self.key)}</Key><ETag>{_OTHER_ETAG}</ETag>"
-        document = f"<Delete><Object>{target}</Object></Delete>".encode()
-        await self.is_executed(OriginRequest("POST", None, {"delete": ""}, content_md5(document), document))
-        return not await self.is_executed(OriginRequest("HEAD", self.key))
+    def _copy(self, source: str, key: str, condition: dict[str, str]) -> OriginRequest:
+        named = quote(f"{self._location.bucket}/{self._location.prefix}{source}")
+        copying = {"x-amz-copy-source": named, "x-amz-metadata-directive": "REPLACE", "x-amz-meta-copy": "true"}
+        return OriginRequest("PUT", key, {}, copying | condition)
 
-    async def _call(self, request: OriginRequest) -> bytes:
+    def _batch_delete(self, keys: Sequence[str], condition: str = "") -> OriginRequest:
+        targets = (f"<Object><Key>{escape(self._location.prefix + key)}</Key>{condition}</Object>" for key in keys)
+        document = f"<Delete>{''.join(targets)}</Delete>".encode()
+        return OriginRequest("POST", None, {"delete": ""}, content_md5(document), document)
+
+    async def _call(self, request: OriginRequest) -> OriginResponse:
+        """Send a request, and note the objects and the delete markers that it has made."""
         response, document = await self._client.call(request)
-        self.etag = response.etag
-        version = response.headers.get("x-amz-version-id") or text_of("DeleteMarkerVersionId", document)
-        if version not in ("", "null"):
-            self._versions[version] = None
-        return document
+        if request.key is None:
+            for entry in parse(document).iterfind("Deleted[DeleteMarkerVersionId]"):
+                key = entry.findtext("Key", "").removeprefix(self._location.prefix)
+                if key.startswith(RESERVED):
+                    self._written[key, entry.findtext("DeleteMarkerVersionId", "")] = None
+        elif not request.is_read:
+            version = response.headers.get("x-amz-version-id", "")
+            self._written[request.key, "" if version == "null" else version] = None
+        return response
+
+
+def _put(key: str, body: bytes, condition: dict[str, str] | None = None) -> OriginRequest:
+    return OriginRequest("PUT", key, headers=content_md5(body) | (condition or {}), body=body)

@@ -3,7 +3,7 @@
 import hashlib
 import re
 from base64 import b64encode
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from html import unescape
@@ -19,6 +19,8 @@ from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import AccessKey, Location, Origin
 
 PAYLOAD_HASH: Final = "x-amz-content-sha256"
+FIRST_BYTE: Final = "bytes=0-0"
+"""The range of a GET that is sent in place of a HEAD, because only a response with a body explains a 404."""
 _TOO_DEEP: Final = "/".join("*" * 16)
 _ROOT: Final = re.compile(rb"<(\w+)")
 
@@ -36,6 +38,8 @@ class OriginRequest(msgspec.Struct, frozen=True):
     body: bytes | AsyncIterator[bytes] = b""
     operation: str = ""
     """The S3 operation, such as PutObject, if the cluster sends the request for its own purposes."""
+    digests: Callable[[], Mapping[str, str]] | None = None
+    """Once the body has been sent, returns its digests as the headers content-md5 and x-amz-checksum-* have them."""
 
     @property
     def is_relayed(self) -> bool:

@@ -9,9 +9,14 @@ A request to an origin ends in one of four ways, which `OriginError.classificati
 - An *outage* leaves a request without a usable response, and certainly without effect: OriginUnavailable.
 - An *unknown outcome* is the same for a write that was sent, and so may take effect: OriginOutcomeUnknown.
 
+An origin may be behind gateways that respond in its place. A 404 is therefore an answer only if it has an error
+document of S3. The response to a HEAD has no document, so `OriginClient` confirms its 404 with a GET.
+
 The codes are from the list of error responses in the S3 API reference, and from MinIO's cmd/api-errors.go.
 """
 
+import asyncio
+from base64 import b64encode
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing, suppress
 from typing import Final
@@ -28,15 +33,21 @@ from impl.base.errors import (
     OriginReply,
     OriginThrottled,
     OriginUnavailable,
+    OtherBytesStored,
     RangeNotAtOrigin,
 )
 from impl.origin.client.link import OriginLink, bursts
 from impl.origin.client.requests import OriginRequest, root_of, text_of
 from impl.origin.client.transport import HttpResponse, TransportError
+from impl.protocol.lineage import is_md5
 
 DOCUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
 """More than a page of a list with the longest keys."""
 OBJECT_BYTES_MAX: Final = 2**60
+PROGRESS_BYTES: Final = 16 * 1024
+READ_PROGRESS_S: Final = 60.0
+WRITE_PROGRESS_S: Final = 1800.0
+"""How long each PROGRESS_BYTES of a response may take. During a long copy, S3 sends only a space now and then."""
 BY_CODE: Final[Mapping[str, type[OriginError]]] = {
     # nothing was done, and a retry may succeed
     "SlowDown": OriginThrottled,
@@ -53,6 +64,7 @@ BY_CODE: Final[Mapping[str, type[OriginError]]] = {
     "RequestTimeout": OriginUnavailable,
     # about the object
     "NoSuchKey": NotAtOrigin,
+    "NoSuchVersion": NotAtOrigin,
     "NoSuchUpload": NotAtOrigin,
     "PreconditionFailed": OriginChanged,
     "InvalidRange": RangeNotAtOrigin,
@@ -92,6 +104,8 @@ BY_STATUS: Final[Mapping[int, type[OriginError]]] = {
     501: OriginRefused,
 }
 """For responses without a code, such as those to HEAD, and for codes missing from the table."""
+_ENCRYPTION: Final = "x-amz-server-side-encryption"
+_CUSTOMER_KEY: Final = _ENCRYPTION + "-customer-key"
 _SUCCESSES: Final = (200, 201, 202, 204, 206)
 _LATE_STATUSES: Final = {"PreconditionFailed": 412, "ConditionalRequestConflict": 409, "InvalidPart": 400}
 _CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
@@ -118,6 +132,7 @@ class OriginResponse:
         self.headers = response.headers
         self.close = response.close
         self.document = b""
+        self._waited_s, self._progress_bytes = 0.0, 0
 
     @property
     def etag(self) -> str:
@@ -145,7 +160,7 @@ class OriginResponse:
         bytes_per_s = self._bytes_per_s if self._request.is_read else 0
         left_bytes = len(self.extent()[0]) if self.status == 206 and self._request.method == "GET" else None
         try:
-            while piece := await self._response.read():
+            while piece := await self._read_piece():
                 if left_bytes is not None and (left_bytes := left_bytes - len(piece)) < 0:
                     break
                 link.traffic.fetched_bytes += len(piece) if is_object else 0
@@ -170,6 +185,18 @@ class OriginResponse:
                     raise failure_of(self._request, "the origin's response is too large")
         return bytes(body)
 
+    async def _read_piece(self) -> bytes:
+        """Return the next bytes. The transport limits a silence; this limits a body that arrives a byte at a time."""
+        if self._waited_s > (READ_PROGRESS_S if self._request.is_read else WRITE_PROGRESS_S):
+            raise TransportError(f"it has sent {self._progress_bytes} bytes in {self._waited_s:.0f} s", was_sent=True)
+        began_s = asyncio.get_running_loop().time()
+        piece = await self._response.read()
+        self._waited_s += asyncio.get_running_loop().time() - began_s
+        self._progress_bytes += len(piece)
+        if self._progress_bytes >= PROGRESS_BYTES:
+            self._waited_s, self._progress_bytes = 0.0, 0
+        return piece
+
 
 async def receive(request: OriginRequest, response: OriginResponse, *, is_streamed: bool) -> OriginResponse:
     """Return a response if it is a success, and otherwise raise the OriginError that it stands for.
@@ -185,13 +212,39 @@ async def receive(request: OriginRequest, response: OriginResponse, *, is_stream
         raise _error_of(request, response.status, response.headers, document)
     if (root := root_of(document)) == "Error":  # S3 sends 200 before a long copy has ended
         raise _error_of(request, _LATE_STATUSES.get(text_of("Code", document), 500), {}, document)
-    if root.lower() == "html" or (request.creates_etag and not (response.etag or text_of("ETag", document))):
-        raise failure_of(
-            request,
-            "the origin's response is not one of S3",
-            "its answers are not those of S3; is there a proxy in between?",
-        )
+    is_foreign = root.lower() == "html" or (document.strip() and not root and not request.is_read)
+    if is_foreign or (request.creates_etag and not (response.etag or text_of("ETag", document))):
+        raise not_from_s3(request)
     return response
+
+
+def check_stored(request: OriginRequest, response: OriginResponse, *, has_md5_etags: bool) -> None:
+    """Raise OtherBytesStored if the response to a write contradicts the request's `digests`.
+
+    A checksum is compared if the origin returns it. The ETag is compared only where it is known to be an MD5, which it
+    is not for the parts of an upload, nor for an object that is encrypted with a key of KMS or of the client.
+    """
+    if request.digests is None:
+        return
+    sent, headers = request.digests(), response.headers
+    stored = {name: value for name, value in headers.items() if name.startswith("x-amz-checksum-") and value}
+    is_plain = headers.get(_ENCRYPTION, "AES256") == "AES256" and _CUSTOMER_KEY not in request.headers
+    if has_md5_etags and is_plain and not request.query and is_md5(response.etag):
+        stored["content-md5"] = b64encode(bytes.fromhex(response.etag)).decode()
+    if any(sent.get(name, value) != value for name, value in stored.items()):
+        raise OtherBytesStored(
+            "the origin has stored other bytes than it was sent; write the object again",
+            OriginReply(headers=(("etag", response.etag),)),
+        )
+
+
+def not_from_s3(request: OriginRequest) -> OriginUnavailable:
+    """Return the error for a response that no S3 store would send, such as a gateway's own page."""
+    return failure_of(
+        request,
+        "the origin's response is not one of S3",
+        "its answers are not those of S3; is there a proxy in between?",
+    )
 
 
 def failure_of(request: OriginRequest, text: str, detail: str = "", *, was_sent: bool = True) -> OriginUnavailable:
@@ -210,6 +263,8 @@ def _unavailable(request: OriginRequest, text: str, reply: OriginReply, *, was_s
 
 
 def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], document: bytes) -> OriginError:
+    if status == 404 and request.method != "HEAD" and not (root_of(document) == "Error" and text_of("Code", document)):
+        return not_from_s3(request)
     code = text_of("Code", document) or _CODES.get(status, f"Status{status}")
     kind = _kind_of(request, status, code)
     # the message of a denial may name the cluster's credentials
@@ -227,6 +282,8 @@ def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], d
 def _kind_of(request: OriginRequest, status: int, code: str) -> type[OriginError]:
     if status == 503 and (BY_CODE.get(code) is OriginThrottled or request.method == "HEAD"):
         return OriginThrottled  # the response to a HEAD has no code, and nearly every 503 of S3 is SlowDown
+    if status == 404 and code not in BY_CODE and request.query.keys() <= {"versionId"}:
+        return OriginRefused  # Something other than the object is missing, such as an access point.
     if not 400 <= status < 500:
         return BY_STATUS.get(status, OriginUnavailable)
     return BY_CODE.get(code) or BY_STATUS.get(status, OriginRefused)

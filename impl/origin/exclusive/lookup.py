@@ -311,7 +311,7 @@ async def _ask(
             if not body_bytes:
                 return await tier.origin_bucket.head(tier.key_of(path)), None
             fetched = await tier.origin_bucket.get(tier.key_of(path), 0, body_bytes)
-            return fetched.about, b"".join([chunk async for chunk in fetched.chunks])
+            return fetched.about, await fetched.read(body_bytes)
     except NotAtOrigin:
         return None
     except (OriginUnavailable, TimeoutError) as error:

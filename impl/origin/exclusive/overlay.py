@@ -29,6 +29,7 @@ from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
 from impl.node.interface import Listing
+from impl.origin.bucket.byte_order import REQUESTS_PER_PAGE_MAX
 from impl.origin.bucket.interface import PAGE_MAX, OriginEntry
 from impl.origin.definition import origin_of
 from impl.origin.exclusive.lookup import Lookup, decides
@@ -129,7 +130,7 @@ class Overlay:
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
 
     async def _belongs(self, tier: OriginTier, path: str, entry: OriginEntry) -> bool:
-        if not _is_addressable(path) or tier.is_probe(path) or not self._lookup.may_have(tier, path):
+        if not _is_addressable(path) or not self._lookup.may_have(tier, path):
             return False
         if self._settings.site.epoch and (await self._resolver.route(path)).inherited is tier:
             return self._may_be_inherited(tier, entry)
@@ -184,7 +185,7 @@ async def _list(
     if tier.excess_bytes(prefix) > 0:
         return {}, None
     token = None if after is None else tier.key_of(after).encode()[:KEY_BYTES_MAX].decode(errors="ignore") or None
-    while True:
+    for _ in range(REQUESTS_PER_PAGE_MAX):
         try:
             async with asyncio.timeout(LIST_S):
                 page = await tier.origin_bucket.list(tier.key_of(prefix), token, rows)
@@ -197,6 +198,7 @@ async def _list(
             return found, None if token is None else max(found)
         if token.startswith(tier.reserved_prefix):
             token = max(token, tier.reserved_prefix + _AFTER_RESERVED)
+    raise OriginUnavailable(f"{REQUESTS_PER_PAGE_MAX} responses of the origin have not filled one page")
 
 
 def _abridged(entry: OriginEntry) -> Head:

@@ -20,7 +20,7 @@ from impl.base.errors import (
     AmberioError,
     DiskFailed,
     DiskFull,
-    NotAtOrigin,
+    ObjectAltered,
     ObjectRefused,
     OriginChanged,
     OriginConflict,
@@ -33,7 +33,7 @@ from impl.node.context import NodeContext
 from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.origin.bucket import labels, records
-from impl.origin.bucket.interface import OriginCondition
+from impl.origin.bucket.interface import PUTS_MAX, OriginCondition
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.staging.records import StagedUpload
@@ -262,7 +262,7 @@ class Shipper:
     async def _ship_once(
         self, path: str, known: ChosenHead | None, may_send: bool, may_delete: bool
     ) -> ShipResult | None:
-        is_in_doubt, prepared, link = False, 0, ""
+        is_in_doubt, prepared, link, altered = False, 0, "", 0
         upload: StagedUpload | None = None
         for _ in range(PROBES_MAX):
             if known is None or self._is_stale(known) or self._left_s(known.began_s) <= 0:  # as after a slow lookup
@@ -310,6 +310,10 @@ class Shipper:
                 return await self._send(tier, path, probed, upload, link)
             except UploadLost:
                 upload = None
+            except ObjectAltered as error:
+                await self._admit_altered(path, probed.head, error.reply.etag)
+                if (altered := altered + 1) == PUTS_MAX:
+                    raise
             except (OriginChanged, ReplacedMeanwhile):
                 pass
             except OriginUnavailable:
@@ -358,6 +362,11 @@ class Shipper:
         if head.blind_since and not is_foreign(seen, await tier.exclusive_since_ms(self._reader), head.blind_since):
             return True
         return tier.is_folder(path, seen.etag)
+
+    async def _admit_altered(self, path: str, head: Head, etag: str) -> None:
+        """Let shipments replace the wrong bytes that the origin has stored. They look like another writer's object."""
+        if (await self._seen(path, head)).etag == etag:
+            await self._assigner.admit(path, etag)
 
     async def _upload_of(
         self, tier: OriginTier, path: str, head: Head, own: StagedUpload | None
@@ -408,7 +417,7 @@ class Shipper:
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the origin holds for this head; None if there is a newer head, which must be read first."""
         await self._registers.read_or_bypass(path)  # traces the register as this incarnation found it
-        seen = await self._seen(path, head)
+        seen = await self._seen(path, head, is_new=is_first(head))
         if seen.generation > head.generation:
             # read after the probe: whatever the origin holds was chosen before
             newest = await self._reader.known(path)
@@ -429,14 +438,12 @@ class Shipper:
         )
         return ProbeResult(head, seen, event, known.began_s)
 
-    async def _seen(self, path: str, head: Head) -> Seen:
+    async def _seen(self, path: str, head: Head, *, is_new: bool = False) -> Seen:
         tier = await self._resolver.holding(path, head)
         if not tier.can_hold(path):
             return NOTHING  # and it never will hold anything, so a deletion needs no request
-        try:
-            return labels.seen(await tier.origin_bucket.head(tier.key_of(path)), self._site)
-        except NotAtOrigin:
-            return NOTHING
+        about = await (tier.find_unexpected if is_new else tier.find)(tier.key_of(path))
+        return NOTHING if about is None else labels.seen(about, self._site)
 
     async def _send(
         self, tier: OriginTier, path: str, probed: ProbeResult, upload: StagedUpload | None, link: str = ""

@@ -19,7 +19,6 @@ from impl.base.model import (
     attribute,
     is_version,
     object_of,
-    stays_in_bucket,
     version_id_of,
     version_path,
 )
@@ -43,7 +42,7 @@ PROBE_EVERY_S: Final = 5.0
 FEATURES_PASSES: Final = 12
 WATCH_PASSES: Final = 600
 LINKED_KEY: Final = RESERVED + "linked"
-PROBE_KEY: Final = ".amberio-probe"
+PROBE_KEY: Final = probe.KEY_START + "condition"
 _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
 
 log = structlog.get_logger(__name__)
@@ -162,6 +161,15 @@ class OriginTier:
             return await self.origin_bucket.head(key, version)
         return None
 
+    async def find_unexpected(self, key: str) -> OriginObject | None:
+        """Like `find`, for a key that probably has no object. A GET shows that in one request, and a HEAD needs two."""
+        try:
+            return (await self.origin_bucket.get(key, 0, 1)).about
+        except NotAtOrigin:
+            return None
+        except OriginRefused:  # The body cannot be read, for example in an archival storage class.
+            return await self.find(key)
+
     async def links(self, head: Head) -> bool:
         """Is a version's record to link to the ordinary object, which must then come first? Raises OriginError."""
         features = await self.monitor.features()
@@ -203,18 +211,15 @@ class OriginTier:
     async def read_record(self, key: str) -> tuple[OriginObject, records.Record, bytes]:
         """An object, and the record and the body in it. Raises NotAtOrigin, OriginCorrupted, OriginError."""
         fetched = await self.origin_bucket.get(key, 0, records.RECORD_BYTES_MAX)
-        return fetched.about, *records.decode(key, b"".join([chunk async for chunk in fetched.chunks]))
+        return fetched.about, *records.decode(key, await fetched.read(records.RECORD_BYTES_MAX))
 
     def is_reserved(self, path: str) -> bool:
         """Would a client's path have such a key?"""
         return is_reserved(self.relative_key(path))
 
     def escapes(self, path: str) -> bool:
-        """Could an S3 store that normalises URLs take this path's key for another, even outside its bucket?"""
-        key = path.partition("/")[2]
-        if self.origin.merges_slashes and self.origin.may_mistake(key):
-            return True
-        return (not self.is_directory and ".." in key and not stays_in_bucket(key)) or not self.key_of(path)
+        """Return whether an S3 store, or a gateway in front of it, could take this path's key for another."""
+        return (not self.is_directory and self.origin.may_mistake(path.partition("/")[2])) or not self.key_of(path)
 
     async def exclusive_since_ms(self, reader: Reader) -> int:
         """The time after which only this cluster should have written there; 0 until then. Raises NoQuorum.
@@ -242,10 +247,6 @@ class OriginTier:
             self.monitor.has_opaque_entries = True
         return self.monitor.has_opaque_entries
 
-    def is_probe(self, path: str) -> bool:
-        """May this be the temporary object of a test of the origin, as when its key is changed? Lists leave it out."""
-        return path.startswith(f"{self.bucket}/{probe.KEY_START}")
-
     def may_be_directory(self, path: str) -> bool:
         """May the store keep this key as a directory? It then drops a body, or stores it under another key."""
         return self.origin.merges_slashes and path.endswith("/")
@@ -269,7 +270,7 @@ class OriginTier:
         if self.is_reserved(path):
             return f"this path goes to an origin, where {RESERVED} is reserved for the cluster: use another key"
         if self.escapes(path):
-            return "this path goes to an S3 origin, where '..', '//' or '\\' could lead elsewhere: use another key"
+            return "this path goes to an S3 origin, where '.', '..', '//' or '\\' could lead elsewhere: use another key"
         return (
             f"this path goes to an origin, whose keys have at most {KEY_BYTES_MAX} bytes; with its prefix, the key has "
             f"{len(self.key_of(path).encode())}: shorten the key by {self.excess_bytes(path)} bytes"

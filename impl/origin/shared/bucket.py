@@ -1,10 +1,12 @@
 """A bucket in shared mode as one request sees it: the coordinator's steps of spec/cache/Cache.tla."""
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
-from contextlib import ExitStack, aclosing
+from contextlib import ExitStack, aclosing, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from impl.base.errors import AmberioError, NegativeResponse, OriginOutcomeUnknown, OutcomeUnknown, ReplacedMeanwhile
 from impl.base.requester import note_miss
@@ -117,6 +119,11 @@ class SharedBucket:
         note = await self.owners.ask(begun, named, lambda term: TakeNote(named, term, begun), Note)
         response, _ = await self._ask([request.key], request)
         description, content = result_of(response)
+        if description.etag is not None:
+            if (modified := await self._last_modified(request.key, response)) is None:
+                await _after_write(self._invalidate([request.key]))
+                return response
+            description = replace(description, headers=(*description.headers, ("last-modified", modified)))
         self.trace.emit("Ask", named, description, exchange=note.exchange, is_durable=self.origin.serves_stale)
         await self.pages.put(body_of(named, description), 0, content)
         publish = partial(Publish, named, note=note, description=description, is_durable=is_durable)
@@ -145,6 +152,19 @@ class SharedBucket:
             if refusal.reply.status in _ABOUT_OBJECT:
                 await self._invalidate(keys)
             raise
+
+    async def _last_modified(self, key: str, written: OriginResponse) -> str | None:
+        """Return the Last-Modified of an object that was just written, or None if it cannot be found out any more.
+
+        Conditions compare this time exactly. S3 does not return it to a PUT, and the Date may differ by a second.
+        """
+        if "last-modified" in written.headers:
+            return written.headers["last-modified"]
+        with suppress(AmberioError):
+            response, _ = await self.call(OriginRequest("HEAD", key))
+            if response.etag == written.etag:
+                return response.headers.get("last-modified")
+        return None
 
     async def _invalidate(self, keys: list[str]) -> None:
         await self.owners.invalidate([(self._key(key), None) for key in keys], is_durable=self.origin.serves_stale)

@@ -1,13 +1,15 @@
 """Fetches the objects below a prefix into the cache, a bounded step at a time. The caller keeps the position."""
 
 import asyncio
+import re
 from typing import Annotated, Final
 from urllib.parse import unquote_plus
 
 import msgspec
 
-from impl.base.errors import AmberioError, NegativeResponse, ReplacedMeanwhile
+from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable, ReplacedMeanwhile
 from impl.node.interface import ObjectNode
+from impl.origin.bucket.byte_order import check_advances
 from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import Origin
 from impl.origin.pages.calls import Wanted
@@ -112,5 +114,9 @@ async def _listed(bucket: SharedBucket, prefix: str, after: str) -> tuple[dict[s
     decoded = unquote_plus if root.findtext("EncodingType") == "url" else str
     items = {decoded(item.findtext("Key", "")).removeprefix(start): item for item in root.findall("Contents")}
     await bucket.observed({key: item.findtext("ETag", "").strip('"') for key, item in items.items()})
-    sizes = {key: int(item.findtext("Size", "0")) for key, item in items.items() if key}
-    return sizes, root.findtext("IsTruncated") == "true"
+    if is_truncated := root.findtext("IsTruncated") == "true":
+        check_advances(after, next(reversed(items), ""))
+    sizes = {key: item.findtext("Size", "0") for key, item in items.items() if key}
+    if not all(re.fullmatch("[0-9]{1,18}", size) for size in sizes.values()):
+        raise OriginUnavailable("the origin lists an object without a valid size")
+    return {key: int(size) for key, size in sizes.items()}, is_truncated

@@ -9,10 +9,12 @@ from msgspec.structs import replace
 
 from impl.base.concurrency import each
 from impl.base.errors import BadSeal, CheckpointDamaged, NotAtOrigin, OriginCorrupted, OriginRefused
-from impl.origin.bucket.interface import OriginBucket
+from impl.origin.bucket.interface import PAGE_MAX, OriginBucket
 from impl.services.recovery import layout
 from impl.services.recovery.layout import MANIFEST, Chunk, Manifest, SavedRegister, Section
 
+MANIFEST_BYTES_MAX: Final = 64 * 1024 * 1024
+CHUNKS_MAX: Final = 2_000_000
 MANIFESTS_KEPT: Final = 10
 INLINE_BODY_BYTES_MAX: Final = 4096
 INLINE_SECTION_BYTES_MAX: Final = 32 * 1024
@@ -25,15 +27,15 @@ class SiteStore:
     origin_bucket: OriginBucket
     prefix: str
 
-    async def get(self, key: str) -> tuple[bytes, str]:
-        """An object's bytes and etag."""
+    async def get(self, key: str, bytes_max: int) -> tuple[bytes, str]:
+        """Return an object's bytes and its ETag. Raise OriginCorrupted if it has more than `bytes_max` bytes."""
         fetched = await self.origin_bucket.get(self.prefix + key)
-        return b"".join([piece async for piece in fetched.chunks]), fetched.about.etag
+        return await fetched.read(bytes_max), fetched.about.etag
 
     async def manifest(self) -> tuple[bytes, str | None]:
-        """The stored manifest (empty if it fails its checksum) and its etag (None if there is no manifest)."""
+        """The stored manifest (empty if it is damaged) and its etag (None if there is no manifest)."""
         try:
-            return await self.get(MANIFEST)
+            return await self.get(MANIFEST, MANIFEST_BYTES_MAX)
         except NotAtOrigin:
             return b"", None
         except OriginCorrupted:
@@ -47,11 +49,12 @@ class SiteStore:
         """The size of each object whose key begins with `start`, by key."""
         found: dict[str, int] = {}
         token = None
-        while True:
+        for _ in range(CHUNKS_MAX // PAGE_MAX):
             page = await self.origin_bucket.list(self.prefix + start, token)
             found |= {entry.key.removeprefix(self.prefix): entry.size_bytes for entry in page.objects}
             if (token := page.next_token) is None:
                 return found
+        raise OriginCorrupted(f"the list of {self.prefix}{start} does not end after {len(found)} objects")
 
     async def delete(self, keys: Iterable[str]) -> None:
         """Delete objects. An origin with versioning also loses their versions and old manifests, if it allows that."""
@@ -110,7 +113,7 @@ class SectionReader:
             return body
         key = self.prefix + layout.name_of(body)
         try:
-            return layout.open_chunk(body, (await self.store.get(key))[0])
+            return layout.open_chunk(body, (await self.store.get(key, body.size_bytes))[0])
         except NotAtOrigin:
             raise self.damage(key, "is missing") from None
         except (OriginCorrupted, BadSeal):

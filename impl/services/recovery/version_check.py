@@ -26,7 +26,7 @@ async def check_records(
     async def check(key: str) -> None:
         with checking(), suppress(NotAtOrigin, OriginChanged):  # its site is running
             if (name := key.removeprefix(store.prefix)).startswith(records.LABELS):
-                records.decode(key, (await store.get(name))[0])
+                records.decode(key, (await store.get(name, records.RECORD_BYTES_MAX))[0])
             elif records.id_in(key) is not None:
                 await _check_record(store, attachment, name)
 
@@ -47,7 +47,7 @@ async def _pages(store: SiteStore, folder: str, sampler: Random | None) -> Async
 
 
 async def _check_record(store: SiteStore, attachment: str, key: str) -> None:
-    content = (await store.get(key))[0]
+    content = (await store.get(key, records.RECORD_BYTES_MAX))[0]
     record, _ = records.decode(store.prefix + key, content)
     if not records.is_separate(stored_bytes := int(attribute(record.attributes, STORED_BYTES) or record.size_bytes)):
         return
@@ -57,5 +57,5 @@ async def _check_record(store: SiteStore, attachment: str, key: str) -> None:
         body_key = store.prefix + (ordinary if record.link else f"{separate}/{record.name}")
         if (await store.origin_bucket.head(body_key, record.link)).size_bytes >= stored_bytes:
             return
-    if (await store.get(key))[0] == content:
+    if (await store.get(key, records.RECORD_BYTES_MAX))[0] == content:
         raise OriginCorrupted(f"version {record.id} of {record.path!r} has no body; run `amberio cluster heal`")

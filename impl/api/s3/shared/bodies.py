@@ -52,6 +52,7 @@ class OutgoingBody:
     async def attached_to(self, request: OriginRequest) -> OriginRequest:
         """The request with this body. Raises Overloaded, and what reading the body does."""
         await reserve("body", 2 * min(CHUNK_BYTES, self.size_bytes))
+        request = replace(request, digests=self._digests)
         if self.size_bytes <= CHUNK_BYTES:
             whole = b"".join([chunk async for chunk in self._chunks()])
             return replace(request, headers={**request.headers, **self._digests()}, body=whole)

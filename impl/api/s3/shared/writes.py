@@ -9,7 +9,7 @@ from impl.access.names import action_on
 from impl.api.http.exchange import HeaderPairs, Response
 from impl.api.s3 import cached, versions
 from impl.api.s3.cached import shared_bucket
-from impl.api.s3.call import S3Call, http_time, xml_response
+from impl.api.s3.call import S3Call, xml_response
 from impl.api.s3.object import multipart, objects, posts
 from impl.api.s3.shared.bodies import OutgoingBody
 from impl.api.s3.shared.forwarding import as_text, headers_of, passed_on, query_of, response_headers
@@ -111,7 +111,7 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
     if not call.headers.keys().isdisjoint(sse.CUSTOMER):  # it is never cached
         return (await shared.change([call.key], await outgoing.attached_to(request)))[0]
     with outgoing.keeping(shared.pages.block_bytes, shared.pages.budget):
-        return await shared.write(await outgoing.attached_to(request), partial(_written, call, described, outgoing))
+        return await shared.write(await outgoing.attached_to(request), partial(_written, described, outgoing))
 
 
 async def _put_part(call: S3Call, headers: dict[str, str], body: CheckedBody) -> OriginResponse:
@@ -132,12 +132,10 @@ async def _algorithm_of_upload(call: S3Call) -> Algorithm | None:
     return next((each for each in Algorithm if each == text_of("ChecksumAlgorithm", document)), None)
 
 
-def _written(call: S3Call, sent: dict[str, str], body: OutgoingBody, response: OriginResponse) -> WrittenObject:
-    """The object as the origin would describe it. S3 does not say when it was modified; its Date is close to that."""
+def _written(sent: dict[str, str], body: OutgoingBody, response: OriginResponse) -> WrittenObject:
+    """Return the object as the origin would describe it, except for the time of its last modification."""
     headers = {name: value.encode().decode("latin-1") for name, value in sent.items()}
     headers |= {name: value for name, value in response.headers.items() if name.startswith("x-amz-")}
-    modified = response.headers.get("last-modified") or response.headers.get("date")
-    headers["last-modified"] = modified or http_time(call.buckets.clock.now_ms())
     headers.pop(f"{sse.MODE}-context", None)
     if headers.get("x-amz-storage-class") == "STANDARD":
         del headers["x-amz-storage-class"]

@@ -10,13 +10,14 @@ from typing import Final, TypeVar
 from impl.base.errors import NotAtOrigin, NotReady, OriginCorrupted
 from impl.components.logtier.cold import manifest as manifests
 from impl.components.logtier.cold.manifest import LogManifest, SortedRun
-from impl.components.logtier.cold.runs import Block, RunIndex, index_of, rows_of, size_of
+from impl.components.logtier.cold.runs import BLOCK_BYTES_MAX, Block, RunIndex, index_of, rows_of, size_of
 from impl.components.logtier.errors import HistoryExpired, LogGap
 from impl.components.logtier.hot.engine import LogRow
 from impl.origin.bucket.interface import OriginBucket
 from impl.tracing.tracer import SharedTrace
 
 READ_AHEAD_BYTES_MAX: Final = 4 * 1024 * 1024
+MANIFEST_BYTES_MAX: Final = 16 * 1024 * 1024
 CACHE_BYTES: Final = 32 * 1024 * 1024
 ATTEMPTS_MAX: Final = 5
 T = TypeVar("T")
@@ -45,7 +46,7 @@ class ColdTier:
         known = self.manifest.version
         try:
             fetched = await self.origin_bucket.get(self.prefix + manifests.KEY)
-            content = b"".join([chunk async for chunk in fetched.chunks])
+            content = await fetched.read(MANIFEST_BYTES_MAX)
             found, etag = manifests.decode(content), fetched.about.etag
         except NotAtOrigin:
             found, etag = LogManifest(), None
@@ -157,7 +158,7 @@ class ColdTier:
 
     async def _bytes(self, run: SortedRun, start: int, end: int) -> bytes:
         fetched = await self.origin_bucket.get(self.prefix + run.name, start, end)
-        content = b"".join([chunk async for chunk in fetched.chunks])
+        content = await fetched.read(BLOCK_BYTES_MAX)
         self.read_bytes += len(content)
         return content
 

@@ -7,6 +7,7 @@ blocks. The index also has a hash of every key, so that a key which is not there
 import struct
 from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final, TypeVar
 
 import msgspec
@@ -19,6 +20,8 @@ from impl.components.logtier.hot.engine import LogRow
 
 FORMAT: Final = 1
 ROW_OVERHEAD_BYTES: Final = 24
+BLOCK_BYTES_MAX: Final = 256 * 1024 * 1024
+"""The largest block or index that is read, compressed or not. An index of this size has about 60 million keys."""
 _CHECKSUM: Final = struct.Struct("<I")
 _HASH_BYTES: Final = 4
 Decoded = TypeVar("Decoded")
@@ -134,4 +137,7 @@ def _unpack(content: bytes, kind: type[Decoded], name: str) -> Decoded:
     frame = memoryview(content)[_CHECKSUM.size :]
     if not frame or _CHECKSUM.unpack_from(content)[0] != crc32c(frame):
         raise OriginCorrupted(f"a block of {name} does not match its checksum")
-    return msgspec.msgpack.decode(zstandard.decompress(frame), type=kind)
+    with suppress(zstandard.ZstdError, msgspec.DecodeError):
+        if zstandard.frame_content_size(frame) <= BLOCK_BYTES_MAX:
+            return msgspec.msgpack.decode(zstandard.decompress(frame), type=kind)
+    raise OriginCorrupted(f"a block of {name} is malformed, or has more than {BLOCK_BYTES_MAX} bytes")

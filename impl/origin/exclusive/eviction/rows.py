@@ -180,8 +180,6 @@ class RowEvictor:
         tier = self._resolver.latest(path)
         if tier is None or tier.origin.lookups == "none":
             return False
-        if tier.is_probe(path):
-            return False
         if head.index is not None or is_version(path):
             return False
         if head.deleted or head.version_ids != (NULL_VERSION,):

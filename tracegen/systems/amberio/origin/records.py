@@ -6,8 +6,6 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 
 RESERVED: Final = ".amberio/"
-PROBES: Final = ".amberio-probe-"
-"""The prefix of the temporary objects with which a cluster tests an origin."""
 RECORDS: Final = RESERVED + "versions/"
 
 
@@ -22,7 +20,7 @@ class OriginVersion(NamedTuple):
 
 def is_reserved(key: str) -> bool:
     """Is this key, with any prefix, no object of a client?"""
-    return RESERVED in key or PROBES in key
+    return RESERVED in key
 
 
 def is_record_of(key: str, path: str) -> bool:

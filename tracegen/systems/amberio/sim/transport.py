@@ -26,6 +26,7 @@ from impl.origin.client.transport import HttpRequest, HttpResponse, TransportErr
 from impl.origin.connector import Connector
 from impl.origin.definition import AccessKey, Location, Origin
 from impl.origin.environment import origin_environment
+from tracegen.backends.origin_responses import draw_response
 from tracegen.core.cluster import OriginRoute, Response
 from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.sim.environment import SimRandom
@@ -72,6 +73,9 @@ class SimTransport:
             raise TransportError("the connection is refused", was_sent=False)
 
         def arrive() -> object:
+            is_put = request.method == "PUT" and "?" not in request.url and "x-amz-copy-source" not in request.headers
+            if (drawn := draw_response(route, self._rng, request.method, key, body if is_put else None)) is not None:
+                return drawn
             if self.serve is None:
                 return respond(self._bucket.fake_bucket, request, body)
             return contextvars.Context().run(asyncio.ensure_future, self.serve(request, body))

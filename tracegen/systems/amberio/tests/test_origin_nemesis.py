@@ -40,7 +40,7 @@ NODES = ("n1", "n2")
 LABEL = ObjectLabel("text/plain", {"amberio-generation": "1"})
 SHAPE = OriginShape("s3", "write_back")
 Put = Callable[[str, str], Coroutine[Any, Any, None]]
-"""Writes a key from a node, and ignores errors."""
+"""Writes a key from a node, reads it, and ignores errors."""
 
 
 def planned(nemesis: str, **more: Any) -> PlannedFault:
@@ -100,6 +100,7 @@ class Processes:
         try:
             headers = (("authorization", "AWS4-HMAC-SHA256 Credential=n/20260101/us-east-1/s3/aws4_request"),)
             await connection.request("PUT", f"/{BUCKET}/{key}", headers, b"body", 0.6)
+            await connection.request("GET", f"/{BUCKET}/{key}", headers, None, 0.6)
         except (NotSent, Lost):
             pass
         finally:
@@ -194,11 +195,10 @@ class Simulated:
         self.origin = SimBucket(self.loop, random.Random(1), NODES, 5.0)
 
     async def put(self, node: str, key: str, body: bytes = b"body") -> None:
-        asked = open_bucket(self.origin, node, SimClock(self.loop), random.Random(1), OriginLimits(attempts_max=1)).put(
-            key, body, metadata=LABEL.metadata
-        )
+        bucket = open_bucket(self.origin, node, SimClock(self.loop), random.Random(1), OriginLimits(attempts_max=1))
         try:
-            await asyncio.wait_for(asked, 0.2)
+            await asyncio.wait_for(bucket.put(key, body, metadata=LABEL.metadata), 0.2)
+            await asyncio.wait_for(bucket.head(key), 0.2)
         except (OriginError, TimeoutError):
             pass
 

@@ -7,6 +7,7 @@ from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Satis
 from tracegen.systems.amberio.model.principals import authorize_admin, principal_of
 from tracegen.systems.amberio.model.request import INVALID, Request, read, rule
 from tracegen.systems.amberio.model.rules.limits import administered_bucket
+from tracegen.systems.amberio.model.rules.shared import is_offered
 from tracegen.systems.amberio.model.state import REGION, Attachment, Bucket, State
 from tracegen.systems.amberio.model.steps import Document, Step
 
@@ -117,7 +118,7 @@ def cycle_origin(request: Request) -> None:
     bucket = request.require(state.buckets.get(name), "there is no such bucket")
     request.require(not (bucket.origin or bucket.exclusive or state.is_logged(name)), "it cannot be attached")
     request.require(not (state.is_recovered and "archive" in state.features), "the origin may have objects of it")
-    request.require(all(len(key.encode()) < 900 and ".." not in key for key in bucket.objects), "a key does not fit")
+    request.require(all(len(key.encode()) < 900 and is_offered(key) for key in bucket.objects), "a key does not fit")
     if request["deleted"]:
         request.require(not any(bucket.settings.values()), "its rules may refuse or report a delete")
         bucket.objects.pop(request["deleted"], None)

@@ -110,6 +110,8 @@ class Draw:
         if bucket.objects and self.maybe(share):
             return self.pick(*bucket.objects)
         key = self.rng.choice(AWKWARD_KEYS if self.uses("awkward_keys", 0.5) else KEYS)
+        if "archive" in self.state.features and (not is_offered(key) or "//" in f"/{key}" or "\\" in key):
+            return KEYS[0]  # The default origin is not tested, so it may take such a key for another.
         return key if is_offered(key) or "exclusive_origins" not in self.state.features else KEYS[0]
 
     def version(self) -> tuple[dict[str, Any], Version]:

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
+from tracegen.faults.registry import NEMESES
 from tracegen.systems.amberio.model.steps import Document
 from tracegen.systems.amberio.sequences.draws.draw import Draw, draws
 
@@ -19,7 +19,14 @@ _OF_ANY_CLUSTER: Final = (
     "mangle",
     "slow_disk",
 )
-_OF_ORIGINS: Final = tuple(name for name in ORIGIN_NEMESES if name != "origin_refuse")
+_OF_ORIGINS: Final = (
+    "origin_down",
+    "origin_slow",
+    "origin_throttle",
+    "origin_lost_response",
+    "origin_cut",
+    "origin_late",
+)
 
 
 def nemesis_of(name: str) -> str:

@@ -1,0 +1,194 @@
+"""The client of an origin, in virtual time, against stores that deviate from S3 in one way each."""
+
+import asyncio
+import hashlib
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from itertools import count
+from typing import Any, TypeVar, cast
+
+import pytest
+import zstandard
+from awscrt.checksums import crc32c
+from msgspec.structs import replace
+
+from impl.base.environment import RealRandom
+from impl.base.errors import OriginCorrupted, OriginUnavailable
+from impl.components.logtier.cold import runs
+from impl.origin.bucket.remote import RemoteBucket
+from impl.origin.bucket.retries import OriginLimits
+from impl.origin.bucket.s3 import S3Bucket
+from impl.origin.client.client import OriginClient
+from impl.origin.client.link import OriginLink
+from impl.origin.client.probe import probe
+from impl.origin.client.requests import OriginRequest
+from impl.origin.client.transport import HttpRequest, Transport
+from impl.origin.definition import Location, Origin
+from impl.services.recovery.store import SiteStore
+from tracegen.backends.origin_responses import GATEWAY_PAGES, MALFORMED_LISTS, MALFORMED_OBJECTS, s3_error
+from tracegen.backends.sim.loop import SimLoop
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.sim.environment import SimClock
+from tracegen.systems.amberio.sim.fake_bucket import FakeBucket
+from tracegen.systems.amberio.sim.transport import respond
+
+T = TypeVar("T")
+ENTRY = "<Contents><Key>k</Key><Size>1</Size><ETag>e</ETag><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+
+
+@dataclass
+class Arriving:
+    status: int
+    headers: dict[str, str]
+    body: bytes
+    s_per_byte: float
+
+    async def read(self) -> bytes:
+        await asyncio.sleep(self.s_per_byte)
+        piece = self.body[: 1 if self.s_per_byte else None]
+        self.body = self.body[len(piece) :]
+        return piece
+
+    def close(self) -> None:
+        pass
+
+
+class Store:
+    """A correct S3, except that `deviate` may replace each request with another, or with a response."""
+
+    def __init__(self, deviate: Callable[[HttpRequest], HttpRequest | Response] = lambda it: it, **known: Any) -> None:
+        self.deviate, self.requests, self.s_per_byte = deviate, 0, 0.0
+        self._loop = SimLoop()
+        self.content = FakeBucket(self._loop.time)
+        clock, origin = SimClock(self._loop), Origin("id", Location("bucket", "site/", "http://store"), **known)
+        self.client = OriginClient(origin, None, OriginLink(clock), cast(Transport, self), clock)
+        backend = S3Bucket(origin, partial(asyncio.sleep, 0, self.client))
+        self.bucket = RemoteBucket(backend, self.client.link, OriginLimits(), clock, RealRandom())
+
+    def run(self, call: Awaitable[T]) -> T:
+        return self._loop.run_until_complete(call)
+
+    async def send(self, request: HttpRequest) -> Arriving:
+        self.requests += 1
+        assert self.requests < 100, "the client does not give up"
+        if isinstance(result := self.deviate(request), HttpRequest):
+            result = respond(self.content, result, cast(bytes, result.body))
+        headers = {name.decode(): value.decode() for name, value in result.headers.items()}
+        return Arriving(result.status, headers, b"" if request.method == "HEAD" else result.body, self.s_per_byte)
+
+
+def without(request: HttpRequest, *names: str) -> HttpRequest:
+    return replace(request, headers={name: value for name, value in request.headers.items() if name not in names})
+
+
+def test_a_correct_store_passes_the_test_and_keeps_nothing_of_it() -> None:
+    store = Store()
+    found = store.run(probe(store.client, "token"))
+    assert (found.merges_slashes, found.ignored_conditions, found.has_md5_etags) == (False, (), True)
+    assert not store.content.objects and not store.content.uploads
+
+
+@pytest.mark.parametrize("operation", ["GET", "PUT", "DELETE", "copy", "batch", "refused"])
+def test_the_test_finds_slashes_that_only_one_operation_merges(operation: str) -> None:
+    def merge(request: HttpRequest) -> HttpRequest | Response:
+        if operation == "refused" and "s//" in request.url:
+            return s3_error(400, "XMinioInvalidObjectName")
+        if operation == "batch":
+            return replace(request, body=cast(bytes, request.body).replace(b"//", b"/"))
+        if operation == "copy":
+            return replace(request, headers={name: value.replace("//", "/") for name, value in request.headers.items()})
+        return replace(request, url=request.url.replace("s//", "s/")) if request.method == operation else request
+
+    store = Store(merge)
+    found = store.run(probe(store.client, "token"))
+    assert found.may_mistake("/secret") and not found.ignored_conditions and not store.content.objects
+
+
+def test_an_untested_store_is_not_trusted_with_empty_segments() -> None:
+    assert Store(is_tested=False).client.origin.may_mistake("a//b")
+
+
+def test_the_test_finds_that_if_match_is_ignored_on_a_missing_key() -> None:
+    def check_only_objects(request: HttpRequest) -> HttpRequest:
+        is_there = request.url.partition("?")[0].endswith(tuple(store.content.objects))
+        return request if is_there else without(request, "if-match")
+
+    store = Store(check_only_objects)
+    ignored = store.run(probe(store.client, "token")).ignored_conditions
+    assert ignored == ("CompleteMultipartUpload If-Match", "CopyObject If-Match", "PutObject If-Match")
+    assert not store.content.objects
+
+
+@pytest.mark.parametrize("response", [*GATEWAY_PAGES, *MALFORMED_OBJECTS, *MALFORMED_LISTS])
+def test_a_malformed_response_to_a_read_is_an_outage(response: Response) -> None:
+    store = Store(lambda _: response)
+    for read in (store.bucket.get, store.bucket.head, store.bucket.list):
+        with pytest.raises(OriginUnavailable):
+            store.run(cast(Awaitable[object], read("k")))
+
+
+def test_an_object_that_appears_between_a_head_and_its_confirmation_is_found() -> None:
+    store, numbers = Store(), count()
+    store.run(store.bucket.put("k", b"body"))
+    store.deviate = lambda request: request if next(numbers) else s3_error(404, "NoSuchKey")
+    assert store.run(store.bucket.head("k")).size_bytes == 4
+
+
+@pytest.mark.parametrize("merges_slashes", [False, True])
+def test_a_list_that_does_not_advance_fails(merges_slashes: bool) -> None:
+    page = f"<ListBucketResult><IsTruncated>true</IsTruncated>{ENTRY}</ListBucketResult>".encode()
+    store = Store(lambda _: Response(200, {}, page), merges_slashes=merges_slashes)
+    with pytest.raises(OriginUnavailable, match="does not advance"):
+        store.run(SiteStore(store.bucket, "").sizes(""))
+
+
+def test_a_huge_manifest_counts_as_damaged_after_its_first_piece() -> None:
+    piece = bytes(OriginLimits().part_bytes)
+    headers = {b"etag": b"e", b"last-modified": b"Wed, 01 Jan 2025 00:00:00 GMT", b"content-length": b"%d" % len(piece)}
+    headers[b"content-range"] = b"bytes 0-%d/%d" % (len(piece) - 1, 6 << 30)
+    store = Store(lambda _: Response(206, headers, piece))
+    assert (store.run(SiteStore(store.bucket, "").manifest()), store.requests) == ((b"", "e"), 2)
+
+
+def test_a_block_of_a_log_tier_is_not_decompressed_beyond_its_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    frame = zstandard.compress(b"\x90")  # an empty list
+    block = crc32c(frame).to_bytes(4, "little") + frame
+    assert runs.rows_of(block, "run") == []
+    monkeypatch.setattr(runs, "BLOCK_BYTES_MAX", 0)
+    with pytest.raises(OriginCorrupted):
+        runs.rows_of(block, "run")
+
+
+def test_a_response_that_arrives_a_byte_at_a_time_is_given_up() -> None:
+    store = Store()
+    store.s_per_byte = 20.0
+    with pytest.raises(OriginUnavailable) as raised:
+        store.run(store.client.call(OriginRequest("GET")))
+    assert "4 bytes in 80 s" in raised.value.detail
+
+
+def test_a_document_that_an_untested_store_has_altered_is_written_again() -> None:
+    def alter_once(request: HttpRequest) -> HttpRequest:
+        unchecked = without(request, "x-amz-checksum-sha256", "x-amz-meta-amberio-sha256")
+        return request if next(numbers) else replace(unchecked, body=b"wrong")
+
+    store, numbers = Store(is_tested=False), count()
+    etag = store.run(store.bucket.put("manifest", b"first"))
+    store.deviate = alter_once
+    store.run(store.bucket.put("manifest", b"right", if_match=etag))
+    assert store.content.objects["manifest"][1] == b"right"
+
+
+@pytest.mark.parametrize(("has_md5_etags", "encryption"), [(False, b"AES256"), (True, b"aws:kms")])
+def test_an_etag_that_is_not_known_to_be_an_md5_is_not_compared(has_md5_etags: bool, encryption: bytes) -> None:
+    etag = hashlib.md5(b"other", usedforsecurity=False).hexdigest()
+    response = Response(200, {b"etag": etag.encode(), b"x-amz-server-side-encryption": encryption}, b"")
+    store = Store(lambda _: response, has_md5_etags=has_md5_etags)
+    assert store.run(store.bucket.put("k", b"body")) == etag
+
+
+def test_a_part_that_is_confirmed_with_another_checksum_fails() -> None:
+    store = Store(lambda _: Response(200, {b"etag": b"e", b"x-amz-checksum-sha256": b"other"}, b""))
+    with pytest.raises(OriginUnavailable, match="other bytes"):
+        store.run(store.bucket.upload_part("k", "upload", 1, b"body"))

@@ -1,0 +1,75 @@
+"""The responses of an origin that misbehaves. The simulator and the proxy both draw from them.
+
+A request that gets one of these responses is not executed. A node must not take any of them for a success, or for a
+statement about an object.
+"""
+
+import hashlib
+import random
+from collections.abc import Mapping
+from typing import Final
+
+from tracegen.core.cluster import OriginRoute, Response
+
+
+def _response(status: int, body: str, headers: Mapping[str, str] | None = None) -> Response:
+    complete = {"content-length": str(len(body)), **(headers or {})}
+    return Response(status, {name.encode(): value.encode() for name, value in complete.items()}, body.encode())
+
+
+def s3_error(status: int, code: str, message: str = "") -> Response:
+    """Return an error response as S3 itself sends it."""
+    document = f"<Error><Code>{code}</Code><Message>{message}</Message></Error>"
+    return _response(status, document, {"content-type": "application/xml", "x-amz-request-id": "1"})
+
+
+GATEWAY_PAGES: Final = (
+    _response(404, "404 page not found"),
+    _response(404, "<html><h1>Not Found</h1></html>"),
+    _response(404, ""),
+    _response(200, "<html>Please sign in</html>"),
+    _response(200, "OK"),
+    _response(302, "", {"location": "/maintenance"}),
+    _response(502, "<html><h1>Bad Gateway</h1></html>"),
+)
+DENIALS: Final = (
+    s3_error(403, "InvalidAccessKeyId"),
+    s3_error(400, "ExpiredToken"),
+    s3_error(404, "NoSuchBucket"),
+)
+MALFORMED_OBJECTS: Final = (
+    _response(206, "x", {"etag": '"e"', "content-range": f"bytes 0-0/{2**70}"}),
+    _response(206, "x", {"etag": '"e"', "content-range": "bytes 0-0/*"}),
+    _response(206, "x", {"content-range": "bytes 0-0/1", "last-modified": "yesterday"}),
+    _response(206, "x", {"content-range": "bytes 0-0/1"}),
+)
+MALFORMED_LISTS: Final = (
+    _response(200, "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>k"),
+    _response(200, ""),
+)
+
+
+def draw_response(
+    route: OriginRoute, rng: random.Random, method: str, key: str, stored: bytes | None
+) -> Response | None:
+    """Return the response that a fault of this route gives to a request, or None if the request is to be executed.
+
+    `key` is "" in a request for the bucket. `stored` is the body of a PutObject, and None for other operations.
+    """
+
+    def is_hit(fault: str) -> bool:
+        share = getattr(route.faults, fault)
+        if not share or rng.random() >= share:
+            return False
+        route.done[fault] += 1
+        return True
+
+    if is_hit("gateway"):
+        return rng.choice(GATEWAY_PAGES)
+    if is_hit("deny"):
+        return rng.choice(DENIALS)
+    if method in ("GET", "HEAD") and is_hit("malform"):
+        return rng.choice(MALFORMED_OBJECTS if key else MALFORMED_LISTS)
+    if stored is not None and is_hit("alter"):
+        return _response(200, "", {"etag": f'"{hashlib.md5(stored + b"?", usedforsecurity=False).hexdigest()}"'})
+    return None
