@@ -14,7 +14,7 @@ from impl.base.model import version_path
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.master import key_ids_in
 from impl.node.membership.kinds import KindTotals, TotalsByKind
-from impl.node.membership.ledger import Durability, LedgerEntry, Survives, least_of, tally
+from impl.node.membership.ledger import Durability, LedgerEntry, Survives, combined, least_of, tally
 from impl.node.membership.moves import Moves
 from impl.node.versions.reading import versions_of
 from impl.origin.interface import TieredNode
@@ -40,7 +40,7 @@ class OfPath(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 class ObjectDurability(msgspec.Struct, frozen=True):
     """The copies of an object, and the losses that they survive; both are null if it is in a logged bucket.
 
-    `kinds` has a tally for each kind of data that it depends on.
+    Both cover all versions of the object. `kinds` has a tally for each kind of data that the object depends on.
     """
 
     copies: LedgerEntry | None
@@ -94,9 +94,12 @@ class DurabilityAdmin:
         for version in versions:
             for name, value in sealed_in(path, version.attributes):
                 await self._check_key(kinds["keys"], path, name, value)
-            if survives and version.is_indexed and (its := await ledger.of_path(version_path(path, version.id))):
+            if entry is None or survives is None or not version.is_indexed:
+                continue
+            if its := await ledger.of_path(version_path(path, version.id)):
                 tally(kinds, its, lacks_replicas=bool(its.missing))
                 survives = least_of((survives, ledger.survives(its)))
+                entry = combined(entry, its)
         return ObjectDurability(entry, survives, kinds)
 
     def problems(self) -> Iterator[str]:

@@ -391,8 +391,7 @@ class Ledger:
             on_disks = await self._on_disks(slot, stripe, copies)
             survives = Survives(*losses).with_disks(await asyncio.to_thread(striping.survives, code, on_disks))
             found.append(StripeHealth(str(code), code.width, verified, verified - code.k, holders, survives))
-        weakest = min(found, key=lambda each: each.verified - each.width)
-        return replace(weakest, survives=least_of([each.survives for each in found]))
+        return _weakest(found)
 
     async def _on_disks(self, slot: int, stripe: PartRef, copies: Collection[striping.Copy]) -> list[striping.Copy]:
         """The copies, each with its disk in place of its node. A node that does not answer counts as one disk."""
@@ -455,6 +454,30 @@ def tally(kinds: TotalsByKind, entry: LedgerEntry, *, lacks_replicas: bool) -> b
         note = f"{entry.path}: {origin.reason}" if is_unchecked else ""
         kinds.setdefault("origin", KindTotals()).add(is_damaged=damage["origin"], is_unchecked=is_unchecked, note=note)
     return any(damage.values())
+
+
+def combined(entry: LedgerEntry, version: LedgerEntry) -> LedgerEntry:
+    """Return the entry of an object, extended to one of its versions that has a register of its own.
+
+    A replica counts only if it has both. The stripe, the origin's copy and the disks are the worse of the two.
+    """
+    both = (entry, version)
+    stripes = [each.shards for each in both if each.shards]
+    origins = [each.origin for each in both if each.origin]
+    worst = min(origins, key=lambda each: ("damaged", "unchecked", "verified").index(each.state), default=None)
+    return replace(
+        entry,
+        verified=tuple(node for node in entry.verified if node in version.verified),
+        missing=tuple(dict.fromkeys(entry.missing + version.missing)),
+        shards=_weakest(stripes) if stripes else None,
+        origin=replace(worst, is_needed=any(each.is_needed for each in origins)) if worst else None,
+        disks=min((each.disks for each in both if each.disks), key=lambda each: each.intact, default=None),
+    )
+
+
+def _weakest(stripes: Sequence[StripeHealth]) -> StripeHealth:
+    weakest = min(stripes, key=lambda each: each.verified - each.width)
+    return replace(weakest, survives=least_of([each.survives for each in stripes]))
 
 
 def _just_before(path: str) -> str:

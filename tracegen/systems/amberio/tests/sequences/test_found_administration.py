@@ -46,3 +46,14 @@ def test_a_missing_volume_is_not_found_through_any_node() -> None:
 
 def test_a_list_of_traces_is_refused_and_not_unavailable_if_tracing_is_off() -> None:
     replay(Setup(1), Step(1, "root", "admin:ListTraces"))
+
+
+def test_the_durability_of_an_object_shows_the_shards_of_a_version_that_has_left_its_head() -> None:
+    replay(
+        Setup.named(54, 3, "erasure,versioning"),
+        Step(1, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "alice", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
+        Step(3, "alice", "s3:PutObject", Bucket="photos", Key="a", Body=Content(1, 70_000)),
+        *(Step(number, "alice", "s3:DeleteObject", Bucket="photos", Key="a") for number in range(4, 13)),
+        Step(13, "root", "operator:Recode", bucket="photos", code="rs 2+1"),
+    )
