@@ -181,3 +181,10 @@ def test_an_upload_is_listed_with_its_initiator_and_the_owner_of_its_object(
     protect(apis, allow("s3:*", ALL))
     for path, query in ((K, begin(apis, "bob", {"x-amz-acl": acl})), (BUCKET, "uploads")):
         assert re.findall(rb"<DisplayName>(\w+)", send(apis, "alice", "GET", path, query).body) == [b"bob", owner]
+
+
+def test_an_upload_belongs_to_its_initiator_in_a_bucket_without_ownership_controls(apis: BothApis) -> None:
+    assert send(apis, "alice", "DELETE", BUCKET, "ownershipControls").status == 204
+    protect(apis, allow("s3:*", ALL))
+    for path, query in ((K, begin(apis, "bob", {})), (BUCKET, "uploads")):
+        assert re.findall(rb"<DisplayName>(\w+)", send(apis, "alice", "GET", path, query).body) == [b"bob", b"bob"]

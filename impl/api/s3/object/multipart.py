@@ -103,9 +103,13 @@ async def create(call: S3Call) -> Response:
 
 
 def initiator_and_owner(call: S3Call, upload: Head) -> tuple[Owner, Owner]:
-    """The account that began an upload, and the one that will own its object."""
+    """Return the account that began an upload, and the upload's owner.
+
+    The two are the same, unless the bucket's ownership controls give the object to the bucket's owner.
+    """
     initiator = call.buckets.account_of(dict(upload.attributes)[_OWNER])
-    return owner_of(initiator), owner_of(metadata.acl_of(upload.attributes).writer or call.found.owner)
+    of_object = metadata.acl_of(upload.attributes).writer or call.found.owner
+    return owner_of(initiator), owner_of(of_object if call.found.documents.ownership else initiator)
 
 
 async def upload_part(call: S3Call) -> Response:

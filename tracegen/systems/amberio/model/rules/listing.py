@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
-from tracegen.systems.amberio.model.access import authorized_bucket, owner_document
+from tracegen.systems.amberio.model.access import authorized_bucket, owner_document, ownership
 from tracegen.systems.amberio.model.patterns import OneOf, Unordered
 from tracegen.systems.amberio.model.request import Request, read, rule
 from tracegen.systems.amberio.model.state import Bucket, State, Upload, Version
@@ -66,7 +66,7 @@ def upload_fields(bucket: Bucket, upload: Upload) -> Document:
     return {
         "Key": upload.key,
         "Initiator": owner_document(upload.initiator or bucket.owner),
-        "Owner": owner_document(upload.version.owner or bucket.owner),
+        "Owner": owner_document((upload.version.owner if ownership(bucket) else upload.initiator) or bucket.owner),
         "StorageClass": upload.version.storage_class,
         **algorithm_fields(upload.version),
     }
