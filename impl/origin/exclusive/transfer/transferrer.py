@@ -9,7 +9,7 @@ ends with what the default origin has kept of the bucket (stale_copies.py).
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
 
@@ -33,6 +33,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.replica.records import OriginRecords
+from impl.node.versions.reading import versions_of
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tiering import Tiering
 from impl.origin.exclusive.transfer.stale_copies import StaleCopies, remove_placeholder
@@ -193,11 +194,10 @@ class Transferrer:
         is_own = bool(head.origin) and not head.origin.startswith(DEFAULT_START)
         if route.former is not None and route.transfer != "move" and head.origin == route.former.id:
             await self._ship(path, head)  # a detached origin has all that was written before
-            is_plain = head.version_ids == (NULL_VERSION,) and not head.index and lock_of(head.attributes) is NO_LOCK
             if (
                 route.transfer == "leave"
-                and is_plain
                 and not is_version(path)
+                and await self._is_plain(path, head)
                 and await self._is_safe_there(path, head)
             ):
                 return await self._remove(path, head)
@@ -212,6 +212,16 @@ class Transferrer:
                 raise
             await self._remove(path, head)
         return None
+
+    async def _is_plain(self, path: str, head: Head) -> bool:
+        """Return whether an object has only the null version, and no lock. An index can outlive all other versions."""
+        if head.version_ids != (NULL_VERSION,) or lock_of(head.attributes) is not NO_LOCK:
+            return False
+        async with aclosing(versions_of(self._node, path, head, wanted=2)) as versions:
+            async for version in versions:
+                if version.id != NULL_VERSION:
+                    return False
+        return True
 
     async def _is_safe_there(self, path: str, head: Head) -> bool:
         """Raises Overloaded while a late request could still replace the object with an older one (spec: Evict)."""

@@ -58,6 +58,23 @@ def test_a_streamed_copy_into_a_shared_bucket_gets_the_requested_checksum() -> N
     )
 
 
+def test_an_object_is_left_to_the_origin_if_it_has_no_other_version_now() -> None:
+    origin: Document = {"url": "s3://sites/one/", "mode": "write_through", "existing": []}
+    replay(
+        Setup(7700013, 1, ("versioning", "exclusive_origins")),
+        Step(1, "bob", "s3:CreateBucket", Bucket="photos"),
+        Step(2, "root", "operator:AttachExclusive", bucket="photos", **origin),
+        Step(3, "bob", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
+        Step(4, "bob", "s3:PutObject", Bucket="photos", Key="stays", Body=Content(3, 1)),
+        Step(5, "bob", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Suspended"}),
+        Step(6, "bob", "s3:PutObject", Bucket="photos", Key="stays", Body=Content(4, 1)),
+        Step(7, "bob", "s3:PutObject", Bucket="photos", Key="leaves", Body=Content(1, 1)),
+        Step(8, "bob", "s3:DeleteObject", Bucket="photos", Key="leaves"),
+        Step(9, "bob", "s3:PutObject", Bucket="photos", Key="leaves", Body=Content(2, 1)),
+        Step(10, "root", "operator:DetachExclusive", bucket="photos", objects="leave"),
+    )
+
+
 def test_the_origin_gets_the_deletes_that_it_missed_while_a_bucket_was_attached() -> None:
     replay(
         Setup(1, 3, ("archive", "write_through", "origins", "versioning", "site_loss")),
