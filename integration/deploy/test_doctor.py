@@ -124,6 +124,13 @@ def test_a_disk_that_is_no_directory(tmp_path: Path) -> None:
     assert before_start(Nodes(tmp_path, 1, disks={"n1": tmp_path / "file/n1"})).has("disks", "error", "Not a directory")
 
 
+@pytest.mark.parametrize("name", ["bind_addr", "peer_bind_addr"])
+def test_an_address_of_another_machine(tmp_path: Path, name: str) -> None:
+    node = {"node_id": "n1", "bind_addr": "127.0.0.1:8080", "disks": [{"path": "n1"}], name: "192.0.2.1:8081"}
+    report = before_start(Nodes(tmp_path, 1, more={"initial_cluster": {"nodes": [node]}}))
+    assert report.has("configuration", "error", f"{name} 192.0.2.1:8081 is not an address of this machine")
+
+
 @pytest.mark.gate
 def test_disks_that_are_missing_empty_or_new_since_the_last_start(tmp_path: Path) -> None:
     with running(Nodes(tmp_path, 1, disk_names=("a", "b", "c"))) as nodes:
@@ -384,7 +391,7 @@ def test_it_needs_its_permission(nodes: Nodes) -> None:
 @pytest.mark.parametrize(
     ("changed", "expected"),
     [
-        ({"auth": {"cluster_secret": "another-secret"}}, "cluster_secret differs"),
+        ({"auth": {"cluster_secret": "another-long-secret"}}, "cluster_secret differs"),
         ({"healing": {"tombstone_grace_s": 5}}, "healing.tombstone_grace_s is 5.0 on n1 but 86400.0 on n2"),
         ({"initial_cluster": {"replication": {"total_slots": 32}}}, "is in cluster"),
         ({"peer_tls": None}, "peer_tls"),

@@ -131,6 +131,21 @@ def listener_without_port(router: Router, server: ServerName) -> Listener:
     return Listener(router.frontend, partial(Connection, router, SERVERS[server](router)), "a worker", None, [])
 
 
+def check_address(name: str, host: str, port: int) -> None:
+    """Raise the ConfigError with which `listen` would refuse an address. This blocks while the host is looked up.
+
+    A port that is in use passes, because the node itself may be running.
+    """
+    try:
+        for family, _, _, _, address in socket.getaddrinfo(host, port, type=socket.SOCK_STREAM):
+            with socket.socket(family) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)  # a node that starts now can still bind
+                probe.bind(address)
+    except OSError as error:
+        if error.errno != errno.EADDRINUSE:
+            raise _unusable(name, host, port, error) from None
+
+
 def _allow_files(wanted: int) -> None:
     """Raise the limit on open files, so that idle clients cannot keep the node from opening its own."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
@@ -149,20 +164,22 @@ def _allow_files(wanted: int) -> None:
 async def _open(name: str, host: str, port: int) -> list[socket.socket]:
     try:
         return await _bound(host, port)
-    except socket.gaierror as error:
-        raise ConfigError(f"{name} {host}:{port}: the host is not known ({error.strerror}); use an address") from None
     except OSError as error:
-        if error.errno == errno.EADDRINUSE:
-            hint = (
-                f"is in use: another process listens there; stop it (`ss -ltnp 'sport = :{port}'`) or use another port"
-            )
-        elif error.errno == errno.EACCES:
-            hint = "may not be opened by this user; use a port above 1023"
-        elif error.errno == errno.EADDRNOTAVAIL:
-            hint = "is not an address of this machine; use one that is, or 0.0.0.0"
-        else:
-            hint = f"cannot be opened: {error.strerror}"
-        raise ConfigError(f"{name} {host}:{port} {hint}") from None
+        raise _unusable(name, host, port, error) from None
+
+
+def _unusable(name: str, host: str, port: int, error: OSError) -> ConfigError:
+    if isinstance(error, socket.gaierror):
+        return ConfigError(f"{name} {host}:{port}: the host is not known ({error.strerror}); use an address")
+    if error.errno == errno.EADDRINUSE:
+        hint = f"is in use: another process listens there; stop it (`ss -ltnp 'sport = :{port}'`) or use another port"
+    elif error.errno == errno.EACCES:
+        hint = "may not be opened by this user; use a port above 1023"
+    elif error.errno == errno.EADDRNOTAVAIL:
+        hint = "is not an address of this machine; use one that is, or 0.0.0.0"
+    else:
+        hint = f"cannot be opened: {error.strerror}"
+    return ConfigError(f"{name} {host}:{port} {hint}")
 
 
 async def _bound(host: str, port: int) -> list[socket.socket]:

@@ -9,11 +9,12 @@ from itertools import chain
 from pathlib import Path
 from typing import Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from impl.access.keys_file import read as read_keys
 from impl.api.admin.examination import Finding
 from impl.api.admin.findings import CLOCKS, Check
+from impl.api.http.listener import check_address
 from impl.base.environment import RealDisk
 from impl.base.errors import AmberioError, ConfigError
 from impl.bodies.codec import check_codes
@@ -135,6 +136,9 @@ def _check_configuration(read: Callable[[], Settings], node_id: str) -> Iterator
         settings = read()
         read_keys(settings.s3.credentials_file)
         check_codes(settings.bodies)
+        for name, address in asdict(settings.node(node_id)).items():
+            if name.endswith("bind_addr") and address is not None:
+                check_address(name, address.host, address.port)
         for disk in with_disks_in_use(settings.node(node_id)).disks:
             if (record := DirectoryFile(disk.path).read()) is not None:
                 understood(record, wanted_cluster(settings))
