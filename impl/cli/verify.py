@@ -104,6 +104,7 @@ def verify(
         *(f"{refusal.text}\n" for refusal in verdict.refused),
         *(f"could not check: {reason}" for reason in verdict.reasons),
         *([f"skipped: {verdict.skipped:,} events of paths whose past is not known"] if verdict.skipped else []),
+        *(["nothing was traced since the last pass"] if verdict.status == "accepted" and not verdict.events else []),
         Text.assemble(state(verdict.status), f": {verdict.events:,} events on {verdict.traces:,} paths"),
         *([f"report: {out / verification.REPORT}"] if out and verdict.events else []),
     )

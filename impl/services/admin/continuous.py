@@ -61,6 +61,8 @@ class Progress(msgspec.Struct, frozen=True):
 
     scope: Scope | None
     positions: dict[str, Position]
+    has_checked: bool = False
+    """Whether the latest pass that found events could check any of them. A pass that finds none keeps this value."""
 
 
 class TracedCluster(TraceSource, Protocol):
@@ -144,8 +146,8 @@ class ContinuousVerifier:
         self.events.update(checked=verdict.events, skipped=verdict.skipped)
         log.info("traces verified", status=verdict.status, checked=verdict.events, skipped=verdict.skipped)
         await self._cluster.release(advanced.positions, is_verified=True)
-        if verdict.status == "accepted" and not verdict.events:
-            reason = "since the last pass, no traced path was used that was created after verification began"
+        if verdict.status == "accepted" and not advanced.has_checked:
+            reason = "the latest traces have no event of a path that was created after verification began"
             return msgspec.structs.replace(verdict, status="unchecked", reasons=[reason])
         return verdict
 
@@ -182,6 +184,8 @@ class ContinuousVerifier:
         """Store what a pass has found. Returns the new progress; None if the checker has left no checkpoint."""
         self.report = (run / REPORT).read_text(encoding="utf-8") if (run / REPORT).exists() else ""
         advanced = source.advanced_by(run / "traces")
+        if verdict.events or verdict.skipped:
+            advanced = msgspec.structs.replace(advanced, has_checked=verdict.events > 0)
         checkpoint = (run / CHECKPOINT).read_bytes() if (run / CHECKPOINT).exists() else None
         if verdict.status == "refused":
             self._keep(run, verdict)
@@ -220,7 +224,7 @@ class _After:
         for file in sorted(copies.glob("*.ndjson"), key=lambda file: _named(file.name)):
             node, incarnation = _named(file.name)
             positions[node] = Position(incarnation, (self._begin(file.name) or 0) + file.stat().st_size)
-        return Progress(self.progress.scope, positions)
+        return msgspec.structs.replace(self.progress, positions=positions)
 
     def _begin(self, name: str) -> int | None:
         node, incarnation = _named(name)

@@ -1,8 +1,15 @@
-"""A checkpoint is continued only by traces that have no gap after it."""
+"""A checkpoint is continued only by traces that have no gap after it, and a pass without events keeps the verdict."""
+
+import asyncio
+from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
+from impl.base.environment import RealClock, RealDisk
+from impl.services.admin import continuous
 from impl.services.admin.continuous import Kept, Position, Progress, Scope, why_discontinued
+from impl.services.admin.verification import CHECKPOINT, VerificationResult
 from impl.tracing.segments import Segment
 
 SCOPE = Scope(0.01)
@@ -36,3 +43,22 @@ def test_traces_continue_it_across_segments_and_restarts(found: dict[str, Kept])
 )
 def test_other_traces_do_not(found: dict[str, Kept]) -> None:
     assert why_discontinued(PROGRESS, found)
+
+
+def test_a_quiet_cluster_is_accepted_once_something_was_checked(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = AsyncMock(kept=AsyncMock(return_value=kept((1, 0, 0))))
+
+    def status_of_pass(events: int = 0, skipped: int = 0) -> str:
+        async def check(source: object, run: Path, *_: object) -> VerificationResult:
+            if events or skipped:
+                (run / CHECKPOINT).write_text("{}")
+            return VerificationResult(status="accepted", events=events, skipped=skipped)
+
+        monkeypatch.setattr(continuous, "verify_piece", check)
+        restarted = continuous.ContinuousVerifier(cluster, tmp_path, RealDisk(), RealClock())
+        return asyncio.run(restarted.run_pass(lambda _: None, 1)).status
+
+    assert [status_of_pass(), status_of_pass(events=5), status_of_pass()] == ["unchecked", "accepted", "accepted"]
+    assert [status_of_pass(skipped=5), status_of_pass()] == ["unchecked", "unchecked"]
