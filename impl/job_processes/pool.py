@@ -11,7 +11,6 @@ import pickle
 import signal
 import socket
 import subprocess
-import sys
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final, Protocol, TypeVar
@@ -23,6 +22,7 @@ from impl.base.budget import CappedBudget, Loan
 from impl.base.errors import AmberioError, JobLimitExceeded, Overloaded
 from impl.base.request_scope import SCOPE, reserve
 from impl.base.requester import CLIENT, Client
+from impl.host.child_python import module_command, module_path
 from impl.job_processes.frames import LENGTH, HostCall, Result, Start, encode
 
 LONG_JOB_FACTOR: Final = 10
@@ -126,10 +126,10 @@ class _Worker:
         self._killed_because = ""
         self._socket, theirs = socket.socketpair()
         self._socket.setblocking(False)
-        paths = {"PYTHONPATH": os.pathsep.join(sys.path), "LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", "")}
+        paths = module_path() | {"LD_LIBRARY_PATH": os.environ.get("LD_LIBRARY_PATH", "")}
         with theirs:
             self._process = subprocess.Popen(
-                (sys.executable, "-P", "-m", "impl.job_processes.child", str(memory_bytes_max)),
+                module_command("impl.job_processes.child", str(memory_bytes_max)),
                 stdin=theirs.fileno(),
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,

@@ -9,7 +9,6 @@ import os
 import re
 import socket
 import subprocess
-import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
@@ -27,6 +26,7 @@ from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.environment import Clock
 from impl.base.errors import AmberioError
+from impl.host.child_python import module_command, module_path
 from impl.server import logging as logs
 from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Channel
@@ -298,10 +298,10 @@ def is_for_workers(first_bytes: bytes, has_tls: bool) -> bool:
 
 def _spawn(name: str, descriptors: tuple[int, ...]) -> subprocess.Popen[bytes]:
     return subprocess.Popen(
-        (sys.executable, "-P", "-m", "impl.server.http_workers.worker", name, *map(str, descriptors)),
+        module_command("impl.server.http_workers.worker", name, *map(str, descriptors)),
         stdin=subprocess.DEVNULL,
         pass_fds=descriptors,
-        env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
+        env=os.environ | module_path(),
         start_new_session=True,  # Ctrl-C is for the node, which lets all requests finish
     )
 

@@ -4,7 +4,6 @@ import asyncio
 import importlib.util
 import mmap
 import os
-import sys
 from bisect import bisect_left
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
@@ -15,6 +14,7 @@ from typing import Final, Literal
 import msgspec
 
 from impl.base.errors import AmberioError, InternalError, NotYetBuilt, TooLarge
+from impl.host.child_python import module_command, module_path
 from impl.services.admin.snapshot import Line, TraceSource, decode_line, take_snapshot
 from impl.storage.records import INCARNATIONS
 
@@ -130,9 +130,11 @@ async def _check(run: Path, spec: str, nodes: Collection[str], began_ms: int, *o
     manifest = f"spec/{spec}/manifest.toml"
     described = {"id": "cluster", "manifest": manifest, "nodes": sorted(nodes), "traces_only": True}
     (run / "run.json").write_bytes(msgspec.json.encode(described | {"epoch_ms_at_zero_us": began_ms}))
-    command = (sys.executable, "-m", "checker", "verify", ".", "--json", "--jvms=1", *options)
+    command = module_command("checker", "verify", ".", "--json", "--jvms=1", *options)
     pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(*command, cwd=run, stdout=pipe, stderr=pipe)
+    process = await asyncio.create_subprocess_exec(
+        *command, cwd=run, env=os.environ | module_path(), stdout=pipe, stderr=pipe
+    )
     try:
         os.setpriority(os.PRIO_PROCESS, process.pid, max(NICENESS, os.getpriority(os.PRIO_PROCESS, 0)))
         printed, complaint = await process.communicate()
