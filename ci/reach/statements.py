@@ -24,6 +24,7 @@ LEFT_OUT: Final = (
     "components/volumes/transfer.py",
     "server/__main__.py",
     "server/cache_command.py",
+    "server/cache_keys.py",
     "server/command_line.py",
     "server/quickstart.py",
 )

@@ -5,6 +5,7 @@ renewed. A later start sends only the settings that differ, and needs the origin
 """
 
 import os
+import shlex
 import shutil
 from collections.abc import Mapping
 from contextlib import suppress
@@ -21,6 +22,7 @@ from impl.api.admin.origins import Attachment
 from impl.base.errors import ConfigError
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
+from impl.cli.iam_client import Iam
 from impl.cli.output import size
 from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, unwrapped, warn
 from impl.cli.session import Session
@@ -29,6 +31,7 @@ from impl.host.progress import progress
 from impl.origin.definition import Location, Origin
 from impl.origin.options import OriginOptions, edited
 from impl.server import quickstart
+from impl.server.cache_keys import ClientKey, ensure_client_key, export_admin_key, stored_client_key
 from impl.server.quickstart import QuickstartOptions, TrialDirectory
 from impl.services.rules.bucket import check_bucket_name
 
@@ -65,8 +68,9 @@ def cache(
     """Serve a cloud bucket through a cache on this machine.
 
     The origin's credentials, region and endpoint are found as the AWS CLI finds them; the credentials are not stored.
-    Clients use a key of the cache, which is printed. A later start keeps what is cached, applies the options that are
-    given, and keeps the other settings. Only --nodes, --host, --port, and whether the mode is shared cannot change.
+    The key that is printed reaches only this bucket's objects; the administrator's key is in admin.env in --data.
+    A later start keeps what is cached, applies the options that are given, and keeps the other settings.
+    Only --nodes, --host, --port, and whether the mode is shared cannot change.
     """
     default_endpoint, default_region = select_profile(profile)
     fields["url"] = url
@@ -79,7 +83,9 @@ def cache(
     trial = quickstart.prepare(data, QuickstartOptions(nodes, host, port, cache_bytes=size_bytes))
     if (key := quickstart.root_key(trial.settings)) is None:
         raise ConfigError(f"{trial.configuration} names no root key; add one, or give another --data")
-    if location.endpoint_url in trial.urls or os.environ.get("AWS_ACCESS_KEY_ID") == key.identity.access_key_id:
+    printed = stored_client_key(trial.directory, bucket)
+    own_key_ids = {key.identity.access_key_id, *([printed.access_key_id] if printed else [])}
+    if location.endpoint_url in trial.urls or os.environ.get("AWS_ACCESS_KEY_ID") in own_key_ids:
         raise ConfigError("the AWS key or endpoint is the cache's own; start it in a shell that has the origin's")
     shortage = _shortage_of_space(trial, trial.settings.cache.directory or data)  # before the nodes change any file
 
@@ -91,7 +97,9 @@ def cache(
             warn(f"note: keep a copy of {_export_master_key(trial)} on another machine; `amberio recover` needs it")
         if shortage:
             warn(shortage)
-        return _greeting(trial, key, bucket, origin)
+        iam = Iam(_session(trial, key))
+        client_key = ensure_client_key(iam, trial.directory, bucket, is_read_only=origin.is_read_only)
+        return _greeting(trial, client_key, export_admin_key(trial.directory, key), bucket, origin)
 
     raise typer.Exit(quickstart.run_nodes(trial, attach_and_greet, workers))
 
@@ -177,7 +185,7 @@ def _changes(bucket: str, before: Origin, fields: dict[str, object]) -> dict[str
         leave = "" if before.is_shared else " --objects leave"
         raise ConfigError(
             f"{bucket} is attached in the mode {before.mode}; to change that, start it without --mode, run "
-            f"`amberio origin detach {bucket}{leave}`, and start it again"
+            f"`amberio origin detach {bucket}{leave}` with the key in admin.env, and start it again"
         )
     old, new = before.location, after.location
     if (old.url, old.endpoint_url) == (new.url, new.endpoint_url):
@@ -192,16 +200,20 @@ def _changes(bucket: str, before: Origin, fields: dict[str, object]) -> dict[str
     return fields | {"credentials": fields["credentials"] or kept}
 
 
-def _greeting(trial: TrialDirectory, key: Credential, bucket: str, origin: Origin) -> str:
+def _greeting(trial: TrialDirectory, key: ClientKey, admin_file: Path, bucket: str, origin: Origin) -> str:
     """Its indented lines can be pasted into a shell."""
     limit = size(trial.settings.cache.size_bytes * len(trial.settings.nodes))
     return "\n".join(
         [
             f"The bucket {bucket} caches up to {limit} of {options.place_of(origin)} ({options.settings_of(origin)})",
             *quickstart.whereabouts(trial),
-            *quickstart.shell_setup(trial, key),
+            *quickstart.shell_setup(trial, key.access_key_id, key.secret_access_key),
             f"  aws s3 ls s3://{bucket}",
-            f"  amberio origin status {bucket}",
+            "",
+            f"That key can only {'read' if origin.is_read_only else 'read and write'} the objects of {bucket}.",
+            "The administrator's key can use your cloud credentials, so it is in a private file:",
+            "",
+            f"  (. {shlex.quote(str(admin_file))} && amberio origin status {bucket})",
             "",
         ]
     )

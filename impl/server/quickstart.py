@@ -34,6 +34,7 @@ from impl.config.cluster import WILDCARDS, Replication
 from impl.config.schema import Address
 from impl.config.settings import Settings
 from impl.config.tiers import CacheSettings
+from impl.host.child_python import module_command, module_path
 from impl.host.event_loop import run
 from impl.host.progress import progress
 from impl.server.components import COMPONENTS
@@ -133,14 +134,14 @@ def whereabouts(trial: TrialDirectory) -> list[str]:
     ]
 
 
-def shell_setup(trial: TrialDirectory, key: Credential) -> list[str]:
+def shell_setup(trial: TrialDirectory, access_key_id: str, secret: str) -> list[str]:
     """The lines of a greeting that point a shell with an origin's credentials at the nodes."""
     return [
         "",
         "Use it from another shell:",
         "",
         "  unset AWS_PROFILE AWS_SESSION_TOKEN AWS_ENDPOINT_URL_S3 AWS_REGION",
-        f"  export AWS_ACCESS_KEY_ID={key.identity.access_key_id} AWS_SECRET_ACCESS_KEY={shlex.quote(key.secret)}",
+        f"  export AWS_ACCESS_KEY_ID={access_key_id} AWS_SECRET_ACCESS_KEY={shlex.quote(secret)}",
         f"  export AWS_ENDPOINT_URL={trial.urls[0]} AWS_DEFAULT_REGION={trial.settings.s3.region}",
         f'  export PATH="$PATH":{shlex.quote(sysconfig.get_path("scripts"))}',
     ]
@@ -340,7 +341,7 @@ async def _run_cluster(configuration: Path, settings: Settings, greeting: Greeti
 
 
 async def _start(configuration: Path, node_id: str, address: Address, workers: int | None) -> NodeProcess:
-    command = [sys.executable, "-m", "impl.server", "start", "--conf", str(configuration), "--node", node_id]
+    command = module_command("impl.server", "start", "--conf", str(configuration), "--node", node_id)
     command += ["--workers", str(workers)] if workers else []
     file = configuration.with_name(f"{node_id}.log")
     with file.open("wb") as log:
@@ -349,6 +350,7 @@ async def _start(configuration: Path, node_id: str, address: Address, workers: i
             stdin=asyncio.subprocess.DEVNULL,
             stdout=log,
             stderr=log,
+            env=os.environ | module_path(),
             start_new_session=True,  # Ctrl-C must reach only us, or a node would get two signals
             preexec_fn=_end_with_parent if sys.platform == "linux" else None,
         )

@@ -113,7 +113,10 @@ def recover(
     if config:
         raise typer.Exit(run(serve(from_file(config, node), greeting=lambda: summary)))
     trial = quickstart.prepare(data, wanted)
-    shell = quickstart.shell_setup(trial, root) if (root := quickstart.root_key(trial.settings)) else []
+    shell = []
+    if root := quickstart.root_key(trial.settings):
+        caution = "That is the administrator's key, which can use your cloud credentials. Do not give it to clients."
+        shell = [*quickstart.shell_setup(trial, root.identity.access_key_id, root.secret), "", caution]
     text = summary if as_json else "\n".join([summary, *quickstart.whereabouts(trial), *shell])
     raise typer.Exit(quickstart.run_nodes(trial, lambda: text))
 

@@ -10,7 +10,9 @@ from pathlib import Path
 import boto3.session
 import pytest
 from botocore.config import Config
+from botocore.exceptions import ClientError
 
+from impl.keys.master import SEALED
 from integration.support.attached import ORIGIN_SECRET, BucketClient, refusal
 from integration.support.clients import installed
 from integration.support.cluster import PROGRAM, server, wait_until
@@ -74,13 +76,30 @@ def test_a_restart_in_an_outage_keeps_the_cache_and_applies_new_options(
         client.put("dog.jpg", b"dog")
         assert cloud.get("dog.jpg") == b"dog"
     assert not any(ORIGIN_SECRET.encode() in file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
-    moto.trouble = lambda _: "cut"
+    moto.trouble, former_client = lambda _: "cut", client
     with cache(tmp_path, cloud, "--size 1G --serve-stale --read-only --ttl 1s") as (client, printed):
         assert "up to 1.0 GiB" in printed and "TTL 1s, stale reads in outages, 8.0 MiB/s down" in printed
-        assert (client.get("2026/cat.jpg"), client.get("dog.jpg")) == (b"cat", b"dog")
+        assert (client.get("2026/cat.jpg"), former_client.get("dog.jpg")) == (b"cat", b"dog")
         assert refusal(client.put, "new")[0] == 403
     monkeypatch.setenv("AWS_ENDPOINT_URL", client.s3.meta.endpoint_url)
     assert "the cache's own" in mistake(tmp_path, f"s3://{cloud.bucket}")
+
+
+def test_the_printed_key_reaches_only_the_objects_of_the_bucket(cloud: BucketClient, tmp_path: Path) -> None:
+    with cache(tmp_path, cloud) as (client, printed):
+        client.put("dog.jpg", b"dog", ACL="private", Tagging="kind=dog")
+        assert client.list_objects_v2()["KeyCount"] == 2
+        client.delete_object(Key="dog.jpg")
+        for forbidden in (BucketClient(client.s3, "mine").create_bucket, client.delete_bucket_policy):
+            assert refusal(forbidden)[0] == 403
+        with pytest.raises(ClientError) as denied:
+            client.put_bucket_acl(ACL="public-read")
+        assert not SEALED.search(str(denied.value.response)), "a denial shows no fingerprint of the master key"
+        lines = [line for line in re.findall("^  (.*)$", printed, re.MULTILINE) if not line.startswith("aws ")]
+        script = "\n".join([*lines, f"amberio origin attach mine s3://{cloud.bucket}"])
+        pasted = subprocess.run(["bash", "-ec", script], capture_output=True, text=True)
+        assert cloud.bucket in pasted.stdout and "admin:AttachOrigin" in pasted.stderr, pasted
+    assert [file.stat().st_mode & 0o777 for file in tmp_path.glob("data/admin.env")] == [0o600]
 
 
 def test_write_back_goes_on_after_a_restart_in_an_outage_and_never_moves_by_accident(
