@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from impl.base.model import TOTAL_SLOTS
 from impl.config.schema import MIB, Address, Agreed, Derived, Key, Match, Positive, Range, Seconds, Section
+from impl.config.secret_values import SECRET_CHARS_MIN
 from impl.config.source import Source
 
 NODES_MAX: Final = 64
@@ -137,15 +138,18 @@ class Replication(Section, frozen=True):
         return replace(self, factor=factor, min_write_replicas=quorum)
 
 
-ClusterSecret = Annotated[str, Match(".{8,}", "it is too short; use 8 characters or more, ideally 32 random ones")]
+_TOO_SHORT: Final = f"it is too short; use {SECRET_CHARS_MIN} characters or more, from `openssl rand -hex 32`"
+ClusterSecret = Annotated[str, Match(f".{{{SECRET_CHARS_MIN},}}", _TOO_SHORT)]
+FormerSecret = Annotated[str, Match(".{8,}", _TOO_SHORT)]
+"""Release 0.1 accepted shorter secrets, and a cluster needs its old secret while it changes to a new one."""
 
 
 class AuthSettings(Section, frozen=True):
     """How nodes authenticate to each other."""
 
     cluster_secret: ClusterSecret
-    """The same on all nodes; 8 characters or more."""
-    other_secret: ClusterSecret | None = None
+    """The same on all nodes; 16 random characters or more."""
+    other_secret: FormerSecret | None = None
     """Also accepted from other nodes, while the secret is [changed](../operate/nodes.md#change-the-secret)."""
 
     @property

@@ -9,6 +9,8 @@ from typing import Final
 
 VARIABLE: Final = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
 """`${NAME}`: taken from the environment of the node that reads it."""
+SECRET_CHARS_MIN: Final = 16
+"""For the cluster secret and master keys. Anyone who has a text that they sealed can test guesses offline."""
 _SECRET: Final = re.compile(r"(?:.*_)?(?:secret|password|token|credentials|access_key_id|secret_access_key)")
 _URL: Final = re.compile(r"""\b([a-z]+://)(?:[^\s"/]*@)?([^\s"'/?\\]*)[^\s"\\]*""")
 

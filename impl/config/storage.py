@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from impl.base.model import SYSTEM_START, Code, object_of
 from impl.config.schema import GIB, MIB, Agreed, Derived, Key, Match, Positive, Range, Seconds, Section
+from impl.config.secret_values import SECRET_CHARS_MIN
 from impl.config.source import HIDDEN, Source
 from impl.protocol.striping import WIDTH_MAX, tolerance
 
@@ -170,6 +171,15 @@ class EncryptionSettings(Section, frozen=True):
     vault: VaultSettings | None = None
     rotation_grace_s: Annotated[Seconds, Agreed(float)] = 60.0
     """How long a rotation waits for writes in progress, on any node, that have sealed a secret with the old key."""
+
+    def validated(self, source: Source) -> Self:
+        """Refuse a short key that would encrypt. An older version may be short, so that a rotation can replace it."""
+        names = [key.name for key in self.keys]
+        for index, key in enumerate(self.keys):
+            if key.name not in names[:index] and len(key.secret) < SECRET_CHARS_MIN:
+                remedy = "use the output of `openssl rand -base64 32`; if this key is in use, keep it after the new one"
+                source.error(f"keys[{index}].secret", HIDDEN, f"it is too short; {remedy}")
+        return self
 
 
 def _misfit(code: Code, nodes: int, disks: int) -> str:

@@ -101,7 +101,7 @@ def test_what_a_joining_node_keeps_has_no_secrets_in_it(nodes: Joining) -> None:
     ("node", "secret", "texts"),
     [
         ("n4", SECRET, ["there is no node 'n4' in this cluster; its nodes are n1, n2, n3"]),
-        ("n3", "another-secret", ["rejects the request", "both sides need the same cluster_secret"]),
+        ("n3", "another-long-secret", ["rejects the request", "both sides need the same cluster_secret"]),
         ("n3", None, ["the environment has no AMBERIO_SECRET", "export it, or give --secret-file"]),
     ],
 )

@@ -18,7 +18,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     """Three nodes, of which n3 was restarted with a different secret."""
     with running(Nodes(tmp_path_factory.mktemp("misfits"), 3)) as started:
         started.stop("n3")
-        started.per_node["n3"] = {"auth": {"cluster_secret": "another-secret"}}
+        started.per_node["n3"] = {"auth": {"cluster_secret": "another-long-secret"}}
         started.waits_for_peers = False
         started.start("n3")
         yield started

@@ -108,7 +108,9 @@ def test_a_node_that_is_installed_by_the_manual_works_under_systemd(tmp_path: Pa
     node = Nodes(tmp_path, 1, preset=PRESET, disks={"n1": Path("/srv/amberio/n1")}, more=more)
     node.config("n1").rename(tmp_path / "config.yaml")
     shutil.copytree(FILES, tmp_path, dirs_exist_ok=True)
-    (tmp_path / "environment").write_text((FILES / "environment").read_text().replace("SECRET=", "SECRET=long-enough"))
+    (tmp_path / "environment").write_text(
+        (FILES / "environment").read_text().replace("SECRET=", "SECRET=a-secret-for-tests")
+    )
 
     def shown(name: str) -> str:
         return shell(f"systemctl show --value --property={name} amberio").strip()

@@ -129,7 +129,9 @@ def test_a_configuration_in_a_document_can_be_read(document: Path) -> None:
     schema = jsonschema.Draft202012Validator(
         json.loads((ROOT / "docs/reference/configuration.schema.json").read_bytes())
     )
-    environment = dict.fromkeys(re.findall(r"\$\{(\w+)\}", text), "eight-letters-at-least") | {"SECRET": "a-secret"}
+    environment = dict.fromkeys(re.findall(r"\$\{(\w+)\}", text), "eight-letters-at-least") | {
+        "SECRET": "a-secret-for-tests"
+    }
     for language, block in BLOCK.findall(text):
         tree = read_yaml(block) if language == "yaml" else {}
         assert isinstance(tree, dict)

@@ -70,7 +70,9 @@ def test_a_wrong_key_or_damaged_state_changes_nothing(old: Attached, moto: Moto)
         assert {line.split()[0] for line in moto.seen + moto.seen_of_site} <= {"GET", "HEAD"}
 
     old.nodes.close()
-    check_refused(successor(old, "wrong", more={"encryption": {"keys": [{"secret": "another key"}]}}), "master key")
+    check_refused(
+        successor(old, "wrong", more={"encryption": {"keys": [{"secret": "another master key"}]}}), "master key"
+    )
     new = successor(old, "new")
     keys = [each["Key"] for each in old.origin.list_objects_v2(Prefix="site/.amberio/site/")["Contents"]]
     assert any("chunks" in key for key in keys)

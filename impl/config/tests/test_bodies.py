@@ -13,7 +13,12 @@ from impl.server.config_file import settings_of
 
 def settings(bodies: object, nodes: int = 6, **more: object) -> Settings:
     listed = [{"node_id": f"n{n}", "bind_addr": f"h{n}:1", "disks": [{"path": "/d"}]} for n in range(nodes)]
-    tree = {"initial_cluster": {"nodes": listed}, "auth": {"cluster_secret": "long-enough"}, "bodies": bodies, **more}
+    tree = {
+        "initial_cluster": {"nodes": listed},
+        "auth": {"cluster_secret": "a-secret-for-tests"},
+        "bodies": bodies,
+        **more,
+    }
     return settings_of(tree, {}, "config.yaml")
 
 

@@ -181,6 +181,8 @@ def test_every_error_is_named_at_once_one_a_line(tmp_path: Path) -> None:
         (tree(1, initial_cluster={"nodes": []}), "initial_cluster.nodes is empty: give a list"),
         (tree(1, initial_cluster={"nodes": "n1"}), "initial_cluster.nodes is 'n1': use a list"),
         (tree(1, initial_cluster={"nodes": ["n1"]}), "initial_cluster.nodes[0] is 'n1': use a mapping"),
+        (tree(1, auth={"cluster_secret": SECRET[:15]}), "auth.cluster_secret is (hidden): it is too short"),
+        (tree(1, encryption={"keys": [{"secret": SECRET[:15]}]}), "keys[0].secret is (hidden): it is too short"),
         (tree(1, auth=None), "auth is missing: give this section"),
         (tree(1, auth={"cluster_secret": "${S}"}), "auth.cluster_secret is (hidden): it is too short"),
         (tree(1, auth={"cluster_secret": "${UNSET}"}), "auth.cluster_secret is ${UNSET}: this environment variable"),
@@ -525,3 +527,8 @@ def test_storage_keys_that_contradict_each_other_are_refused(tmp_path: Path) -> 
     assert "storage_backend is files but storage.engine is memory" in message
     assert "storage_root is /d but storage.path is /c" in message
     assert "storage.engine is memory but n1 has several disks" in message
+
+
+def test_a_short_secret_is_accepted_while_it_is_being_replaced(tmp_path: Path) -> None:
+    auth, keys = {"cluster_secret": SECRET, "other_secret": "8 letters"}, [{"secret": SECRET}, {"secret": "8 letters"}]
+    assert len(read(tmp_path, tree(1, auth=auth, encryption={"keys": keys})).encryption.keys) == 2

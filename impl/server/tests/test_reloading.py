@@ -33,7 +33,7 @@ class Operator:
         self.reloads = Reloads(self.read(), self.read, log)
 
     def write(self, **sections: object) -> None:
-        tree = {"initial_cluster": {"nodes": [NODE]}, "auth": {"cluster_secret": "0123456789"}, **sections}
+        tree = {"initial_cluster": {"nodes": [NODE]}, "auth": {"cluster_secret": "0123456789abcdef"}, **sections}
         self.file.write_text(yaml.safe_dump(tree))
         self.file.chmod(0o600)
 
@@ -66,7 +66,7 @@ def test_a_part_takes_over_what_changed_in_the_configuration(operator: Operator)
 def test_what_needs_a_restart_is_named_and_values_are_not_shown(operator: Operator) -> None:
     operator.reloads.register("level", lambda settings: settings.logging.level, lambda _: None, ("logging.level",))
     ServerProcess({}, operator.reloads, Mock(), Mock(), int, list, Mock(), has_new_disk=lambda _: False)
-    operator.write(auth={"cluster_secret": "another secret"}, logging={"level": "debug"}, limits={"idle_s": 5})
+    operator.write(auth={"cluster_secret": "another long secret"}, logging={"level": "debug"}, limits={"idle_s": 5})
     is_accepted, (line,) = operator.reload()
     assert is_accepted and "'auth.cluster_secret, limits.idle_s'" in line and "another" not in line
 

@@ -21,7 +21,7 @@ TREE: dict[str, Any] = {
             for name, port in (("n1", 8081), ("n2", 8082))
         ]
     },
-    "auth": {"cluster_secret": "hush-hush-hush"},
+    "auth": {"cluster_secret": "hush-hush-hush-hush"},
     "registry": {"backend": "redis", "namespace": "frontend", "redis": {"password": "hush-too"}},
     "archive": {"archive_type": "s3", "s3": {"bucket": "b", "credentials": KEYS}},
     "s3": {"credentials_file": "keys.yaml"},
@@ -42,12 +42,14 @@ def test_a_secret_that_is_missed_is_named_and_one_that_is_there_is_used() -> Non
     configuration = share(CLUSTER, TREE).configuration
     variables = [f"AMBERIO_ARCHIVE_S3_CREDENTIALS_{name.upper()}" for name in KEYS]
     with pytest.raises(ConfigError) as raised:
-        settings_of(configuration, {SECRET_VARIABLE: "our-secret"}, "shared")
+        settings_of(configuration, {SECRET_VARIABLE: "our-cluster-secret"}, "shared")
     assert all(
         f"${{{name}}}: this environment variable is not set; export it" in str(raised.value) for name in variables
     )
-    settings = settings_of(configuration, {SECRET_VARIABLE: "our-secret", **dict.fromkeys(variables, "mine")}, "shared")
-    assert settings.auth.cluster_secret == "our-secret" and settings.registry.namespace == "frontend"
+    settings = settings_of(
+        configuration, {SECRET_VARIABLE: "our-cluster-secret", **dict.fromkeys(variables, "mine")}, "shared"
+    )
+    assert settings.auth.cluster_secret == "our-cluster-secret" and settings.registry.namespace == "frontend"
 
 
 def test_a_variable_travels_by_its_name() -> None:

@@ -9,7 +9,7 @@ from impl.server.config_file import settings_of
 NODES = [{"node_id": name, "bind_addr": f"{name}:1", "disks": [{"path": "/d"}]} for name in ("n1", "n2")]
 BASE = {
     "initial_cluster": {"nodes": NODES},
-    "auth": {"cluster_secret": "long enough"},
+    "auth": {"cluster_secret": "a secret that is long enough"},
     "archive": {"archive_type": "directory", "directory": {"path": "/a"}},
 }
 LOG = {"backend": "redis", "buckets": ["photos"], "directory": "/l", "url": "redis://n1"}
