@@ -49,7 +49,7 @@ class Denied(AccessDenied):
             account_id(self._owner), request_id, principal.arn, request.action, request.resource, verdict.outcome,
             verdict.reason,
         )  # fmt: skip
-        reference = keys.current[DEFAULT_KEY].seal(_packed(denial), _PURPOSE)
+        reference = keys.current[DEFAULT_KEY].seal_token(_packed(denial), _PURPOSE)
         self.headers += ((HEADER, reference),)
         if not principal.is_account:
             self.args = (f"{self}. Encoded authorization failure message: {reference}",)

@@ -17,6 +17,7 @@ from impl.config.storage import DEFAULT_KEY
 from impl.keys.master import SEALED, MasterKey, MasterKeys
 from impl.protocol.events import Outcome
 from impl.protocol.operations import Condition
+from impl.protocol.upgrade import Feature
 
 CANARY: Final = CONTROL_START + "canary"
 TRIES_MAX: Final = 8
@@ -30,8 +31,9 @@ class KeyWriteResult(Protocol):
 
 
 class KeyRegisters(Protocol):
-    """What the canary needs of a node."""
+    """The part of a node that `ClusterKeys` needs."""
 
+    def has(self, feature: Feature) -> bool: ...
     async def head(self, path: str) -> Head | None: ...
     async def write(
         self,
@@ -78,6 +80,14 @@ class ClusterKeys:
         """
         return (await self.sealing_key(name)).seal(secret, context)
 
+    async def seal_token(self, secret: bytes, context: str) -> str:
+        """Seal a secret that is given to a client, in a text without the key's fingerprint. Raises as `seal` does.
+
+        Until an upgrade from release 0.1 is finalized, the text is that of `seal`, which all nodes can open.
+        """
+        key = await self.sealing_key(DEFAULT_KEY)
+        return key.seal_token(secret, context) if self._node.has(Feature.OPAQUE_TOKENS) else key.seal(secret, context)
+
     def open(self, sealed: str, context: str) -> bytes:
         """The secret. Raises KeyUnavailable; BadSeal if the text was altered, or sealed with another context."""
         return self.keys.open(sealed, context)
@@ -103,7 +113,7 @@ class ClusterKeys:
         use = canary.get(key.key_id, KeyUse(key.name))
         if use.state != "active":
             raise KeyUnavailable(
-                f"the master key {key.key_id} is {use.state}; put a newer one first in encryption.keys"
+                f"this node's master key {key.name} is {use.state}; put a newer one first in encryption.keys"
             )
         return canary | {key.key_id: use}
 
@@ -113,8 +123,8 @@ class ClusterKeys:
         return [key_id for key_id in needed if key_id not in self.keys.by_id]
 
     def require(self, canary: Canary) -> None:
-        """Raises KeyUnavailable if any key is missing."""
-        if missing := [f"{canary[key_id].name} ({key_id})" for key_id in self.missing(canary)]:
+        """Raises KeyUnavailable if any key is missing. Clients may see the message, so it has no fingerprints."""
+        if missing := sorted({canary[key_id].name for key_id in self.missing(canary)}):
             raise KeyUnavailable(
                 f"the cluster uses master keys that this node lacks: {', '.join(missing)}; add them to "
                 "encryption.keys, and if auth.cluster_secret was changed, add the former one"

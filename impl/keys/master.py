@@ -3,6 +3,9 @@
 A sealed secret is the text `amk1.KEY_ID.BASE64URL`. The cipher is AES-256-SIV (RFC 5297), which was made for wrapping
 keys and has no nonce that could repeat. A digest of the context is encrypted along with the secret instead of being
 associated data, so that key rotation can seal a secret again without knowing what it is for.
+
+A *token* is a sealed secret for a client. It has the form `amk2.BASE64URL`, which does not show the key's fingerprint.
+A node opens it by trying each version of the default key. Rotation never reseals a token.
 """
 
 import base64
@@ -10,6 +13,7 @@ import hashlib
 import hmac
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
@@ -19,9 +23,10 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
 from impl.base.errors import BadSeal, KeyUnavailable
 from impl.base.model import ENVELOPE
-from impl.config.storage import EncryptionSettings, KeySettings
+from impl.config.storage import DEFAULT_KEY, EncryptionSettings, KeySettings
 
 SEALED: Final = re.compile(r"amk1\.(?P<key_id>[0-9a-f]{16})\.(?P<ciphertext>[A-Za-z0-9_-]+={0,2})")
+_TOKEN: Final = re.compile(r"amk2\.[A-Za-z0-9_-]+={0,2}")
 _KEY_BYTES: Final = 64
 _ID_BYTES: Final = 8
 _CONTEXT_BYTES: Final = 16
@@ -41,6 +46,11 @@ class MasterKey:
         """The secret as a text that opens only with this key and the same context."""
         return self.encrypt(_digest(context) + secret)
 
+    def seal_token(self, secret: bytes, context: str) -> str:
+        """Return the secret as a token for a client. This key must be a version of the default key."""
+        assert self.name == DEFAULT_KEY
+        return "amk2." + self.seal(secret, context).rpartition(".")[2]
+
     def encrypt(self, plaintext: bytes) -> str:
         """The sealed text of a context's digest and a secret."""
         return f"amk1.{self.key_id}.{base64.urlsafe_b64encode(self._cipher.encrypt(plaintext, None)).decode()}"
@@ -50,7 +60,7 @@ class MasterKey:
         try:
             return self._cipher.decrypt(base64.urlsafe_b64decode(sealed.rpartition(".")[2]), None)
         except (InvalidTag, ValueError):
-            raise BadSeal(f"a secret under the key {self.key_id} was altered") from None
+            raise BadSeal(f"a secret under the master key {self.name} was altered") from None
 
 
 class MasterKeys:
@@ -68,7 +78,7 @@ class MasterKeys:
 
     def open(self, sealed: str, context: str) -> bytes:
         """The secret. Raises KeyUnavailable; BadSeal if the text was altered, or sealed with another context."""
-        plaintext = self.key_of(sealed).decrypt(sealed)
+        plaintext = self._decrypt_token(sealed) if _TOKEN.fullmatch(sealed) else self.key_of(sealed).decrypt(sealed)
         if not hmac.compare_digest(plaintext[:_CONTEXT_BYTES], _digest(context)):
             raise BadSeal("a secret was sealed for another purpose")
         return plaintext[_CONTEXT_BYTES:]
@@ -79,8 +89,15 @@ class MasterKeys:
         if parsed is None:
             raise BadSeal("a text is not a sealed secret")
         if (key := self.by_id.get(parsed["key_id"])) is None:
-            raise KeyUnavailable(f"this node lacks the master key {parsed['key_id']}; add it to encryption.keys")
+            raise KeyUnavailable("this node lacks the master key that is needed; add it to encryption.keys")
         return key
+
+    def _decrypt_token(self, token: str) -> bytes:
+        for key in self.by_id.values():
+            if key.name == DEFAULT_KEY:
+                with suppress(BadSeal):
+                    return key.decrypt(token)
+        raise BadSeal("the token was altered, or its master key has been removed; get a new token")
 
 
 def key_ids_in(name: str, value: str) -> set[str]:

@@ -20,6 +20,7 @@ class Feature(Enum):
     NAMED_PULSES = "pings that carry a node's release and the health of its disks"
     GLOBAL_VERSION_IDS = "version ids that replicas keep"
     DISK_TABLE = "changes to the disks of a node, and shards that are spread over them"
+    OPAQUE_TOKENS = "tokens that do not show the fingerprint of their master key"
 
 
 class Formats(NamedTuple):
@@ -39,7 +40,7 @@ VERSIONS: Final[Mapping[int, Formats]] = {
         "amberio-rpc/9",
         16,
         4,
-        frozenset({Feature.NAMED_PULSES, Feature.GLOBAL_VERSION_IDS, Feature.DISK_TABLE}),
+        frozenset({Feature.NAMED_PULSES, Feature.GLOBAL_VERSION_IDS, Feature.DISK_TABLE, Feature.OPAQUE_TOKENS}),
     ),
 }
 """The versions that this release supports. A row never changes once it is released (docs/reference/stability.md)."""

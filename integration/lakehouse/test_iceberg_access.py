@@ -192,7 +192,7 @@ async def test_a_token_of_oauth_needs_the_secret_and_ends_with_its_hour_or_its_k
     proof = "Bearer " + (await lake.ok("POST /oauth/tokens", urlencode(form).encode(), ANONYMOUS))["access_token"]
     for lake.clock.ahead_s, sent, status in ((3601, proof, 401), (0, proof[:-9], 401), (0, proof, 200)):
         assert await lake.status(f"GET {T}", {}, ANONYMOUS, authorization=sent) == status
-    of_removed_master_key = proof.replace(proof.split(".")[-2], 16 * "0")
+    of_removed_master_key = proof.replace("amk2.", f"amk1.{0:016}.")
     assert await lake.status(f"GET {T}", {}, ANONYMOUS, authorization=of_removed_master_key) == 401
     await lake.call(OWNER, "DeleteAccessKey", UserName="ann", AccessKeyId=ann.access_key_id)
     assert await lake.status(f"GET {T}", {}, ANONYMOUS, authorization=proof) == 401

@@ -70,7 +70,7 @@ class Temporary(msgspec.Struct, frozen=True):
 async def seal_session(keys: ClusterKeys, session: IamSession, access_key_id: str, secret: str) -> Temporary:
     """A session's credentials; the token opens only with this key id. Raises PackedPolicyTooLarge, KeyUnavailable."""
     packed = msgspec.msgpack.encode((secret, zlib.compress(msgspec.msgpack.encode(session))))
-    token = await keys.seal(packed, f"session {access_key_id}")
+    token = await keys.seal_token(packed, f"session {access_key_id}")
     if len(token) > TOKEN_CHARS_MAX:
         raise PackedPolicyTooLarge(f"The session's token would have {len(token)} characters; {TOKEN_CHARS_MAX} fit.")
     return Temporary(access_key_id, secret, token, session.expires_s)

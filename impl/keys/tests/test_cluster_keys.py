@@ -1,6 +1,7 @@
 """Sealing, and the canary."""
 
 import asyncio
+import re
 
 import pytest
 from hypothesis import given
@@ -9,6 +10,7 @@ from hypothesis import strategies as st
 from impl.api.tests.double import NodeDouble
 from impl.base.errors import BadSeal, KeyUnavailable
 from impl.config.storage import DEFAULT_KEY
+from impl.keys.master import SEALED
 from impl.keys.tests.rig import keys_of
 
 KEYS = keys_of(NodeDouble()).keys
@@ -42,3 +44,32 @@ def test_a_node_with_a_wrong_key_seals_nothing() -> None:
     asyncio.run(keys_of(node, "right").seal(b"", ""))
     with pytest.raises(KeyUnavailable, match="lacks"):
         asyncio.run(keys_of(node, "wrong").seal(b"", ""))
+
+
+def test_no_error_shows_the_fingerprint_of_a_key() -> None:
+    node = NodeDouble()
+    right, wrong = keys_of(node, "right"), keys_of(node, "wrong")
+    sealed = asyncio.run(right.seal(b"secret", ""))
+    with pytest.raises(KeyUnavailable) as sealing:
+        asyncio.run(wrong.seal(b"", ""))
+    with pytest.raises(KeyUnavailable) as opening:
+        wrong.open(sealed, "")
+    with pytest.raises(BadSeal) as altered:
+        right.open(sealed[:-4], "")
+    assert not re.search("[0-9a-f]{16}", f"{sealing.value} {opening.value} {altered.value}")
+
+
+def test_a_token_shows_no_fingerprint_and_opens_as_long_as_its_key_is_configured() -> None:
+    node = NodeDouble()
+    old, both = keys_of(node, "old"), keys_of(node, "new", "old")
+    token = asyncio.run(old.seal_token(b"secret", "session"))
+    assert old.keys.current[DEFAULT_KEY].key_id not in token
+    assert both.open(token, "session") == b"secret"
+    for keys, context in ((both, "another purpose"), (keys_of(node, "new"), "session")):
+        with pytest.raises(BadSeal):
+            keys.open(token, context)
+
+
+def test_tokens_keep_their_former_format_until_an_upgrade_is_finalized(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(NodeDouble, "has", lambda *_: False)
+    assert SEALED.fullmatch(asyncio.run(keys_of(NodeDouble()).seal_token(b"secret", "")))

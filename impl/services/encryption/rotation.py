@@ -178,7 +178,7 @@ class Rotation(Job):
         except (NoQuorum, NotReady):
             return  # the usual state of a cluster that is starting
         except KeyUnavailable as error:
-            log.error("master keys missing", text=str(error))
+            log.error("master keys missing", text=str(error), key_ids=", ".join(self._missing))
         else:
             await self._attempt([key_id for key_id, use in canary.items() if use.state == "retiring"])
         self._is_done = is_import_recorded and not 0 < self._failures < FAILURES_MAX

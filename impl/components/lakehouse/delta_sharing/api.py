@@ -187,15 +187,13 @@ class SharingApi:
         )
 
     async def _seal(self, call: _Call, value: _Ticket | _Page) -> str:
-        return await self._catalog.directory.keys.seal(msgspec.msgpack.encode(value), call.purpose(type(value)))
+        return await self._catalog.directory.keys.seal_token(msgspec.msgpack.encode(value), call.purpose(type(value)))
 
     def _open(self, call: _Call, argument: str, kind: type[T]) -> T:
         try:
             content = self._catalog.directory.keys.open(str(call.given.get(argument)), call.purpose(kind))
-        except BadSeal:
-            raise Forbidden(f"{argument} was not issued for this table") from None
-        except KeyUnavailable:
-            raise Forbidden(f"{argument} has expired with its master key; query the table again") from None
+        except (BadSeal, KeyUnavailable):
+            raise Forbidden(f"{argument} was not issued for this table, or has expired with its master key") from None
         if (value := msgspec.msgpack.decode(content, type=kind)).expires_ms <= self._catalog.clock.now_ms():
             raise Forbidden(f"{argument} has expired; query the table again")
         return value

@@ -60,7 +60,7 @@ class Authentication:
                 401, {"error": "invalid_client", "error_description": "give an access key and its secret"}
             )
         session = await self._directory.vend(request.identity, None, LIFETIME_S)
-        sealed = await self._directory.keys.seal(f"{session.access_key_id} {session.token}".encode(), _PURPOSE)
+        sealed = await self._directory.keys.seal_token(f"{session.access_key_id} {session.token}".encode(), _PURPOSE)
         token = {"access_token": _MARK + sealed, "token_type": "bearer", "expires_in": LIFETIME_S}
         return json_response(
             200, token | {"issued_token_type": "urn:ietf:params:oauth:token-type:access_token"}, (NO_STORE,)
