@@ -55,6 +55,7 @@ def pytest_configure(config: pytest.Config) -> None:
         option.suite = "test"
     if option.suite == "test":
         os.environ["AMBERIO_INSTALL"] = "no"  # see ci/debian-packages
+    os.environ.setdefault("AMBERIO_INSTALL", "yes")  # the other suites may have to make the base image of containers
     shard, shards = _shard(config)
     if option.journal:
         name = f"{_sources(config)}-{option.suite}-{shard}-of-{shards}.txt"

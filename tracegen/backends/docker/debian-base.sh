@@ -2,7 +2,7 @@
 # Make a base image where none can be pulled: Debian with Python, from Debian's packages. Steps go to standard error.
 # Usage: debian-base.sh IMAGE. Exit 0: it is there (and was made, if it was not); 3: it cannot be made, and why is on
 # standard output. It has iptables and libfaketime, too, with which the harness breaks nodes: so no build of ours needs
-# the network.
+# the network. It needs mmdebstrap on this machine, and installs that package only with AMBERIO_INSTALL=yes.
 set -euo pipefail
 image=${1:?the name of the image}
 suite=${DEBIAN_SUITE:-bookworm}
@@ -16,6 +16,8 @@ docker image inspect "$image" > /dev/null 2>&1 && exit 0
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 if ! command -v mmdebstrap > /dev/null; then
+  [ "${AMBERIO_INSTALL-}" = yes ] ||
+    no "run 'apt-get install mmdebstrap debian-archive-keyring' first, or set AMBERIO_INSTALL=yes to have that done"
   command -v apt-get > /dev/null || no "mmdebstrap is not installed, nor is there apt-get to install it with"
   echo "installing mmdebstrap" >&2
   export DEBIAN_FRONTEND=noninteractive
