@@ -182,6 +182,8 @@ class PeerListener:
             self._refusals.add("refused a link", _address(transport), silence)
         except LinkRefused as refused:
             self._refusals.add("refused a link", _address(transport), refused)
+        except ConnectionResetError as error:  # a node closes all its connections when its bootstrap ends, or it stops
+            log.debug("connection lost", peer=dialler.node, reason=str(error))
         except AmberioError as error:
             log.warning("refused a link", peer=dialler.node, text=str(error))
         else:
@@ -237,7 +239,7 @@ class _Confirming(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         if not self.done.done():
-            self.done.set_exception(LinkRefused("silence", "it closed the connection right after its greeting"))
+            self.done.set_exception(ConnectionResetError("it closed the connection right after its greeting"))
 
 
 def _address(transport: asyncio.Transport) -> str:

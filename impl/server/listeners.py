@@ -25,7 +25,7 @@ from impl.api.internal.authentication import NodesOnly
 from impl.api.internal.membership import MembershipApi
 from impl.api.internal.replica import PREFIX
 from impl.api.monitoring.health import HealthApi
-from impl.api.monitoring.metrics import METRICS, HttpMetrics, frontend_metrics
+from impl.api.monitoring.metrics import METRICS, UNINITIALISED, HttpMetrics, frontend_metrics
 from impl.api.monitoring.paths import MONITORING
 from impl.api.native.guard import ADMIN
 from impl.base.background import Job
@@ -104,7 +104,7 @@ class SocketListeners(Job):
             raise NotReady(why())
 
         def router(routes: Sequence[Route], name: str, links: Upgrade | None) -> Router:
-            others = Route(".*", dict.fromkeys(METHODS, Operation("uninitialised", refuse)))
+            others = Route(".*", dict.fromkeys(METHODS, Operation(UNINITIALISED, refuse)))
             metrics = HttpMetrics(settings.logging.access_every)
             return self._plain_router((*routes, others), name, links, metrics, before_bytes=lambda: None)
 

@@ -24,8 +24,11 @@ from impl.api.http.routes import Route
 from impl.base import metrics
 from impl.base.background import BackgroundTask, Job, every
 from impl.base.environment import Clock
+from impl.config.monitoring import HEALTH
 from impl.host.freed_memory import resident_bytes
 
+UNINITIALISED: Final = "uninitialised"
+"""The operation of any request to a node that still waits for the others."""
 SLOW_S: Final = 1.0
 DELAY_PROBE_S: Final = 0.5
 METRICS: Final = "/_metrics"
@@ -80,7 +83,8 @@ class HttpMetrics(Collector):
         if not worth_it and self._until_log > 0:
             return
         self._until_log = self._log_every
-        (log.warning if worth_it else log.info)(
+        is_expected = status == 503 and operation in (HEALTH, UNINITIALISED)  # as in every start of a cluster
+        (log.warning if worth_it and not is_expected else log.info)(
             "request",
             method=request.method,
             path=request.path,

@@ -170,6 +170,20 @@ def test_a_recorded_conversation_opens_no_link_and_cuts_none() -> None:
     play(scenario)
 
 
+def test_a_node_that_hangs_up_during_its_handshake_is_not_reported_as_interference() -> None:
+    async def scenario(peers: Peers, responder: Responder, between: Between) -> None:
+        reader, writer = await asyncio.open_connection("127.0.0.1", responder.port)
+        writer.write(between.sent[0][0])
+        await reader.readuntil(b"\r\n\r\n")
+        writer.write_eof()
+        assert await reader.read() == b""
+        writer.close()
+        await peers.ask("n2", read("now", "q1"), 5.0)
+        assert responder.counters.refused["silence"] == 0
+
+    play(scenario)
+
+
 def test_greetings_that_are_sent_again_and_again_keep_no_node_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(listener, "OPENING_MAX", 3)
 

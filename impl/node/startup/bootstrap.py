@@ -50,6 +50,8 @@ AGAIN_S: Final = 0.1
 SOON_S: Final = 0.01
 LOG_EVERY_S: Final = 10.0
 """How often to log which nodes this one is waiting for."""
+FIRST_START_S: Final = 300.0
+"""How long it is normal for a new node to wait, because an operator starts the nodes one after another."""
 CLOSE_REASON: Final = "bootstrap is complete; this node reconnects to serve"
 
 log = structlog.get_logger(__name__)
@@ -227,7 +229,8 @@ class Uninitialised:
         return [response.disk_generation for response in self._responses.values()]
 
     async def _ask_until(self, is_done: Callable[[], bool]) -> None:
-        log_at_s = self._clock.monotonic_s() + RESPONSE_S  # a short wait is normal, and not worth a warning
+        log_at_s = self._clock.monotonic_s() + RESPONSE_S  # a short wait is normal, and not worth a line
+        warn_at_s = log_at_s + (0 if self._store.records.is_initialised else FIRST_START_S)
         while not is_done():
             await asyncio.gather(*(self._ask(node, RESPONSE_S) for node in self._others if node not in self._responses))
             if self._agreed.is_withdrawn and not self.has_agreed_settings:
@@ -236,7 +239,9 @@ class Uninitialised:
                 await self._clock.sleep(AGAIN_S)
                 if self._clock.monotonic_s() >= log_at_s:
                     log_at_s = self._clock.monotonic_s() + LOG_EVERY_S
-                    log.warning("uninitialised", text=self.why)
+                    (log.warning if self._clock.monotonic_s() >= warn_at_s else log.info)(
+                        "uninitialised", text=self.why
+                    )
 
     async def close(self) -> None:
         """Close all links."""
