@@ -1,6 +1,6 @@
 """Reads a run's own record, run.json, and finds the manifest that it names."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Self
 
@@ -9,7 +9,8 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.resources import spec_file, specs
 from checker.trace import manifest as manifests
-from checker.trace.load import Traces
+from checker.trace.load import Traces, files_in, first_line, select_events
+from checker.untrusted import require_regular_files
 
 
 class RunFile(msgspec.Struct, frozen=True):
@@ -55,8 +56,11 @@ class RunFile(msgspec.Struct, frozen=True):
             raise CannotCheck(f"{path}: {error}") from error
 
 
-def manifest_of(run_dir: Path, given: Path | None = None) -> Path:
-    """The manifest that the user has given, or that the run names, or the default in ./spec. Raises CannotCheck.
+def manifest_of(run_dir: Path, given: Path | None = None, more_dirs: Sequence[Path] = ()) -> Path:
+    """Return the manifest that checks a run, some of whose traces may be in `more_dirs`. Raises CannotCheck.
+
+    The first choice is the manifest that the user has given, and the second is the one that the run names. Next comes
+    an installed manifest that recognises the traces, and last the default in ./spec.
 
     Amberio's own are named as in its repository, `spec/...`, wherever they are installed. If ./spec has a file of the
     same name, a run means Amberio's, and the user means that file.
@@ -68,6 +72,8 @@ def manifest_of(run_dir: Path, given: Path | None = None) -> Path:
         is_installed = not given.exists() and given.is_relative_to("spec") and spec_file(given).is_file()
         return spec_file(given) if is_installed else given
     recorded = RunFile.read(run_dir).manifest
+    if not recorded and (installed := _recognised(run_dir, more_dirs)):
+        return installed
     named = Path(recorded or manifests.find())
     for known in manifests.in_folder(specs()) if recorded else ():
         if named in (known, "spec" / known.relative_to(specs())):
@@ -90,3 +96,18 @@ def unstopped(run: RunFile, traces: Traces) -> Iterator[str]:
             yield f"{node} ended cleanly, but has no trace"
         elif not last[node].has_stop:
             yield f"{node} ended cleanly, but {last[node].path} has no end: it is incomplete"
+
+
+def _recognised(run_dir: Path, more_dirs: Sequence[Path]) -> Path | None:
+    require_regular_files(run_dir)
+    try:
+        paths = [file.path for file in files_in((run_dir, *more_dirs))]
+    except CannotCheck:
+        if more_dirs:
+            raise
+        return None  # the run may consist of logs, which only its manifest can find
+
+    def has_any(kinds: set[str]) -> bool:
+        return any(any(select_events(path, kinds, object)) for path in paths)
+
+    return manifests.recognise(specs(), first_line(paths[0]), has_any)

@@ -45,7 +45,8 @@ class Options:
     `cluster` is the address of a Dask scheduler whose workers run TLC, instead of this machine. `libraries` are
     searched for modules before those of the manifest. With `since_ms`, only keys with an event from then on are
     replayed. With `resume` or `checkpoint`, the run is a piece of a longer one: it continues the checkpoint in the
-    first file, and leaves its own in the second, unless it could not be checked.
+    first file, and leaves its own in the second, unless it could not be checked. `more_dirs` are the trace folders of
+    further nodes.
     """
 
     manifest: Path | None = None
@@ -58,6 +59,7 @@ class Options:
     since_ms: int | None = None
     resume: Path | None = None
     checkpoint: Path | None = None
+    more_dirs: tuple[Path, ...] = ()
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
@@ -67,7 +69,8 @@ def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lamb
     """
     verification = _Verification(run_dir, options, notify)
     try:
-        require_regular_files(run_dir)
+        for directory in (run_dir, *options.more_dirs):
+            require_regular_files(directory)
         with _replayer(options) as (tool, jvms):
             verification.run(tool, jvms)
     except CannotCheck as error:
@@ -110,14 +113,19 @@ class _Verification:
         if isinstance(tool, tlc.Tool):  # a cluster's workers report theirs with each outcome
             self._scope.tlc.append(tool.release)
         options = self._options
-        manifest = manifests.read(manifest_of(self._run_dir, options.manifest), options.libraries, options.tlc_jar)
+        if options.more_dirs and not all(map(_has_only_traces, (self._run_dir, *options.more_dirs))):
+            raise CannotCheck("several directories must be the trace folders of one cluster; check runs one at a time")
+        manifest_file = manifest_of(self._run_dir, options.manifest, options.more_dirs)
+        manifest = manifests.read(manifest_file, options.libraries, options.tlc_jar)
+        if options.more_dirs and (manifest.log or options.resume or options.checkpoint):
+            raise CannotCheck("logs, and the pieces of a run, must be in one directory; give only that")
         self._details.spec = manifest.name
         self._read_run_file(manifest)
         if options.resume or options.checkpoint:
             self._check_piece(manifest, tool, jvms)
             return
         with self._stage("load"):
-            traces = read_traces(self._run_dir, manifest)
+            traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
             self._notes += traces.notes
         with self._stage("order"):
             behaviours = self._behaviours(traces, manifest)
@@ -201,6 +209,8 @@ class _Verification:
         elif self._run_file.traces_only and not (self._run_dir / HISTORY_FILE).exists():
             self._notes.append("run.json says that the run has only traces, so no history of clients was checked")
             self.checks.append(run_check(unstopped(self._run_file, traces)))
+        elif manifest.log is None and _has_only_traces(self._run_dir):
+            self._notes.append("there are only traces, so no client history was checked")
         else:
             model = manifest.path.parent / manifest.history if manifest.history.endswith(".py") else manifest.history
             self.checks += check_traced_history(TracedRun(self._run_dir, manifest, traces), str(model))
@@ -212,7 +222,7 @@ class _Verification:
         """Replay the same traces against another spec."""
         self._details.spec += f" and {manifest.name}"
         with self._stage("load"):
-            traces = read_traces(self._run_dir, manifest)
+            traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
         with Replay(manifest, traces, tool, jvms=jvms, timeout_s=self._options.timeout_s) as replay:
             self._start(replay, behaviours_of(traces, manifest, self._options.order_seed))
             self._finish(replay)
@@ -252,6 +262,11 @@ def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
 
     with connect(options.cluster) as cluster:
         yield ClusterTlc(cluster), options.jvms or cluster.threads
+
+
+def _has_only_traces(directory: Path) -> bool:
+    """Return whether no harness has recorded a run here. A recorded run that has lost its history gets no verdict."""
+    return not any((directory / name).exists() for name in ("run.json", HISTORY_FILE))
 
 
 def _has_step(manifest: Manifest, traces: Traces) -> bool:

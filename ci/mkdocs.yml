@@ -30,6 +30,7 @@ nav:
       - Set up a server: tutorial/quickstart.md
       - Come from MinIO: tutorial/from-minio.md
       - Run three nodes: tutorial/cluster.md
+      - Verify three nodes: tutorial/verify-a-cluster.md
       - Install and deploy: operate/deploy.md
       - Connect an S3 client: use/clients.md
       - Manage access: operate/access.md

@@ -10,11 +10,14 @@ from checker.errors import CannotCheck
 from checker.progress import Progress
 from checker.report import as_junit, echo_verdict, write_reports
 from checker.terminal import echo, echo_json
+from checker.trace.load import is_trace_folder
 from checker.verify import Options, verify
 
 
 def verify_command(
-    run: Annotated[Path, typer.Argument(help="The run directory (traces/*.ndjson, run.json), or a log.")],
+    directories: Annotated[
+        list[Path], typer.Argument(metavar="DIR...", help="A run directory, the trace folders of all nodes, or a log.")
+    ],
     manifest: ManifestFile = None,
     out: Annotated[
         Path | None, typer.Option("--out", help="Where verdict.json and the report go.", show_default="the run's")
@@ -46,6 +49,9 @@ def verify_command(
 
     Does the spec allow what really happened, and were the responses to clients correct?
 
+    Trace folders have no history of clients, so only their traces are checked.
+    Nothing is written into them; give --out for a report.
+
     With --cluster, the partitions of a big trace go to a Dask cluster: `dask
     scheduler`, and `dask worker ADDRESS` on each machine, all with this same
     Amberio and `distributed` installed. Each thread of a worker runs one JVM, of
@@ -53,11 +59,12 @@ def verify_command(
     verdict is the same.
 
     Example: checker verify runs/latest
+             checker verify n1/traces n2/traces n3/traces --out report
              checker verify runs/big --cluster tcp://10.0.0.5:8786
     """
-    search_path = tuple(libraries or ())
+    run, more_dirs, search_path = directories[0], tuple(directories[1:]), tuple(libraries or ())
     options = Options(
-        manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, search_path, since_ms, resume, checkpoint
+        manifest, tlc_jar, jvms, timeout_s, seed_order, cluster, search_path, since_ms, resume, checkpoint, more_dirs
     )
     with Progress("verify") as progress:
         verdict = verify(run, options, progress.notify)
@@ -66,8 +73,8 @@ def verify_command(
         if junit is not None:
             junit.parent.mkdir(parents=True, exist_ok=True)
             junit.write_bytes(as_junit(verdict))
-        if out is not None or run.is_dir():
-            write_reports(verdict, run, out)
+        if out is not None or (run.is_dir() and not more_dirs and not is_trace_folder(run)):
+            write_reports(verdict, run, out, more_dirs=more_dirs)
     except (CannotCheck, OSError) as error:
         echo(f"could not write the reports: {error}", err=True)
         exit_code = exit_code or 2

@@ -3,6 +3,7 @@
 For the page, evidence.py reads the run, timeline.py lays out the pictures, and page.py fills the templates.
 """
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +22,13 @@ REPORT_FILE: Final = "report.html"
 JUNIT_FILE: Final = "junit.xml"
 
 
-def write_reports(verdict: Verdict, run: Path, folder: Path | None = None, history: History | None = None) -> None:
+def write_reports(
+    verdict: Verdict,
+    run: Path,
+    folder: Path | None = None,
+    history: History | None = None,
+    more_dirs: Sequence[Path] = (),
+) -> None:
     """Write verdict.json, junit.xml and report.html into the run's directory, or into a folder, which is created.
 
     Pass the run's history if it has been read already. Raises CannotCheck if the run is not safe to read, and OSError.
@@ -30,5 +37,6 @@ def write_reports(verdict: Verdict, run: Path, folder: Path | None = None, histo
     folder.mkdir(parents=True, exist_ok=True)
     replace_file(folder / VERDICT_FILE, msgspec.json.format(msgspec.json.encode(verdict), indent=1))
     replace_file(folder / JUNIT_FILE, as_junit(verdict))
-    require_regular_files(run)
-    replace_file(folder / REPORT_FILE, as_html(verdict, gather(run, history)).encode())
+    for directory in (run, *more_dirs):
+        require_regular_files(directory)
+    replace_file(folder / REPORT_FILE, as_html(verdict, gather(run, history, more_dirs)).encode())

@@ -15,6 +15,7 @@ import msgspec
 from checker.errors import CannotCheck
 from checker.operations import HISTORY_FILE, History, read_history
 from checker.run_file import RunFile
+from checker.trace.load import is_trace_folder
 
 SAMPLED_EVENTS_MAX: Final = 1500
 SAMPLE_BYTES: Final = 1 << 14
@@ -43,14 +44,15 @@ class Evidence:
         return int((time_ms - (self.run.epoch_ms_at_zero_us or 0)) * 1000)
 
 
-def gather(directory: Path, history: History | None = None) -> Evidence:
-    """Read whatever is readable in a run directory."""
+def gather(directory: Path, history: History | None = None, more_dirs: Sequence[Path] = ()) -> Evidence:
+    """Read whatever is readable in a run directory, and in the trace folders of further nodes."""
     run = RunFile()
     with suppress(CannotCheck):
         run = RunFile.read(directory)
     with suppress(CannotCheck):
         history = history or read_history(directory / HISTORY_FILE)
-    files = [path for path in sorted(directory.glob("traces/*.*.ndjson")) if path.stat().st_size > 0]
+    folders = [each if is_trace_folder(each) else each / "traces" for each in (directory, *more_dirs)]
+    files = [path for folder in folders for path in sorted(folder.glob("*.*.ndjson")) if path.stat().st_size > 0]
     return Evidence(run, history or History([]), list(_sample(files)))
 
 

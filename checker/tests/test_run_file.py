@@ -1,4 +1,4 @@
-"""A run names the manifest that checks it; the checker has none of its own."""
+"""A run names the manifest that checks it, unless its traces show that they belong to an installed one."""
 
 import json
 from pathlib import Path
@@ -51,7 +51,7 @@ def test_a_run_chooses_among_the_manifests_of_the_project(run: Path) -> None:
         assert manifest_of(run).samefile(path)
 
 
-def test_a_shipped_manifest_is_used_only_if_the_run_names_it(run: Path) -> None:
+def test_a_shipped_manifest_is_not_the_default_for_other_systems(run: Path) -> None:
     with pytest.raises(CannotCheck, match="no manifest"):
         manifest_of(run)
     (run / "run.json").write_text('{"manifest": "spec/register/manifest.toml"}')
@@ -73,3 +73,13 @@ def test_a_missing_manifest_is_not_replaced_by_another(run: Path) -> None:
     (run / "run.json").write_text('{"manifest": "lock.toml"}')
     with pytest.raises(CannotCheck, match=r"lock\.toml"):
         manifest_of(run)
+
+
+@pytest.mark.parametrize(("event", "spec"), [("Stop", "register"), ("Enter", "membership")])
+def test_traces_select_the_shipped_manifest_that_replays_their_events(run: Path, event: str, spec: str) -> None:
+    Path("spec").mkdir()
+    Path("spec/unrelated.toml").touch()
+    (run / "n1.1.ndjson").write_text('{"event":"Start","schema":1,"nodes":["n1"]}\n')
+    assert manifest_of(run) == Path("spec/unrelated.toml")
+    (run / "n1.1.ndjson").write_text(f'{{"event":"Start","schema":1,"cluster_id":"c"}}\n{{"event":"{event}"}}\n')
+    assert manifest_of(run) == spec_file(f"spec/{spec}/manifest.toml")

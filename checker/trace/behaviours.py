@@ -8,7 +8,7 @@ be replayed in parallel.
 """
 
 from array import array
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -33,9 +33,9 @@ class Segment:
     indices: "array[int]"
 
 
-def read_traces(run: Path, manifest: Manifest) -> Traces:
+def read_traces(run: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -> Traces:
     """The events of a run, from its traces or its logs. Raises CannotCheck if they are malformed."""
-    traces = load(run, manifest) if manifest.log is None else load_logs(run, manifest)
+    traces = load(run, manifest, more_dirs) if manifest.log is None else load_logs(run, manifest)
     traces.notes.extend(_never_logged(traces, manifest))
     return traces
 

@@ -208,9 +208,12 @@ def spelled(value: object) -> str:
             return str(value)
 
 
-def load(run_dir: Path, manifest: Manifest) -> Traces:
-    """Load traces/*.ndjson of a run. Raises CannotCheck, with file and line, if anything is wrong with them."""
-    found = _files(run_dir)
+def load(run_dir: Path, manifest: Manifest, more_dirs: Sequence[Path] = ()) -> Traces:
+    """Load the traces of a run, some of which may be in `more_dirs`.
+
+    Raises CannotCheck, with file and line, if anything is wrong with them.
+    """
+    found = files_in((run_dir, *more_dirs))
     traces = Traces(manifest, _nodes(run_dir, manifest, found))
     numbers = {(file.node, file.incarnation): number for number, file in enumerate(found)}
     pending = array("l")  # file number and seq of each cause, whose file may not be loaded yet
@@ -221,6 +224,24 @@ def load(run_dir: Path, manifest: Manifest) -> Traces:
         reader.read(file)
     _resolve(traces, pending)
     return traces
+
+
+def is_trace_folder(directory: Path) -> bool:
+    """Return whether a directory holds trace files itself, as a node's does. A run has them in traces/ instead."""
+    is_run = (directory / "traces").is_dir() or (directory / "run.json").exists()
+    return not is_run and any(_FILE_NAME.match(path.name) for path in directory.glob("*.ndjson"))
+
+
+def files_in(directories: Iterable[Path]) -> list[TraceFile]:
+    """Return the trace files of run directories and trace folders, sorted by node and incarnation.
+
+    Raises CannotCheck if a directory has no traces, or if two files claim to be the trace of one process.
+    """
+    found: dict[tuple[str, int], TraceFile] = {}
+    for file in (file for directory in directories for file in _files(directory)):
+        if (first := found.setdefault((file.node, file.incarnation), file)) is not file:
+            raise CannotCheck(f"{first.path} and {file.path} are traces of the same process; give only one of them")
+    return [found[process] for process in sorted(found)]
 
 
 def trace_files(folder: Path) -> list[TraceFile]:
@@ -254,11 +275,13 @@ def run_events(folder: Path, kinds: Collection[str], view: type[_View]) -> Itera
 
 
 def _files(run_dir: Path) -> list[TraceFile]:
-    folder = run_dir / "traces"
+    folder = run_dir if is_trace_folder(run_dir) else run_dir / "traces"
     if not folder.is_dir():
         raise CannotCheck(f"{run_dir}: is not a run directory: it has no folder traces/ with the nodes' files")
     if not (files := trace_files(folder)):
         raise CannotCheck(f"{folder}: there is no *.ndjson file, so there is nothing to check")
+    if not (run_dir / "run.json").exists() and (segment := min(folder.glob("*.ndjson.[0-9]*"), default=None)):
+        raise CannotCheck(f"{segment}: is a segment of a rotated trace, and only whole traces can be checked")
     return files
 
 
@@ -272,7 +295,7 @@ def _nodes(run_dir: Path, manifest: Manifest, files: Sequence[TraceFile]) -> lis
         except msgspec.DecodeError as error:
             raise CannotCheck(f"{description}: {error}") from error
     if manifest.start is not None and manifest.start.nodes_field is not None:
-        first = _first_line(files[0].path)
+        first = first_line(files[0].path)
         named = first.get(manifest.start.nodes_field)
         if isinstance(named, list):
             nodes.update(name for name in named if isinstance(name, str))
@@ -283,7 +306,8 @@ class _RunNodes(msgspec.Struct):
     nodes: list[str] = []
 
 
-def _first_line(path: Path) -> dict[str, object]:
+def first_line(path: Path) -> dict[str, object]:
+    """Return the fields of the first event in a file, or no fields if that line is malformed."""
     with path.open("rb") as file:
         try:
             record = msgspec.json.decode(file.readline(CHUNK_BYTES))

@@ -10,7 +10,7 @@ import dataclasses
 import inspect
 import re
 import tomllib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final, Literal, get_args, get_origin
@@ -326,6 +326,26 @@ def find() -> Path:
         names = ", ".join(str(path) for path in found)
         raise CannotCheck(f"there are several manifests ({names}); name one with --manifest")
     raise CannotCheck("there is no manifest in ./spec; name one with --manifest")
+
+
+def recognise(specs: Path, first_event: Mapping[str, object], has_any: Callable[[set[str]], bool]) -> Path | None:
+    """Return the manifest in `specs` that some traces belong to, or None if they are the traces of another system.
+
+    Traces belong to the default manifest if they begin with its start event, including the first `agreed` field. A
+    manifest that extends the default is preferred if it replays events of the traces that the default would ignore.
+    `has_any` tells whether the traces have an event of one of the given kinds.
+    """
+    trees = {path.resolve(): _tree(path) for path in in_folder(specs)}
+    if (default := next((read(path) for path, tree in trees.items() if tree.get("default")), None)) is None:
+        return None
+    start = default.start
+    if not (start and start.agreed and first_event.get("event") == start.event and start.agreed[0] in first_event):
+        return None
+    for path, tree in trees.items():
+        is_extension = (path.parent / str(tree.get("extends", ""))).resolve() == default.path
+        if is_extension and has_any(read(path).kinds.keys() & default.ignored):
+            return path
+    return default.path
 
 
 def _tree(path: Path) -> dict[str, object]:

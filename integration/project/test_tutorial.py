@@ -1,6 +1,9 @@
 """The tutorial and the README's session work as written: their files, their commands, and what they print."""
 
+import os
 import re
+import subprocess
+import sysconfig
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -8,9 +11,8 @@ from typing import Literal, NamedTuple
 import pytest
 
 from integration.project.clone import Clone
-from integration.support.packages import ROOT
-
-pytestmark = pytest.mark.deep
+from integration.support.packages import ROOT, need
+from tracegen.backends.spawning import free_ports
 
 TUTORIAL = (ROOT / "docs/tutorial/first-spec.md").read_text(encoding="utf-8")
 FILE = re.compile(r"`([\w/]+\.\w+)`")
@@ -70,11 +72,13 @@ def follow(title: str, clone: Clone) -> None:
                     output += ended.stdout
 
 
+@pytest.mark.deep
 @pytest.mark.parametrize("title", ["1. A first verdict", "2. A first mutant", "3. A first specification"])
 def test_a_section_works_as_it_is_written(title: str, tmp_path: Path) -> None:
     follow(title, Clone(tmp_path))
 
 
+@pytest.mark.deep
 def test_the_session_of_the_readme_is_a_real_one(tmp_path: Path) -> None:
     (session,) = re.findall(r"```console\n\$ (.*?)```", (ROOT / "README.md").read_text(encoding="utf-8"), re.DOTALL)
     clone = Clone(tmp_path)
@@ -82,3 +86,20 @@ def test_the_session_of_the_readme_is_a_real_one(tmp_path: Path) -> None:
         command, _, shown = step.partition("\n")
         output = clone.run(command).stdout
         assert pattern(shown).search(output), output
+
+
+@pytest.mark.gate
+def test_a_cluster_that_is_started_by_hand_logs_no_warning_and_is_verified(tmp_path: Path) -> None:
+    """The blocks of this page share variables and background jobs, so one shell runs all of them."""
+    need("curl")
+    page, ports = (ROOT / "docs/tutorial/verify-a-cluster.md").read_text(encoding="utf-8"), free_ports(4)
+    page = re.sub(r"\b910([0-3])\b", lambda port: str(ports[int(port[1])]), page)
+    script = "trap 'kill -KILL $(jobs -p) || true' EXIT\n" + "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL))
+    activated = os.environ | {"PATH": sysconfig.get_path("scripts") + os.pathsep + os.environ["PATH"]}
+    ended = subprocess.run(["bash", "-ec", script], cwd=tmp_path, env=activated, capture_output=True, text=True)
+    (shown,) = re.findall(r"```text\n(.*?)```", page, re.DOTALL)
+    assert ended.returncode == 0 and pattern(shown).search(ended.stdout), ended.stdout + ended.stderr
+    assert "Hello, TLC" in ended.stdout and (tmp_path / "report/report.html").exists()
+    logged = "\n".join(log.read_text().partition("leaving service")[0] for log in tmp_path.glob("n?/log"))
+    of_a_small_machine = re.compile("open file limit|status=200|did not prove")  # slow requests and handshakes
+    assert [line for line in logged.splitlines() if "[info" not in line and not of_a_small_machine.search(line)] == []

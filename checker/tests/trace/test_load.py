@@ -1,6 +1,7 @@
 """Anything wrong with a trace file is reported with its name and line, and nothing is guessed."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -140,3 +141,18 @@ def test_a_file_with_a_strange_name_is_an_error(lock: LockRun) -> None:
 def test_a_folder_without_traces_is_no_run(tmp_path: Path, lock: LockRun) -> None:
     with pytest.raises(CannotCheck, match="is not a run directory"):
         load(tmp_path, manifests.read(lock.manifest))
+
+
+def test_the_folders_of_several_nodes_are_one_run(lock: LockRun, tmp_path: Path) -> None:
+    lock.turns(2)
+    manifest = manifests.read(lock.manifest)
+    whole = [event.id for event in load(lock.write(), manifest).events()]
+    (other := tmp_path / "other").mkdir()
+    shutil.copy(lock.path / "traces/a.1.ndjson", other)
+    with pytest.raises(CannotCheck, match="the same process"):
+        load(lock.path / "traces", manifest, [other])
+    (lock.path / "traces/a.1.ndjson").unlink()
+    assert [event.id for event in load(lock.path / "traces", manifest, [other]).events()] == whole
+    (other / "a.1.ndjson.4096").touch()
+    with pytest.raises(CannotCheck, match="rotated"):
+        load(lock.path / "traces", manifest, [other])
