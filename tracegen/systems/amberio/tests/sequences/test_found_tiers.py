@@ -85,3 +85,17 @@ def test_the_origin_gets_the_deletes_that_it_missed_while_a_bucket_was_attached(
         Step(5, "root", "operator:CycleOrigin", bucket="photos", prefix="p", modes=["write_back"], deleted="a"),
         Step(6, "root", "operator:LoseSite"),
     )
+
+
+def test_an_evicted_version_is_not_reported_lost_after_its_key_is_rotated() -> None:
+    """The rotating node also ships versions of which it is no replica. Their replicas learn that seconds later."""
+    put: Document = {"Bucket": "photos", "ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "payroll"}
+    replay(
+        Setup.named(1, 3, "write_through,eviction,versioning,key_rotation,membership"),
+        Step(1, "root", "operator:ChangeFactor", factor=2),
+        Step(2, "alice", "s3:CreateBucket", Bucket="photos"),
+        Step(3, "alice", "s3:PutBucketVersioning", Bucket="photos", VersioningConfiguration={"Status": "Enabled"}),
+        *(Step(at, "alice", "s3:PutObject", **put, Key=str(at), Body=Content(at, 70_000)) for at in range(4, 10)),
+        Step(10, "root", "operator:AwaitArchive"),
+        Step(11, "root", "operator:RotateKey", names=["payroll"], version=2),
+    )
