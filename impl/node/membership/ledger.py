@@ -230,6 +230,23 @@ class Ledger:
     async def _entries(
         self, paths: list[str], responses: Mapping[str, RowCopies], *, is_full: bool, repairs: bool
     ) -> list[LedgerEntry]:
+        """Return the entries of these paths, whose rows are in `responses`.
+
+        A full pass may reach an object long after it has read the row. By then, a newer body may have been shipped and
+        evicted. So an object that seems to have no copy anywhere is checked once more, with rows that are read again.
+        """
+        entries = await self._checked(paths, responses, is_full=is_full, repairs=repairs)
+        slots = {each.path: self._locate(each.path)[0] for each in entries if not each.verified and not each.origin}
+        if not is_full or not slots:
+            return entries
+        responses = await self._ask(CheckRows(only=tuple(slots)), set(slots.values()))
+        again = [path for path in slots if self._copies(path, responses)]
+        others = [each for each in entries if each.path not in again]
+        return others + await self._checked(again, responses, is_full=True, repairs=False)
+
+    async def _checked(
+        self, paths: list[str], responses: Mapping[str, RowCopies], *, is_full: bool, repairs: bool
+    ) -> list[LedgerEntry]:
         found = {path: self._copies(path, responses) for path in paths}
         newest = {path: max(of.values(), key=lambda copy: copy.accepted) for path, of in found.items() if of}
         entries = {

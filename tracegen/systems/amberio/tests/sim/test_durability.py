@@ -1,0 +1,56 @@
+"""The durability report is right about objects that change during a count, and about all versions of an object."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from impl.node.membership.calls import DiskCopies
+from impl.node.membership.ledger import LedgerEntry, OriginCopy, StripeHealth, Survives, combined
+from impl.origin.exclusive.restorer import Restorer
+from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.scripting import until
+from tracegen.systems.amberio.targets.case import Case
+from tracegen.systems.amberio.targets.incidents import run
+from tracegen.systems.amberio.targets.incidents.evictions import EVICTING
+from tracegen.systems.amberio.targets.incidents.origin import ONE
+from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
+
+
+def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    has_read_rows, is_replaced, verify = asyncio.Event(), asyncio.Event(), Restorer.verify
+
+    async def verify_late(restorer: Restorer, path: str, generation: int) -> bool:
+        has_read_rows.set()
+        await is_replaced.wait()
+        return await verify(restorer, path, generation)
+
+    async def put_and_evict(site: IncidentSite) -> None:
+        await site.put("a")
+        await until("it is evicted", lambda: not site.holders("a"))
+
+    async def script(site: IncidentSite) -> None:
+        await put_and_evict(site)
+        counting = asyncio.create_task(site.durability("n1"))
+        await has_read_rows.wait()
+        await put_and_evict(site)
+        is_replaced.set()
+        totals = await counting
+        assert (totals.lost, totals.short, totals.kinds["origin"].total) == (0, 0, 1)
+
+    monkeypatch.setattr(Restorer, "verify", verify_late)
+    monkeypatch.setattr(run, "INCIDENTS", {"replaced": Incident(script, ONE, EVICTING)})
+    assert run_case(Case(1, "incidents", "replaced"), tmp_path).found == ()
+
+
+def test_the_entry_of_an_object_shows_the_worst_damage_of_any_version() -> None:
+    nodes = ("n1", "n2", "n3")
+    whole = StripeHealth("rs 2+1", 3, 3, 1, nodes, Survives(1, 1))
+    weak = StripeHealth("rs 2+1", 3, 2, 0, nodes[:2], Survives(0, 0))
+    head = LedgerEntry("a", 0, nodes, (), whole, OriginCopy("verified", is_needed=True), DiskCopies(2, 2))
+    version = LedgerEntry("older", 0, nodes[:2], ("n3",), weak, OriginCopy("damaged", "gone"), DiskCopies(1, 2))
+    assert combined(head, version) == LedgerEntry(
+        "a", 0, nodes[:2], ("n3",), weak, OriginCopy("damaged", "gone", is_needed=True), DiskCopies(1, 2)
+    )
