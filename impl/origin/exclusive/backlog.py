@@ -31,6 +31,9 @@ class Backlogs:
         self._calls = NodeCalls(context, self.respond)
         self.totals = ShipmentTotals()
         self._barriers: dict[str, list[tuple[str, int]]] = {}
+        self._moved: dict[object, set[str]] = {}
+        """For each running call of `_outstanding`, the paths that have entered or left the quarantine meanwhile."""
+        self._store.registers.follow(self._note_move)
 
     async def drain(
         self, bucket: str, needed: tuple[str, ...], *, with_removals: bool = False
@@ -81,7 +84,8 @@ class Backlogs:
     async def _barrier(self, call: Barrier) -> BarrierState:
         waiting = self._barriers.pop(call.token, None)
         if waiting is None:
-            waiting = await self._outstanding(call.bucket) if call.token else []
+            outstanding = self._outstanding(call.bucket)
+            waiting = [(path, register.generation) async for path, register in outstanding] if call.token else []
         while waiting:
             path, generation = waiting[-1]
             register = await self._store.registers.read(path)
@@ -95,54 +99,59 @@ class Backlogs:
             waiting.pop()
         return BarrierState(True, "", await self._overtaken(call.bucket) if call.bucket else 0, self.totals.objects)
 
-    async def _outstanding(self, bucket: str) -> list[tuple[str, int]]:
-        """Return the paths that are queued or quarantined, each with its generation.
-
-        A refusal moves a path from the queue into quarantine, and an overwrite moves it back. The quarantine is
-        therefore read both before and after the queue.
-        """
-        generations: dict[str, int] = {}
-        for listed in (self._quarantined, self._queue, self._quarantined):
-            generations |= {path: register.generation async for path, register in listed(bucket)}
-        return list(generations.items())
-
     async def _overtaken(self, bucket: str) -> int:
-        # in this order, as a deletion may move from the queue into quarantine
-        registers = {path: register async for path, register in self._queue(bucket)}
-        registers |= {path: register async for path, register in self._quarantined(bucket)}
         digest = 0
-        for path, register in registers.items():
+        async for path, register in self._outstanding(bucket):
             if register.head and is_removal(register.head) and register.generation > register.archived + 1:
                 digest += crc32(f"{path} {register.generation}".encode())
         return digest
 
     async def _listed(self) -> NodeBacklog:
-        backlog, queries = self._store.registers.backlog, self._store.queries
-        waiting = [row.path for row in await queries.unshipped(NOTHING_AFTER, LISTED_MAX)]
-        refused = [path for path, _ in await queries.quarantined("", LISTED_MAX)]
-        registers = {path: await self._store.registers.read(path) for path in (*waiting, *refused)}
+        backlog = self._store.registers.backlog
+        registers = [each async for each in self._outstanding("", LISTED_MAX)]
         return NodeBacklog(
-            {path: _since_ms(registers[path]) for path in waiting if registers[path].waits_for_origin},
-            {path: _since_ms(registers[path]) for path in refused},
+            {path: _since_ms(register) for path, register in registers if register.waits_for_origin},
+            {path: _since_ms(register) for path, register in registers if register.quarantined is not None},
             max(0, backlog.registers - LISTED_MAX),
             max(0, backlog.quarantined - LISTED_MAX),
         )
 
-    async def _queue(self, bucket: str) -> AsyncIterator[tuple[str, Register]]:
+    async def _outstanding(self, bucket: str, limit: int | None = None) -> AsyncIterator[tuple[str, Register]]:
+        """Yield each path that is queued or quarantined, with its register. `limit` applies to each of the two lists.
+
+        A refusal moves a path from the queue into quarantine, and an overwrite moves it back. Paths that move while
+        the lists are read are therefore added. A query may see a path's last move before `_note_move` does, so the
+        quarantine is read both before and after the queue: a path has to move twice to evade all three queries.
+        """
+        self._moved[key := object()] = set()
+        try:
+            paths = [*await self._quarantined(limit), *await self._queue(limit), *await self._quarantined(limit)]
+        finally:
+            moved = self._moved.pop(key)
+        for path in dict.fromkeys(paths + sorted(moved)):
+            if not bucket or object_of(path).startswith(f"{bucket}/"):
+                yield path, await self._store.registers.read(path)
+
+    def _note_move(self, path: str, before: Register, after: Register) -> None:
+        if (before.quarantined is None) != (after.quarantined is None):
+            for moved in self._moved.values():
+                moved.add(path)
+
+    async def _queue(self, limit: int | None) -> list[str]:
         # in one query: between two pages, an entry could move to an earlier one
-        rows = await self._store.queries.unshipped(NOTHING_AFTER, PATHS_MAX)
+        rows = await self._store.queries.unshipped(NOTHING_AFTER, limit or PATHS_MAX)
         if len(rows) == PATHS_MAX:
             raise Overloaded(f"{PATHS_MAX} objects or more wait for origins on {self._calls.node_id}")
-        for row in rows:
-            if not bucket or object_of(row.path).startswith(f"{bucket}/"):
-                yield row.path, await self._store.registers.read(row.path)
+        return [row.path for row in rows]
 
-    async def _quarantined(self, bucket: str) -> AsyncIterator[tuple[str, Register]]:
-        after = ""
-        while page := await self._store.queries.quarantined(after, self._context.settings.advanced.scan_page_rows):
-            for after, _ in page:
-                if not bucket or object_of(after).startswith(f"{bucket}/"):
-                    yield after, await self._store.registers.read(after)
+    async def _quarantined(self, limit: int | None) -> list[str]:
+        paths: list[str] = []
+        page_rows = limit or self._context.settings.advanced.scan_page_rows
+        while page := await self._store.queries.quarantined(paths[-1] if paths else "", page_rows):
+            paths += [path for path, _ in page]
+            if limit:
+                break
+        return paths
 
 
 def _is_blocked(call: Barrier, path: str, register: Register) -> bool:
