@@ -3,7 +3,8 @@
 A slow client must not decide how long others wait. So a request for more than is free waits for a bounded time, and the
 client that holds the least is served first. Meanwhile, holders are asked to release memory that only waits for their
 own clients: a download drops the part that its client does not read, and fetches it again later; an upload sends what
-it has.
+it has. Memory that waits for an origin may not be recallable, so each account and each origin also has to stay within
+its fair share (shares.py).
 """
 
 import asyncio
@@ -13,6 +14,7 @@ from typing import Final
 
 from impl.base.errors import Overloaded
 from impl.base.requester import CLIENT, Client
+from impl.base.shares import Shares, share_of
 
 TIMEOUT_S: Final = 0.05
 """How long a request waits before holders are asked to release memory."""
@@ -78,6 +80,7 @@ class Budget:
         self._loans: dict[Loan, None] = {}
         self._of_address: dict[str, int] = {}
         self._of_account: dict[str, int] = {}
+        self._shares = Shares()
         self._waiting: list[_Waiter] = []
         self._is_recalling = False
 
@@ -129,7 +132,8 @@ class Budget:
 
     def _is_eligible(self, loan: Loan, size_bytes: int) -> bool:
         """May this client have more at all? If not, its request holds up no other."""
-        return True
+        holder = loan.client.holder
+        return self._shares.held_by(holder) == loan.size_bytes or self._shares.may_take(holder, self._bytes_max)
 
     def _eligible(self) -> Iterator[_Waiter]:
         return (waiter for waiter in self._waiting if self._is_eligible(waiter.loan, waiter.size_bytes))
@@ -141,6 +145,7 @@ class Budget:
     def _change(self, loan: Loan, more_bytes: int) -> None:
         self.held_bytes += more_bytes
         loan.size_bytes += more_bytes
+        self._shares.add(loan.client.holder, more_bytes)
         if not loan.size_bytes:
             self._loans.pop(loan, None)
         for held, name in ((self._of_address, loan.client.address), (self._of_account, loan.client.account)):
@@ -191,6 +196,7 @@ class CappedBudget(Budget):
 
     The oldest loan of a principal may exceed the share, so that loans which grow in steps cannot deadlock. A recall
     fails the holder's request, so it is made only for a principal that holds less, or if the holder is stalled.
+    Each origin gets a fair share of the principal's share.
     """
 
     def __init__(self, total: int, share: int, what: str, waiting_max: int = WAITING_MAX) -> None:
@@ -241,7 +247,10 @@ class CappedBudget(Budget):
     def _is_within_share(self, loan: Loan, size_bytes: int) -> bool:
         principal = loan.client.principal
         oldest = next(iter(self._of_principal.get(principal, ())), loan)
-        return loan is oldest or self._held_by[principal] + size_bytes <= self.share
+        held = self._held_by[principal]
+        of_origin = min(self._shares.held_by(loan.client.holder), held) if loan.client.origin else 0
+        is_origin_within = not of_origin or of_origin + size_bytes <= share_of(self.share, held - of_origin)
+        return loan is oldest or (held + size_bytes <= self.share and is_origin_within)
 
     def _recall_loans(self) -> None:
         """Recall one loan for each principal that waits."""

@@ -1,7 +1,9 @@
-"""Runs a function on many items, with a bound on the calls in progress."""
+"""Runs a function on many items with a bound on the calls in progress, and counts the waiters of shared work."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Final, TypeVar
 
 CONCURRENCY: Final = 8
@@ -21,3 +23,24 @@ async def each(function: Callable[[Item], Awaitable[Result]], items: Sequence[It
                 raise result
             results.append(result)
     return results
+
+
+class Waiters:
+    """Counts the requests that wait for each of several shared operations, which are named by keys."""
+
+    def __init__(self) -> None:
+        self._counts = Counter[object]()
+
+    def __contains__(self, key: object) -> bool:
+        return key in self._counts
+
+    @contextmanager
+    def waiting_for(self, key: object) -> Iterator[None]:
+        """Surround one request's wait."""
+        self._counts[key] += 1
+        try:
+            yield
+        finally:
+            self._counts[key] -= 1
+            if not self._counts[key]:
+                del self._counts[key]

@@ -3,18 +3,21 @@
 A document is whatever is held whole rather than streamed: a body in JSON or XML, its decoded form, a stored file or
 record, a response. The listener opens a scope for each request. Code that is about to hold a document whose size a
 client has chosen calls `reserve` first. Everything is released when the response has been sent.
+
+The scope also connects the code that serves a request with its listener: see `claim_share` and `unless_client_leaves`.
 """
 
 import asyncio
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from typing import Final, Protocol, TypeVar
 
 from impl.base.budget import WAITING_MAX, CappedBudget, Loan
-from impl.base.errors import DocumentTooLarge
-from impl.base.requester import CLIENT, Client
+from impl.base.errors import DocumentTooLarge, Overloaded
+from impl.base.requester import ARRIVAL, CLIENT, Client
+from impl.base.shares import Holder
 
 FREE_BYTES: Final = 128 * 1024
 """What each request may hold outside the budget, so that small requests never wait."""
@@ -33,8 +36,11 @@ INLINE_PARSE_BYTES_MAX: Final = 8 * 1024
 PARSING_MAX: Final = 16
 """The principals that may have a larger one queued for the parser's thread, each of them one."""
 _PARSER: Final = ThreadPoolExecutor(1, "parser")  # parsing holds the GIL: more threads would only slow the event loop
+CANCEL_CHECK_S: Final = 1.0
+"""How often a request that waits checks whether its client has left."""
 
 T = TypeVar("T")
+Claim = Callable[[Holder], None]
 
 
 class Peer(Protocol):
@@ -62,16 +68,20 @@ class DocumentBudget(CappedBudget):
 
 
 class RequestScope:
-    """The reservations of one request. Background work has no `peer`. It must be closed."""
+    """The reservations of one request. Background work has no `peer`. It must be closed.
 
-    __slots__ = ("_held_since_s", "_is_closed", "_loans", "_peer", "_sizes", "_total_bytes", "budget")
+    `claim` counts the request against a holder's share of the listener's requests, or raises Overloaded.
+    """
 
-    def __init__(self, budget: DocumentBudget, peer: Peer | None) -> None:
+    __slots__ = ("_held_since_s", "_is_closed", "_loans", "_peer", "_sizes", "_total_bytes", "budget", "claim")
+
+    def __init__(self, budget: DocumentBudget, peer: Peer | None, claim: Claim | None = None) -> None:
         self.budget = budget
+        self.claim = claim
         self._peer = peer
         self._sizes: dict[str, int] = {}
         self._total_bytes = 0
-        self._loans: dict[Client, Loan] = {}  # before authentication, the client is only an address
+        self._loans: dict[str, Loan] = {}  # by principal, which is only an address before authentication
         self._held_since_s = 0.0
         self._is_closed = False
 
@@ -79,6 +89,11 @@ class RequestScope:
     def is_cancelled(self) -> bool:
         """Is nobody waiting for the response any more?"""
         return self._peer is not None and self._peer.is_cancelled
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the request is still in progress although its client has left."""
+        return not self._is_closed and self.is_cancelled
 
     async def reserve(self, name: str, size_bytes: int) -> None:
         """See the function `reserve`."""
@@ -118,9 +133,9 @@ class RequestScope:
             loan.give_back()
 
     def _loan(self) -> Loan:
-        if (client := CLIENT.get()) not in self._loans:
-            self._loans[client] = Loan(self.budget, client, self._recall, self._is_stalled)
-        return self._loans[client]
+        if (principal := CLIENT.get().principal) not in self._loans:
+            self._loans[principal] = Loan(self.budget, CLIENT.get(), self._recall, self._is_stalled)
+        return self._loans[principal]
 
     def _recall(self) -> bool:
         if self._peer is None or self._peer.waiting_since_s is None or _age_s(self._held_since_s) < GRACE_S:
@@ -138,14 +153,72 @@ SCOPE: Final[ContextVar[RequestScope | None]] = ContextVar("request_scope", defa
 
 
 @contextmanager
-def request_scope(budget: DocumentBudget, peer: Peer | None = None) -> Iterator[RequestScope]:
+def request_scope(
+    budget: DocumentBudget, peer: Peer | None = None, claim: Claim | None = None
+) -> Iterator[RequestScope]:
     """Run the block as one request."""
-    token = SCOPE.set(scope := RequestScope(budget, peer))
+    token = SCOPE.set(scope := RequestScope(budget, peer, claim))
     try:
         yield scope
     finally:
         scope.close()
         SCOPE.reset(token)
+
+
+def claim_share(origin_id: str = "") -> None:
+    """Count the current request, and the memory that it takes from now on, against its account and this origin.
+
+    Call this after authentication, and before the request has any effect. Raises Overloaded if the account or the
+    origin has used up its share of the requests in progress.
+    """
+    client = CLIENT.get()
+    CLIENT.set(client := Client(client.address, client.account, origin_id))
+    if (scope := SCOPE.get()) is not None and scope.claim is not None:
+        scope.claim(client.holder)
+
+
+async def unless_client_leaves(wait: Awaitable[T], is_shared: Callable[[], bool] = lambda: False) -> T:
+    """Return the result of a wait for an origin, but cancel the wait if it is for a GET or HEAD whose client has left.
+
+    The wait goes on while `is_shared` returns true, which means that other requests need its result. A write is never
+    interrupted, not even while it reads. Neither is a task that has outlived the request which started it.
+
+    Raises:
+        Overloaded: The wait was cancelled. A client that has closed only its sending side receives this error.
+    """
+    scope, arrival = SCOPE.get(), ARRIVAL.get()
+    if scope is None or arrival is None or arrival.method not in ("GET", "HEAD"):
+        return await wait
+    loop, interruption = asyncio.get_running_loop(), asyncio.timeout(None)
+    watch = ClientWatch(lambda: scope.is_abandoned and not is_shared(), lambda: interruption.reschedule(loop.time()))
+    try:
+        async with interruption:
+            return await wait
+    except TimeoutError:
+        if not interruption.expired():
+            raise
+    finally:
+        watch.end()
+    raise Overloaded("the client closed its connection while the request waited for an origin; keep it open")
+
+
+class ClientWatch:
+    """Checks `has_left` every CANCEL_CHECK_S until `end` is called, and calls `on_left` once if it returns true."""
+
+    def __init__(self, has_left: Callable[[], bool], on_left: Callable[[], None]) -> None:
+        self._has_left = has_left
+        self._on_left = on_left
+        self._timer = asyncio.get_running_loop().call_later(CANCEL_CHECK_S, self._check)
+
+    def end(self) -> None:
+        """Stop checking."""
+        self._timer.cancel()
+
+    def _check(self) -> None:
+        if self._has_left():
+            self._on_left()
+        else:
+            self._timer = asyncio.get_running_loop().call_later(CANCEL_CHECK_S, self._check)
 
 
 async def reserve(name: str, size_bytes: int) -> None:

@@ -10,12 +10,23 @@ from typing import Final
 
 import msgspec
 
+from impl.base.shares import Holder
+
 
 class Client(msgspec.Struct, frozen=True):
-    """`address` is the network that the connection comes from, `account` the signer of the request; "" if unknown."""
+    """`address` is the network that the connection comes from, `account` the signer of the request; "" if unknown.
+
+    `origin` is the id of the origin of the request's bucket, or "" if the bucket has no origin of its own.
+    """
 
     address: str = ""
     account: str = ""
+    origin: str = ""
+
+    @property
+    def holder(self) -> Holder:
+        """The account and the origin whose fair shares the request uses."""
+        return Holder(self.account, self.origin)
 
     @property
     def principal(self) -> str:

@@ -7,10 +7,12 @@ can cut this node off from its cluster.
 
 import heapq
 import ipaddress
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, Generic, Protocol, TypeVar
 
+from impl.base.errors import Overloaded
 from impl.base.requester import Client
+from impl.base.shares import Holder, Shares
 
 RESERVED_MAX: Final = 256
 """Connections beyond the limit, for vital requests."""
@@ -127,12 +129,15 @@ class InProgress:
     """The requests in progress. At the limit, the address that has most of them loses one.
 
     Requests take long when their clients read or send slowly, so a few slow clients would otherwise exclude all others.
+    Requests also take long when they wait for an origin, so each account and each origin has only a fair share of them.
     """
 
     def __init__(self, requests_max: int) -> None:
         self.requests_max = requests_max
         self._of_address: dict[str, set[ActiveRequest]] = {}
         self._count = 0
+        self._holders: dict[ActiveRequest, Holder] = {}
+        self._shares = Shares()
 
     def __len__(self) -> int:
         return self._count
@@ -144,6 +149,7 @@ class InProgress:
 
     def end(self, request: ActiveRequest) -> None:
         """Stop counting a request, if it is still counted."""
+        self._release_share(request)
         address = request.client.address
         of_address = self._of_address.get(address, set())
         if request in of_address:
@@ -157,10 +163,33 @@ class InProgress:
 
         Beyond the limit, one of a client that has more of them gives way, if any of these waits for its client.
         """
-        if self._count <= self.requests_max:
-            return True
-        own = len(self._of_address[request.client.address])
-        for of_address in sorted(self._of_address.values(), key=len, reverse=True):
+        return self._count <= self.requests_max or self._displace_for(request, self._of_address)
+
+    def claim(self, request: ActiveRequest, holder: Holder) -> None:
+        """Count a request against a holder's fair share until `end`. This replaces an earlier claim of the request.
+
+        If the share is used up, a slow request of the same account or origin gives way as in `has_space_for`.
+        Raises Overloaded if there is none.
+        """
+        self._release_share(request)
+        if not self._shares.may_take(holder, self.requests_max):
+            rivals = {request.client.address: {request}}
+            for other, its in self._holders.items():
+                if its.account == holder.account or (holder.origin and its.origin == holder.origin):
+                    rivals.setdefault(other.client.address, set()).add(other)
+            if not self._displace_for(request, rivals):
+                whose = "this account or this bucket's origin" if holder.origin else "this account"
+                raise Overloaded(f"{whose} has too many concurrent requests on this node; slow down")
+        self._holders[request] = holder
+        self._shares.add(holder, 1)
+
+    def _release_share(self, request: ActiveRequest) -> None:
+        if (holder := self._holders.pop(request, None)) is not None:
+            self._shares.add(holder, -1)
+
+    def _displace_for(self, request: ActiveRequest, by_address: Mapping[str, set[ActiveRequest]]) -> bool:
+        own = len(by_address[request.client.address])
+        for of_address in sorted(by_address.values(), key=len, reverse=True):
             if len(of_address) <= own:
                 return False
             waiting = [

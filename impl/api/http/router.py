@@ -348,7 +348,7 @@ class Exchange(HTTPMessageDelegate):
     async def _serve(self) -> None:
         router, request = self._router, self.request
         name, status = "refused", 500
-        SCOPE.set(scope := RequestScope(self._frontend.documents, self))
+        SCOPE.set(scope := RequestScope(self._frontend.documents, self, partial(self._frontend.requests.claim, self)))
         try:
             self._admit()
             is_direct = request.source_ip == self._socket.source_ip
@@ -367,7 +367,8 @@ class Exchange(HTTPMessageDelegate):
                     await asyncio.sleep(0)
                 self._send_head(response, response.body)
         except Exception as error:  # the status may have been sent, so only a reset can report it
-            log.error("response cut short", path=request.path, request_id=request.request_id, error=repr(error))
+            if not (self.is_cancelled and isinstance(error, Overloaded)):
+                log.error("response cut short", path=request.path, request_id=request.request_id, error=repr(error))
             if not isinstance(error, AmberioError | OSError):
                 asyncio.get_running_loop().call_exception_handler({"message": "a response failed", "exception": error})
             self._is_closed = True

@@ -21,6 +21,7 @@ from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.native.inputs import BLOBS, OWNER_EXPECTED
 from impl.base.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
+from impl.base.request_scope import claim_share
 from impl.base.s3_errors import AccessDenied, InvalidRequest
 from impl.config.apis import NativeSettings
 from impl.config.monitoring import HEALTH, METRICS, MonitoringSettings
@@ -74,6 +75,8 @@ class AccessGuard:
                 head = request.method, request.path, request.query, request.headers
                 check_again_at_end(request, partial(self.verifier.verify, *head, now_s), self._buckets.node)
             if verified.identity.root:
+                if name not in (HEALTH, METRICS) and not name.startswith(ADMIN):  # operators need those in an overload
+                    claim_share()
                 check_body(request, verified.payload)
                 return await handle(request)
             right = needs(request)
@@ -94,6 +97,7 @@ class AccessGuard:
                     raise authorizer.refusal(verdict, str(refusal))
             check_body(request, verified.payload)
             request.bucket = authorizer.bucket
+            claim_share(request.bucket.origin_id if request.bucket else "")
             return await (handle(request) if name == "put" else _hiding_absence(handle, request, authorizer, right.key))
 
         return checked

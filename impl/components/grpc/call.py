@@ -14,6 +14,7 @@ from impl.api.http.frontend import Frontend
 from impl.base.errors import BodyCutShort, InvalidArgument, Overloaded, RequestTimeout
 from impl.base.request_scope import DocumentBudget, RequestScope
 from impl.base.requester import Client
+from impl.base.shares import Holder
 from impl.components.grpc.relay import Relay
 from impl.components.grpc.schema import Message, size_beside_data
 
@@ -36,7 +37,7 @@ class Call:
     """
 
     def __init__(self, context: Any, method: Any, relay: Relay, frontend: Frontend, limits: CallLimits) -> None:
-        self.scope = RequestScope(limits.documents, self)
+        self.scope = RequestScope(limits.documents, self, self._claim)
         self._message_bytes_max = limits.message_bytes_max
         self.name: str = method.name
         self.relay = relay
@@ -78,6 +79,10 @@ class Call:
             self._has_place = False
             self.relay.count_calls(-1)
             self._in_progress.end(self)
+
+    def _claim(self, holder: Holder) -> None:
+        if self._has_place:
+            self._in_progress.claim(self, holder)
 
     def give_way(self) -> None:
         """Stop waiting for the client, as others need this request slot."""

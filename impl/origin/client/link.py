@@ -1,5 +1,6 @@
 """What all requests of one node to one origin share: a circuit breaker, bandwidth caps, and counters."""
 
+import asyncio
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -74,7 +75,11 @@ class Bandwidth:
         if bytes_per_s:
             now_s = self._clock.monotonic_s()
             self._free_at_s = max(self._free_at_s, now_s - BURST_S) + size_bytes / bytes_per_s
-            await self._clock.sleep(max(self._free_at_s - now_s, 0))
+            try:
+                await self._clock.sleep(max(self._free_at_s - now_s, 0))
+            except asyncio.CancelledError:  # otherwise clients that have left would delay all later transfers
+                self._free_at_s -= size_bytes / bytes_per_s
+                raise
 
 
 class Breaker:

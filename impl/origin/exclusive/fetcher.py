@@ -15,6 +15,7 @@ from prometheus_client import Metric
 from prometheus_client.registry import Collector
 
 from impl.base import metrics
+from impl.base.concurrency import Waiters
 from impl.base.errors import (
     NotAtOrigin,
     OriginChanged,
@@ -25,6 +26,7 @@ from impl.base.errors import (
     ReplacedMeanwhile,
 )
 from impl.base.model import ORIGIN_ETAG, Head, PartRef, is_version, object_of, version_path
+from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
 from impl.node.interface import Source
 from impl.origin.bucket import labels, records
@@ -44,6 +46,7 @@ class Fetcher(Collector):
     def __init__(self, resolver: Resolver) -> None:
         self._resolver = resolver
         self._fetching: dict[tuple[str, str], asyncio.Task[bytes]] = {}
+        self._waiters = Waiters()
         self._parts = 0
         self._size_bytes = 0
         self._shared = 0
@@ -127,16 +130,21 @@ class Fetcher(Collector):
         self, key: tuple[str, str], fetch: Callable[P, Coroutine[Any, Any, bytes]], *given: P.args, **named: P.kwargs
     ) -> bytes:
         task = self._fetching.get(key)
-        if task is None:
+        if task is None or task.cancelling():
             task = self._fetching[key] = asyncio.get_running_loop().create_task(fetch(*given, **named))
             task.add_done_callback(partial(self._fetched, key))
         else:
             self._shared += 1
-        # one reader that disconnects must not cancel the fetch for the others
-        return await asyncio.shield(task)
+        try:
+            with self._waiters.waiting_for(task):
+                return await unless_client_leaves(asyncio.shield(task))
+        finally:
+            if task not in self._waiters:  # one reader that disconnects must not cancel the fetch for the others
+                task.cancel()
 
     def _fetched(self, key: tuple[str, str], task: asyncio.Task[bytes]) -> None:
-        del self._fetching[key]
+        if self._fetching.get(key) is task:
+            del self._fetching[key]
         error = None if task.cancelled() else task.exception()  # the readers got it, if any were left
         if isinstance(error, OriginUnavailable | OriginRefused):
             self._resolver.failed(key[0], error)

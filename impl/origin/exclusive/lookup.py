@@ -16,6 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from impl.base.concurrency import Waiters
 from impl.base.errors import AmberioError, LookupExpired, NotAtOrigin, OriginChanged, OriginError, OriginUnavailable
 from impl.base.model import (
     FOREIGN,
@@ -26,6 +27,7 @@ from impl.base.model import (
     present,
     with_attribute,
 )
+from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import current_read, note_miss
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Chosen, Coordinator
@@ -90,6 +92,7 @@ class Lookup:
         """For how long a response counts, from before its request. The other half allows for the rates of clocks."""
         self._missing_since_s: OrderedDict[tuple[str, str], float] = OrderedDict()
         self._asking: dict[str, asyncio.Event] = {}
+        self._waiters = Waiters()
 
     def may_have(self, tier: OriginTier, path: str) -> bool:
         """Can an origin have an object for this path?"""
@@ -198,7 +201,8 @@ class Lookup:
                 return head, since_s + self.valid_s
             note_miss()
             if (concurrent := concurrent or self._asking.get(path)) and not attempt and not is_optional:
-                await concurrent.wait()
+                with self._waiters.waiting_for(path):
+                    await unless_client_leaves(concurrent.wait())
                 continue
             if attempt or tier.monitor.trouble:  # the link may be too slow for more
                 body_bytes = min(body_bytes, INLINE_BODY_BYTES_MAX)
@@ -242,7 +246,8 @@ class Lookup:
         """Write the head of the origin's object in the place of `found`, or remember that there is none."""
         asked_s, has_records = self._clock.monotonic_s(), await self.importer.sources_of(path)
         asked, tier = tier, await self._moved_to(path) or tier
-        about, body = await _ask(tier, path, body_bytes, OPTIONAL_S if is_optional else None) or (None, None)
+        asking = _ask(tier, path, body_bytes, OPTIONAL_S if is_optional else None)
+        about, body = await unless_client_leaves(asking, is_shared=lambda: path in self._waiters) or (None, None)
         if about is not None and self._resolver.hides(tier, labels.seen(about, self._site)):
             about = None
         if about is not None and await self._resolver.is_stale(tier, path, labels.seen(about, self._site)):

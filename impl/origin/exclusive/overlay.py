@@ -25,6 +25,7 @@ from impl.base.model import (
     object_of,
     versions_prefix,
 )
+from impl.base.request_scope import unless_client_leaves
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
@@ -188,7 +189,7 @@ async def _list(
     for _ in range(REQUESTS_PER_PAGE_MAX):
         try:
             async with asyncio.timeout(LIST_S):
-                page = await tier.origin_bucket.list(tier.key_of(prefix), token, rows)
+                page = await unless_client_leaves(tier.origin_bucket.list(tier.key_of(prefix), token, rows))
         except TimeoutError:
             tier.monitor.failed(failure := OriginUnavailable(f"no response to a list within {LIST_S:g} s"))
             raise failure from None

@@ -2,15 +2,20 @@
 
 Pages are named by the ETag and size of their object, and fetched under that ETag. So they never need invalidating, and
 a response that is made of them never mixes two versions. The readers' side is `pages.py`.
+
+A fetch that nobody waits for any more is dropped from its origin's queue. Readers may be on other nodes, so they show
+that they still wait by repeating their calls. A fetch that has begun runs to its end, and its pages are cached.
 """
 
 import asyncio
+import math
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing
 from itertools import groupby
 from typing import Final
 
 from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable, Overloaded, ReplacedMeanwhile
+from impl.base.shares import Holder, Shares
 from impl.config.limits import AdvancedSettings
 from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
@@ -21,13 +26,19 @@ from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PutPages, ReadP
 FETCHES_MAX: Final = 32
 """Concurrent fetches from one origin. Each holds up to a block in memory, and a copy while that is stored."""
 PENDING_PAGES_MAX: Final = 65_536
+"""The pages of all fetches, of which each origin gets a fair share."""
+REPEAT_S: Final = 1.0
+"""How long a call waits for a queued fetch before its reader has to repeat it."""
+WANTED_S: Final = 2 * REPEAT_S
+"""How long a queued fetch stays wanted after a call."""
 PROMPT_S: Final = 0.1
 
 Pieces = AsyncGenerator[bytes, None]
 FetchRange = Callable[[Body, int, int], Pieces]
 """Reads the bytes [start, stop) at the origin. Raises ReplacedMeanwhile if that has another object now, or none."""
 _Page = bytes | memoryview
-_Pending = asyncio.Future[_Page | AmberioError]
+_Pending = asyncio.Future[_Page | AmberioError | None]
+"""The result is None if the page's fetch was dropped."""
 
 
 async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pieces:
@@ -57,6 +68,9 @@ class Blocks:
         self._page_bytes = advanced.cache_page_bytes
         self._pending: dict[Name, _Pending] = {}
         """The pages of all fetches, until the store has them."""
+        self._shares = Shares()
+        self._wanted_until_s: dict[Name, float] = {}
+        """The pages whose fetches are queued, and until when a reader waits for each, by the event loop's clock."""
         self._fetches: dict[str, asyncio.Semaphore] = {}
 
     async def read(self, call: ReadPages) -> PagesRead:
@@ -71,16 +85,26 @@ class Blocks:
         pages = dict(self._pages_in(cached))
         missing = [name for name in names if name not in pages and name not in pending]
         for run in self._consecutive([name for name in missing if name not in self._pending]):
-            if len(self._pending) >= PENDING_PAGES_MAX:
-                raise Overloaded("too many reads wait for an origin; slow down")
+            if not self._shares.may_take(Holder(origin=call.body.origin_id), PENDING_PAGES_MAX):
+                raise Overloaded("too many reads wait for this bucket's origin; slow down")
+            self._wanted_until_s |= dict.fromkeys(run, -math.inf)
             self._begin(call.body, run, None)
         pending |= {name: self._pending[name] for name in missing}
         is_hit = all(page.done() for page in pending.values())
+        queued = [name for name in pending if name in self._wanted_until_s]
+        until_s = asyncio.get_running_loop().time() + WANTED_S if call.is_repeated else math.inf
+        self._wanted_until_s |= {name: max(self._wanted_until_s[name], until_s) for name in queued}
         if call.is_prompt and pending and (await asyncio.wait(pending.values(), timeout=PROMPT_S))[1]:
             return PagesRead(b"", is_hit=False)
+        if call.is_repeated and queued and not call.is_prompt:
+            await asyncio.wait(pending.values(), timeout=REPEAT_S)
+            if any(name in self._wanted_until_s for name in queued):
+                return PagesRead(b"", is_hit=False, is_queued=True)
         for name, page in reversed(pending.items()):  # the last one first, to wake up only once
             if isinstance(result := await asyncio.shield(page), AmberioError):
                 raise result
+            if result is None:
+                return await self.read(call)
             pages[name] = result
         return PagesRead(b"" if call.is_prefetch else b"".join(map(pages.__getitem__, names))[wanted], is_hit)
 
@@ -107,13 +131,17 @@ class Blocks:
     def _begin(self, body: Body, names: Sequence[Name], pieces: Pieces | None) -> asyncio.Task[None]:
         pending: dict[Name, _Pending] = {name: asyncio.get_running_loop().create_future() for name in names}
         self._pending |= pending
+        self._shares.add(Holder(origin=body.origin_id), len(pending))
         return self._calls.spawn(self._fill(body, pending, pieces))
 
     async def _fill(self, body: Body, pending: dict[Name, _Pending], pieces: Pieces | None) -> None:
         names, received = list(pending), list[_Page]()
-        failure: AmberioError = OriginUnavailable("the fetch from the origin was interrupted; try again")
+        failure: AmberioError | None = OriginUnavailable("the fetch from the origin was interrupted; try again")
         try:
             async with self._fetches.setdefault(body.origin_id, asyncio.Semaphore(FETCHES_MAX)):
+                if pieces is None and not self._dequeue(names):
+                    failure = None
+                    return
                 try:
                     async for name, page in self._resuming(body, names.copy(), pieces):
                         received.append(page)
@@ -123,11 +151,16 @@ class Blocks:
                 if received:
                     await self._store.put({names[0]: b"".join(received)})
         finally:
+            self._shares.add(Holder(origin=body.origin_id), -len(pending))
             for name, waiting in pending.items():
                 if not waiting.done():
                     waiting.set_result(failure)
                 if self._pending.get(name) is waiting:
                     del self._pending[name]
+
+    def _dequeue(self, names: Sequence[Name]) -> bool:
+        """Take the pages of a fetch off the queue, and return whether a reader still waits for any of them."""
+        return max(self._wanted_until_s.pop(name, math.inf) for name in names) >= asyncio.get_running_loop().time()
 
     async def _resuming(
         self, body: Body, names: list[Name], adopted: Pieces | None

@@ -66,6 +66,8 @@ class PagesRead(msgspec.Struct, frozen=True, array_like=True):
 
     content: bytes
     is_hit: bool
+    is_queued: bool = False
+    """Whether there is no content because a fetch has not begun yet. The caller then repeats its call."""
 
 
 class OriginLag(msgspec.Struct, frozen=True):
@@ -80,6 +82,10 @@ class OriginLag(msgspec.Struct, frozen=True):
     quarantined: dict[str, str]
     fenced: str | None = None
     """Why this site may not write there, if so."""
+    dirty_bytes: dict[str, int] = {}
+    """The bytes that cannot be evicted yet, by the reason: `unshipped`, `quarantined` or `unfinalized`."""
+    throttled: str | None = None
+    """Why writes are refused, if those bytes have used up the origin's share of the cache."""
 
 
 class NodeReport(msgspec.Struct, frozen=True):
@@ -168,6 +174,8 @@ class ReadPages(_Call, frozen=True):
     stop: int
     is_prefetch: bool = False
     is_prompt: bool = False
+    is_repeated: bool = False
+    """Whether the caller understands `PagesRead.is_queued`. Its queued fetches are dropped when it stops calling."""
 
 
 class PutPages(_Call, frozen=True):
@@ -274,7 +282,9 @@ class NodeCalls(Generic[Call]):
         failure, response = wire.decode(payload, type=tuple[_Failure | None, msgspec.Raw])
         if failure is None:
             result = wire.decode(response, type=response_type)
-            return cast(T, PagesRead(pages, result.is_hit)) if isinstance(result, PagesRead) else result
+            return (
+                cast(T, PagesRead(pages, result.is_hit, result.is_queued)) if isinstance(result, PagesRead) else result
+            )
         raise failure.error()
 
     async def ask_each(self, calls: Mapping[str, Call], response_type: type[T]) -> tuple[dict[str, T], dict[str, str]]:
@@ -300,7 +310,7 @@ class NodeCalls(Generic[Call]):
         except AmberioError as error:
             return wire.encode((_Failure.of(error), None)), b""
         if isinstance(result, PagesRead):
-            return wire.encode((None, PagesRead(b"", result.is_hit))), result.content
+            return wire.encode((None, PagesRead(b"", result.is_hit, result.is_queued))), result.content
         return wire.encode((None, result)), b""
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:

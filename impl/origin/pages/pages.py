@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from impl.base.budget import Budget
 from impl.base.errors import AmberioError, PeerError
+from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
 from impl.node.context import NodeContext
 from impl.node.parts.uploads import MID_STREAM_WAIT_S, LentPart
@@ -144,7 +145,7 @@ class Pages:
 
     async def _read_block(self, call: ReadPages) -> bytes:
         try:
-            result = await self._ask(call)
+            result = await unless_client_leaves(self._ask(call))
         except AmberioError:
             note_miss()
             raise
@@ -153,6 +154,12 @@ class Pages:
         return result.content
 
     async def _ask(self, call: ReadPages) -> PagesRead:
+        call = replace(call, is_repeated=True)
+        while (result := await self._ask_once(call)).is_queued:
+            pass
+        return result
+
+    async def _ask_once(self, call: ReadPages) -> PagesRead:
         *others, last = self.nodes_for(call.body, call.start)
         for node in others:
             with suppress(PeerError):

@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from impl.base.errors import AmberioError, NegativeResponse, OriginOutcomeUnknown, OutcomeUnknown, ReplacedMeanwhile
+from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
 from impl.origin.client.link import Traffic
 from impl.origin.client.requests import OriginRequest
@@ -51,7 +52,7 @@ class SharedBucket:
 
     async def call(self, request: OriginRequest) -> tuple[OriginResponse, bytes]:
         """Pass on a request that changes no object. If it shows current ones, call `observed` before answering."""
-        return await (await self.origins.client(self.name, self.origin)).call(request)
+        return await unless_client_leaves((await self.origins.client(self.name, self.origin)).call(request))
 
     async def bypass(self, request: OriginRequest) -> OriginResponse:
         """Pass on a read of one object. Later reads are not older than what it shows."""
@@ -59,7 +60,7 @@ class SharedBucket:
         note_miss()
         is_current = "versionId" not in request.query
         try:
-            response = await (await self.origins.client(self.name, self.origin)).open(request)
+            response = await unless_client_leaves((await self.origins.client(self.name, self.origin)).open(request))
         except NegativeResponse as refusal:
             if is_current and refusal.reply.status in _ABOUT_OBJECT:
                 await self.observed({request.key: None})

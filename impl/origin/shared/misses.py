@@ -3,7 +3,8 @@
 from collections.abc import Mapping
 from typing import Final
 
-from impl.base.errors import NegativeResponse, OriginUnavailable
+from impl.base.errors import NegativeResponse, OriginUnavailable, Overloaded
+from impl.base.shares import Holder, Shares
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.responses import OriginResponse
@@ -15,6 +16,8 @@ from impl.protocol.cache import Description
 CHECKSUM_START: Final = "x-amz-checksum-"
 ARRIVING_BYTES_MAX: Final = 128 * 1024 * 1024
 """The size of all responses that misses receive at once. Beyond it, readers fetch their pages in turn."""
+MISSES_MAX: Final = 2048
+"""The misses in progress, of which each origin gets a fair share. A miss goes on if its readers leave."""
 _OF_OBJECTS: Final = (
     *("cache-control", "content-disposition", "content-encoding", "content-language", "content-type", "expires"),
     *("last-modified", "x-amz-meta-", "x-amz-version-id", "x-amz-delete-marker", "x-amz-storage-class"),
@@ -42,12 +45,24 @@ class Misses:
         self._blocks = blocks
         self._pages = pages
         self._arriving: dict[OriginResponse, int] = {}
+        self._in_progress = Shares()
 
     async def ask(self, client: OriginClient, key: Key, wanted: Wanted | None, hint: Description | None) -> Found:
         """What the origin has under a key now. `hint` is what it had. Raises OriginUnavailable, NegativeResponse.
 
         A large object that was cached is revalidated by HEAD, not by If-None-Match: metadata can change under one ETag.
+        Raises Overloaded if the origin has used up its share of MISSES_MAX.
         """
+        holder = Holder(origin=key.origin_id)
+        if not self._in_progress.may_take(holder, MISSES_MAX):
+            raise Overloaded("too many lookups wait for this bucket's origin; slow down")
+        self._in_progress.add(holder, 1)
+        try:
+            return await self._ask(client, key, wanted, hint)
+        finally:
+            self._in_progress.add(holder, -1)
+
+    async def _ask(self, client: OriginClient, key: Key, wanted: Wanted | None, hint: Description | None) -> Found:
         is_cached = hint is not None and hint.size_bytes > self._pages.page_bytes
         span = None if wanted is None or is_cached else self._first_range(wanted)
         headers = _WITH_CHECKSUM | ({"range": f"bytes={span}"} if span else {})
@@ -57,7 +72,7 @@ class Misses:
             if refusal.reply.code == "NoSuchKey":
                 return Found(Description(None, 0, object_headers(dict(refusal.reply.headers))))
             if refusal.reply.status == 416 and span:
-                return await self.ask(client, key, None, None)
+                return await self._ask(client, key, None, None)
             raise
         description = _described(response)
         if span is None:

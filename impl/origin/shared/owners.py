@@ -13,8 +13,9 @@ import msgspec
 from impl.base.environment import Clock, Random
 from impl.base.errors import NotReady, OutcomeUnknown, PeerError
 from impl.base.model import CONTROL_START, Stored
+from impl.base.request_scope import unless_client_leaves
 from impl.node.interface import ObjectWriter
-from impl.origin.pages.calls import CacheCall, CacheCalls, Invalidate, Key
+from impl.origin.pages.calls import CacheCall, CacheCalls, Invalidate, Key, Lookup
 from impl.origin.shared.trace import ANY_ETAG, CacheTrace
 from impl.protocol.cache import UNASSIGNED, Assignment, partition_of, reassigned
 from impl.protocol.operations import Condition
@@ -50,7 +51,8 @@ class Owners:
             (owner,) = await self._route(traced_as, [key], without=failed)
             self._rebalance_if_due(partition, owner)
             try:
-                return await self._calls.ask(owner.node, call_in(owner.term), response_type)
+                asking = self._calls.ask(owner.node, call := call_in(owner.term), response_type)
+                return await (unless_client_leaves(asking) if isinstance(call, Lookup) else asking)
             except PeerError:
                 failed.add(owner.node)
         raise NotReady(f"the caches of {', '.join(sorted(failed))} do not answer; try again")

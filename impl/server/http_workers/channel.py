@@ -139,6 +139,10 @@ class Call:
             self.is_cancelled = True
             self.receive(_given_up(), is_last=True)
 
+    def give_way(self) -> None:
+        """End the call, because others need its resources. With this method, a call is the `Peer` of a request."""
+        self.end()
+
     def receive(self, received: Piece | BaseException, *, is_last: bool) -> None:
         """For the channel: a piece or an error has arrived."""
         self._received.append(received)

@@ -7,13 +7,11 @@ from typing import Final, TypeVar
 from impl.api.http.body import BodyStream
 from impl.api.http.exchange import Request, Response
 from impl.base.errors import AmberioError
-from impl.base.request_scope import SCOPE, RequestScope
+from impl.base.request_scope import SCOPE, ClientWatch
 from impl.base.requester import ARRIVAL, CLIENT, CLIENT_REQUEST, Arrival, note_miss
 from impl.server.http_workers import messages
 from impl.server.http_workers.channel import Call, Channel, Piece
 from impl.server.http_workers.messages import Caller, ResponseHead, ToNode, decoder, encode
-
-CANCEL_CHECK_S: Final = 1.0
 
 T = TypeVar("T")
 _NO_ARRIVAL: Final = Arrival(0)
@@ -29,28 +27,34 @@ class NodeLink:
         """Begin a call. Its result may be ignored."""
         client, arrival, named = CLIENT.get(), ARRIVAL.get() or _NO_ARRIVAL, CLIENT_REQUEST.get()
         name = "" if named is None or named.is_finished else named.id
-        caller = Caller(client.address, client.account, arrival.at_ms, arrival.method, arrival.reads_all, name)
+        caller = Caller(
+            client.address, client.account, client.origin, arrival.at_ms, arrival.method, arrival.reads_all, name
+        )
         return self._channel.begin(encode((caller, message)))
 
     async def ask(self, message: ToNode, kind: type[T]) -> T:
         """The result of a call."""
         call = self.begin(message)
+        watch = _watch(call)
         try:
             result: T = decoder(kind)(await call.result())
             return result
         finally:
+            watch.end()
             if call.has_missed:
                 note_miss()
 
     async def stream(self, message: ToNode) -> AsyncGenerator[Piece, None]:
         """The pieces that a call returns."""
         call = self.begin(message)
+        watch = _watch(call)
         try:
             while piece := await call.read():
                 if call.has_missed:
                     note_miss()
                 yield piece
         finally:
+            watch.end()
             call.close()
 
     async def forward(self, request: Request) -> Response:
@@ -58,7 +62,7 @@ class NodeLink:
         body = request.body
         call = self.begin(_forward(request))
         sending = asyncio.create_task(_send_body(call, body)) if isinstance(body, BodyStream) else None
-        watch = _CancellationWatch(call, SCOPE.get())
+        watch = _watch(call)
         try:
             head: ResponseHead = decoder(ResponseHead)(await call.read())
         except BaseException:
@@ -101,7 +105,7 @@ async def _send_body(call: Call, body: BodyStream) -> None:
 
 
 async def _rest_of(call: Call) -> AsyncGenerator[Piece, None]:
-    watch = _CancellationWatch(call, SCOPE.get())
+    watch = _watch(call)
     try:
         while piece := await call.read():
             yield piece
@@ -110,19 +114,7 @@ async def _rest_of(call: Call) -> AsyncGenerator[Piece, None]:
         call.close()
 
 
-class _CancellationWatch:
-    """Tells the node if the client of a long request leaves, so that it can end the request's job."""
-
-    def __init__(self, call: Call, scope: RequestScope | None) -> None:
-        self._call = call
-        self._scope = scope
-        self._timer = asyncio.get_running_loop().call_later(CANCEL_CHECK_S, self._check)
-
-    def end(self) -> None:
-        self._timer.cancel()
-
-    def _check(self) -> None:
-        if self._scope is not None and self._scope.is_cancelled:
-            self._call.cancel()
-        else:
-            self._timer = asyncio.get_running_loop().call_later(CANCEL_CHECK_S, self._check)
+def _watch(call: Call) -> ClientWatch:
+    """Notify the node if the client of a long call leaves, so that it can end a job or a wait for an origin."""
+    scope = SCOPE.get()
+    return ClientWatch(lambda: scope is not None and scope.is_cancelled, call.cancel)

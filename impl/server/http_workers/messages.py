@@ -66,6 +66,7 @@ class Caller(msgspec.Struct, frozen=True, array_like=True):
 
     address: str
     account: str
+    origin: str
     arrived_ms: int
     method: str
     reads_all: bool

@@ -4,6 +4,7 @@ import asyncio
 import pickle
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing
+from functools import partial
 from typing import Final, cast
 
 from impl.api.http.body import BodyStream
@@ -42,12 +43,13 @@ class WorkerCalls:
     async def serve(self, call: Call, encoded: Piece) -> Piece:
         """Execute a call (`channel.Serve`)."""
         caller, message = self._decode(encoded)
-        CLIENT.set(Client(caller.address, caller.account))
+        CLIENT.set(Client(caller.address, caller.account, caller.origin))
         ARRIVAL.set(arrival := Arrival(caller.arrived_ms, caller.method, caller.reads_all, on_miss=(call.note_miss,)))
         if named := ClientRequest(caller.client_request_id) if caller.client_request_id else None:
             CLIENT_REQUEST.set(named)
         try:
-            result = await self._execute(call, message)
+            with request_scope(self._router.frontend.documents, call):
+                result = await self._execute(call, message)
         finally:
             arrival.at_ms = 0
             if named is not None:
@@ -132,11 +134,15 @@ class WorkerCalls:
 
 
 class _Forwarded:
-    """One forwarded request, and its `Peer`. The worker applies the limits on its client, and counts it."""
+    """One forwarded request, and its `Peer`. The worker applies the limits on its client, and counts it.
+
+    The worker may not know the request's account and origin, so their fair shares are also applied here.
+    """
 
     def __init__(self, router: Router, call: Call, forward: messages.Forward) -> None:
         self._router = router
         self._call = call
+        self.client = CLIENT.get()
         self._request = request = Request(
             forward.method, forward.path, forward.query, forward.headers, forward.request_id
         )
@@ -170,10 +176,11 @@ class _Forwarded:
         request, router = self._request, self._router
         operation = router.routes.find(request)
         try:
-            with request_scope(router.frontend.documents, self) as scope:
+            with request_scope(router.frontend.documents, self, partial(router.frontend.requests.claim, self)) as scope:
                 response = router.within_budget(request, scope, await respond_to(request, operation))
                 return await self._send(response, request.operation or operation.name)
         finally:
+            router.frontend.requests.end(self)
             if self._receiving is not None:
                 self._receiving.cancel()
             if self._stream is not None:

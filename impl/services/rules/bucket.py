@@ -15,7 +15,7 @@ from impl.access.acl import PRIVATE, Acl, Ownership, PublicAccessBlockConfigurat
 from impl.access.iam.bindings import bound
 from impl.access.policy import Policy, parse
 from impl.access.principal import Bindings
-from impl.base.model import BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
+from impl.base.model import BUCKET_OWNER, BUCKETS_START, INLINE_BODY_BYTES_MAX, Attributes, Head
 from impl.base.s3_errors import InvalidBucketName, InvalidRequest
 from impl.origin import definition
 from impl.origin.definition import Origin
@@ -37,7 +37,6 @@ DOCUMENTS_BYTES_MAX: Final = INLINE_BODY_BYTES_MAX - 128
 Versioning = Literal["", "Enabled", "Suspended"]
 _VERSIONINGS: Final[dict[str, Versioning]] = {"": "", "Enabled": "Enabled", "Suspended": "Suspended"}
 _CREATED: Final = "created-ms"
-_OWNER: Final = "owner"
 _REGION: Final = "region"
 _VERSIONING: Final = "versioning"
 _ACL: Final = "acl"
@@ -133,6 +132,11 @@ class Bucket(msgspec.Struct, frozen=True):
         return self.origin is not None and self.origin.is_shared
 
     @property
+    def origin_id(self) -> str:
+        """The id of the bucket's own origin, or "" if it has none."""
+        return self.origin.id if self.origin else ""
+
+    @property
     def is_versioned(self) -> bool:
         """Whether each write creates a version of its own, through any API."""
         return self.versioning == "Enabled"
@@ -210,7 +214,7 @@ def of_head(name: str, head: Head) -> Bucket:
     return Bucket(
         name,
         int(kept[_CREATED]),
-        kept[_OWNER],
+        kept[BUCKET_OWNER],
         kept[_REGION],
         head.etag or "",
         _VERSIONINGS[kept.get(_VERSIONING, "")],
@@ -230,7 +234,7 @@ def attributes(bucket: Bucket) -> Attributes:
     """The attributes of a bucket's head."""
     pairs: Attributes = (
         (_CREATED, str(bucket.created_ms)),
-        (_OWNER, bucket.owner),
+        (BUCKET_OWNER, bucket.owner),
         (_REGION, bucket.region),
         (_CREATION_ID, bucket.creation_id),
     )

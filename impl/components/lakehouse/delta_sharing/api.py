@@ -19,7 +19,7 @@ from impl.api.http.arguments import matched
 from impl.api.http.conditions import byte_range
 from impl.api.http.exchange import Request, Response, json_response, read_body
 from impl.base.errors import AmberioError, BadSeal, KeyUnavailable, NeverWritten, NoSuchRoute, RangeNotSatisfiable
-from impl.base.request_scope import reserve_decoded
+from impl.base.request_scope import claim_share, reserve_decoded
 from impl.base.s3_errors import AccessDenied
 from impl.components.lakehouse.catalog.errors import CatalogError, Forbidden
 from impl.components.lakehouse.catalog.formats.tables import Json, refusing
@@ -125,6 +125,7 @@ class SharingApi:
         recipient, token = await self._registry.admit(name, digest, request.source_ip)
         label = f"recipient/{recipient.name}"
         request.signed_by(Identity(label, label, issued=Principal("", label, frozenset(), {}, ())))
+        claim_share()
         return recipient, token
 
     async def _share(self, call: _Call, recipient: Recipient) -> Share:

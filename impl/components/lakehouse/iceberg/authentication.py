@@ -15,7 +15,7 @@ from impl.access.policy_conditions import RequestProperties
 from impl.api.http.exchange import Request, Response, json_response
 from impl.api.native.guard import check_body
 from impl.base.errors import BadSeal, KeyUnavailable
-from impl.base.request_scope import parsed
+from impl.base.request_scope import claim_share, parsed
 from impl.base.s3_errors import S3Error
 from impl.components.lakehouse.catalog.errors import NotAuthorized
 from impl.components.lakehouse.catalog.warehouse import Catalog
@@ -35,7 +35,7 @@ class Authentication:
         self._verifier = verifier
 
     async def verify(self, request: Request) -> RequestProperties:
-        """Set the request's identity, and return what policies may know of it. Raises NotAuthorized, RateLimited."""
+        """Set the request's identity, and return what policies may know of it. Raises NotAuthorized, Overloaded."""
         now_s = self._catalog.clock.now_ms() // 1000
         try:
             verified = await self._sender(request, now_s)
@@ -44,6 +44,7 @@ class Authentication:
                 raise NotAuthorized(f"the credentials are not valid: {error}") from None
             verified = Verified(ANONYMOUS, AuthKind.ANONYMOUS, _UNSIGNED)
         request.signed_by(verified.identity)
+        claim_share()
         return request.properties(now_s * 1000, self._catalog.region, verified.signature)
 
     async def issue_token(self, request: Request, content: bytes) -> Response:

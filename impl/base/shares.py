@@ -1,0 +1,61 @@
+"""The rule by which accounts and origins share a node's requests, memory and dirty bytes. Pure.
+
+A holder may take more only while it holds less than seven eighths of what the other holders leave. A lone holder thus
+gets most of a resource, a newcomer always finds some of it free, and busy holders converge on equal shares. This is the
+dynamic threshold of Choudhury and Hahne ("Dynamic Queue Length Thresholds for Shared-Memory Packet Switches", 1998).
+
+The rule applies to each account, to each origin, and to each origin within the share of an account. For example, of
+1,024 requests, a lone account gets 896. If one of its origins stalls, that origin gets 784 of the 896.
+"""
+
+from collections import Counter
+from typing import Final, NamedTuple
+
+SHARE: Final = 7 / 8
+GUARANTEED_SHARE: Final = 1 / 64
+"""A holder may always have this much of the whole, so that it is not locked out when others exceed their shares."""
+
+
+class Holder(NamedTuple):
+    """An account, and the id of the origin that it uses. Anonymous clients count as one account, named ""."""
+
+    account: str = ""
+    origin: str = ""
+
+
+def share_of(capacity: float, held_by_others: int) -> float:
+    """Return how much of a resource one holder may have."""
+    return SHARE * (capacity - held_by_others)
+
+
+class Shares:
+    """How much of one resource each holder has. The caller enforces the limit on the total, if there is one."""
+
+    def __init__(self) -> None:
+        self.total = 0
+        self._held = Counter[tuple[str | None, str | None]]()
+        """The amounts by account and origin, where None stands for all of them."""
+
+    def add(self, holder: Holder, amount: int) -> None:
+        """Record that a holder has taken this amount, or has released it if the amount is negative."""
+        self.total += amount
+        for key in (holder, (holder.account, None), (None, holder.origin)):
+            if left := self._held.pop(key, 0) + amount:
+                self._held[key] = left
+
+    def held_by(self, holder: Holder) -> int:
+        """Return the amount that a holder has."""
+        return self._held[holder]
+
+    def may_take(self, holder: Holder, capacity: float) -> bool:
+        """Return whether a holder is below its share of a resource of this size."""
+        own, of_account = self._held[holder], self._held[holder.account, None]
+        of_origin = self._held[None, holder.origin] if holder.origin else own
+        if of_origin < GUARANTEED_SHARE * capacity:
+            return True
+        account_share = share_of(capacity, self.total - of_account)
+        if not holder.origin:
+            return of_account < account_share
+        return own < share_of(account_share, of_account - own) and of_origin < share_of(
+            capacity, self.total - of_origin
+        )

@@ -1,0 +1,71 @@
+"""The queue of fetches from an origin keeps only what readers still wait for, on whichever node they are."""
+
+import asyncio
+from collections.abc import Awaitable
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from impl.base.budget import Budget
+from impl.base.errors import Overloaded
+from impl.config.limits import AdvancedSettings
+from impl.origin.pages import blocks
+from impl.origin.pages.blocks import Blocks, Pieces
+from impl.origin.pages.calls import Body, NodeCalls, ReadPages
+from impl.origin.pages.pages import Pages
+from impl.tests.waiting import run_in_idle_time
+
+
+class TwoNodes:
+    """One node reads, and the other fetches from an origin that answers once `is_up` is set."""
+
+    def __init__(self) -> None:
+        self.is_up = asyncio.Event()
+        self.fetched: list[str] = []
+        context = Mock(settings=Mock(advanced=AdvancedSettings()), peers=Mock(call_cache=self._send))
+        self._calls = NodeCalls[ReadPages](context, lambda call: self.blocks.read(call))
+        calls = Mock(ask=self._calls.ask_other, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
+        store = AsyncMock(read=AsyncMock(return_value={}))
+        self.blocks: Blocks = Blocks(store, calls, self._fetch, AdvancedSettings())
+        self._pages = Pages(context, calls, Budget(1, "bytes"))
+
+    def read(self, key: str, origin_id: str = "slow") -> asyncio.Task[None]:
+        return asyncio.create_task(self._pages.prefetch(Body("bucket", origin_id, key, "etag", 1), 0, 1))
+
+    def _send(self, node: str, payload: bytes, timeout_s: float, *, is_brief: bool) -> Awaitable[tuple[bytes, bytes]]:
+        return asyncio.shield(self._calls.serve(payload))  # a cancellation does not reach another node
+
+    async def _fetch(self, body: Body, start: int, stop: int) -> Pieces:
+        await self.is_up.wait()
+        self.fetched.append(body.key)
+        yield b"1"
+
+
+def test_a_queued_fetch_is_dropped_when_its_last_reader_has_left(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def check() -> None:
+        nodes = TwoNodes()
+        *leaving, staying = map(nodes.read, ("begun", "abandoned", "shared", "shared"))
+        await asyncio.sleep(blocks.REPEAT_S)
+        for reader in leaving:
+            reader.cancel()
+        await asyncio.sleep(2 * blocks.WANTED_S)
+        nodes.is_up.set()
+        await staying
+        assert nodes.fetched == ["begun", "shared"]
+
+    for name, value in {"FETCHES_MAX": 1, "REPEAT_S": 0.01, "WANTED_S": 0.02}.items():
+        monkeypatch.setattr(blocks, name, value)
+    run_in_idle_time(check())
+
+
+def test_the_queue_of_one_origin_leaves_space_for_another(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def check() -> None:
+        nodes = TwoNodes()
+        readers = [*map(nodes.read, "abcdefgh"), nodes.read("a", "other")]
+        with pytest.raises(Overloaded):
+            await asyncio.wait_for(readers.pop(7), 1)
+        nodes.is_up.set()
+        await asyncio.gather(*readers)
+
+    monkeypatch.setattr(blocks, "PENDING_PAGES_MAX", 8)
+    run_in_idle_time(check())
