@@ -431,6 +431,9 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
     if lags := [report.lag for report in found.nodes.values() if report.lag]:
         most, oldest_s = max(lags, key=lambda lag: lag.pending), max(lag.oldest_s for lag in lags)
         yield "lag", f"up to {most.pending:,} changes on a node ({size(most.pending_bytes)}), for {oldest_s:.0f} s"
+        if dirty := max((lag.dirty_bytes for lag in lags), key=lambda sizes: sum(sizes.values())):
+            named = ", ".join(f"{size(size_bytes)} {reason}" for reason, size_bytes in dirty.items())
+            yield "dirty", f"not evictable yet on the fullest node: {named}"
     if quarantined := _quarantined(found):
         yield from (("not shipped", f"{path}: {reason}") for path, reason in sorted(quarantined.items()))
         yield "", RESOLVING
@@ -469,5 +472,6 @@ def _trouble(report: NodeReport) -> str | None:
         "origin": report.traffic.trouble,
         "disk": report.disk_trouble,
         "fenced": report.lag and report.lag.fenced,
+        "writes are refused": report.lag and report.lag.throttled,
     }
     return "; ".join(f"{where}: {reason}" for where, reason in reasons.items() if reason) or None

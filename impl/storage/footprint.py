@@ -6,11 +6,12 @@ be missed, so the totals are estimates, and the next count corrects them.
 
 import asyncio
 from collections.abc import Callable, Iterable
-from typing import Final
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 
 from impl.base.model import UPLOAD_PARTS_START, Head, Register, replicated
+from impl.protocol.lineage import earlier_operations, lineage_of
 
 ROW_BYTES: Final = 400
 """The estimated size of a row and its index entries, without path, body, attributes, parts and recent writes."""
@@ -19,15 +20,27 @@ RECENT_BYTES: Final = 100
 PART_REF_BYTES: Final = 75
 
 
+class Dirty(NamedTuple):
+    """A kind of object that cannot be evicted yet: the id of its origin, and the reason.
+
+    If `unless_checked` is set, the object can be evicted after all, provided that the origin checks the conditions of
+    these S3 operations. A register does not show that, and the totals must depend only on registers.
+    """
+
+    origin: str
+    reason: Literal["unshipped", "quarantined", "unfinalized"]
+    unless_checked: frozenset[str] | None = None
+
+
 class Totals(msgspec.Struct):
-    """`dirty_bytes` are the objects, with their rows, that their origin does not have yet.
+    """`dirty_bytes` are the objects that cannot be evicted yet. Those that are not shipped count with their rows.
 
     `other_part_bytes` are the parts of objects that are not cached, but stored for good.
     """
 
     inline_bytes: int = 0
     metadata_bytes: int = 0
-    dirty_bytes: int = 0
+    dirty_bytes: dict[Dirty, int] = {}
     other_part_bytes: int = 0
 
 
@@ -88,6 +101,18 @@ class Footprint:
         row_bytes += RECENT_BYTES * len(head.recent) + PART_REF_BYTES * len(head.parts)
         totals.metadata_bytes += sign * row_bytes
         totals.inline_bytes += sign * inline_bytes(head)
-        totals.dirty_bytes += (
-            0 if is_clean(register) else sign * ((0 if head.is_indexed else head.size_bytes) + row_bytes)
-        )
+        if (kind := _why_dirty(register, head)) is not None:
+            size_bytes = (0 if head.is_indexed else head.size_bytes) + (0 if is_clean(register) else row_bytes)
+            if total_bytes := totals.dirty_bytes.pop(kind, 0) + sign * size_bytes:
+                totals.dirty_bytes[kind] = total_bytes
+
+
+def _why_dirty(register: Register, head: Head) -> Dirty | None:
+    """Return why a head cannot be evicted yet, or None. The rule for shipped heads is `Confirmation.may_evict`."""
+    if not is_clean(register):
+        return Dirty(head.origin, "unshipped" if register.quarantined is None else "quarantined")
+    if head.is_imported or register.is_finalized:
+        return None
+    return Dirty(
+        head.origin, "unfinalized", None if lineage_of(head).has_returned else frozenset(earlier_operations(head))
+    )

@@ -1,10 +1,8 @@
 """Buckets whose origin sends garbage, misleading responses, or nothing."""
 
 import io
-import threading
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -13,8 +11,8 @@ import pytest
 
 from impl.config.schema import MIB
 from integration.support.attached import attached, refusal
-from integration.support.cluster import WAIT_S, Nodes, running, wait_until
-from integration.support.moto_server import Fault, Moto
+from integration.support.cluster import Nodes, running, wait_until
+from integration.support.moto_server import Fault, Moto, stalled
 from integration.support.presets import ADMINISTERED
 
 PARTIAL = '206 Partial Content\r\nETag: "e"\r\nContent-Range: bytes '
@@ -31,18 +29,6 @@ def answer_with(moto: Moto, head: str, body: str) -> None:
         return "cut"
 
     moto.trouble = answer
-
-
-@contextmanager
-def stalled(moto: Moto) -> Iterator[None]:
-    """The origin answers only after the block."""
-    ended = threading.Event()
-    moto.reset()
-    moto.trouble = lambda _: None if ended.wait(2 * WAIT_S) else "cut"
-    try:
-        yield
-    finally:
-        ended.set()
 
 
 @pytest.mark.parametrize(

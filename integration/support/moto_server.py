@@ -16,6 +16,7 @@ from moto.moto_server.werkzeug_app import DomainDispatcherApplication, MotoReque
 from werkzeug.serving import make_server
 
 from impl.origin.definition import SITE_START
+from integration.support.cluster import WAIT_S
 
 Fault = Literal["throttle", "fail", "lose", "refuse", "cut", "damage", "unsaid", "no-upload", "conflict"]
 """What happens to a request: 503 SlowDown; 500; executed, but the connection cut; 403; the connection cut before
@@ -138,6 +139,18 @@ def running() -> Iterator[Moto]:
     finally:
         server.close()
         moto.s3.models.S3_UPLOAD_PART_MIN_SIZE = smallest
+
+
+@contextmanager
+def stalled(moto: Moto) -> Iterator[None]:
+    """The origin answers only after the block."""
+    ended = threading.Event()
+    moto.reset()
+    moto.trouble = lambda _: None if ended.wait(2 * WAIT_S) else "cut"
+    try:
+        yield
+    finally:
+        ended.set()
 
 
 def in_xml(key: str) -> str:

@@ -18,7 +18,8 @@ import msgspec
 import structlog
 
 from impl.base.errors import AmberioError, NotAtOrigin, OriginError
-from impl.base.model import BUCKETS_START, CONTROL_START, SYSTEM_START, Head, object_of
+from impl.base.model import BUCKET_OWNER, BUCKETS_START, CONTROL_START, SYSTEM_START, Head, attribute, object_of
+from impl.base.shares import Holder
 from impl.config.tiers import DEFAULT_START
 from impl.node.context import NodeContext
 from impl.origin.bucket.fence import OriginFence
@@ -115,6 +116,7 @@ class Resolver:
         self._read_bucket = read_bucket
         self.attached: dict[str, tuple[Origin, Route]] = {}
         """The buckets that had an exclusive origin of their own when they were last resolved."""
+        self._owners: dict[str, str] = {}
         self._followers: list[Callable[[str], None]] = []
         self._opened: dict[object, _Opened] = {}
         self._origins = origins
@@ -130,10 +132,11 @@ class Resolver:
             return NO_ROUTE
         if not (bucket := self.bucket_of(path)):
             return self.default_route
-        origin = origin_of(await self._read_bucket(BUCKETS_START + bucket))
-        if origin is None or origin.is_shared:
+        origin = origin_of(head := await self._read_bucket(BUCKETS_START + bucket))
+        if head is None or origin is None or origin.is_shared:
             self.attached.pop(bucket, None)
             return self.default_route if origin is None else NO_ROUTE
+        self._owners[origin.id] = attribute(head.attributes, BUCKET_OWNER)
         known = self.attached.get(bucket)
         if known is None or known[0] != origin:
             known = self.attached[bucket] = origin, self._route_of(bucket, origin)
@@ -188,6 +191,10 @@ class Resolver:
         known = self.attached.get(bucket) if slash else None
         return self.default if known is None else next((tier for tier in known[1].tiers if tier.bucket), self.default)
 
+    def holder_of(self, origin_id: str) -> Holder:
+        """Return an origin together with the account that owned its bucket when that was last resolved."""
+        return Holder(self._owners.get(origin_id, ""), origin_id)
+
     def failed(self, path: str, error: OriginError) -> None:
         """Record that a path's origin does not respond, or refuses all requests."""
         if (tier := self.latest(path)) is not None:
@@ -237,6 +244,7 @@ class Resolver:
             if any(tier.origin_bucket is opened.tier.origin_bucket for tier in self.tiers()):
                 opened.used_s = now_s
             elif now_s - opened.used_s > UNUSED_S:
+                self._owners.pop(opened.tier.id, None)
                 await self._opened.pop(key).tier.origin_bucket.close()
         await asyncio.gather(*(tier.monitor.run_pass() for tier in self.tiers()))
         for tier in self.tiers():

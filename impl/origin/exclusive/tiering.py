@@ -202,7 +202,7 @@ class Tiering(Job):
             return
         await self.check_backlog(path)
         if self._settings.is_cache(tier.id):
-            await self.limit.admit_write()
+            await self.limit.admit_write(tier.id)
 
     async def check_backlog(self, path: str) -> None:
         """Raises Overloaded if the path is written back, and its origin's backlog is too large."""
@@ -442,6 +442,8 @@ class Tiering(Job):
             own = ((path, why) for path, why in named if prefix or self.resolver.latest(path) is tier)
             quarantined |= {object_of(path): why.reason for path, why in own if path.startswith(start)}
         lag = OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s, quarantined)
+        if tier is not None:
+            lag = replace(lag, dirty_bytes=self.limit.dirty_bytes(tier.id), throttled=self.limit.why_throttled(tier.id))
         try:
             if tier is not None:
                 await tier.refuse_if_fenced(renews=True)

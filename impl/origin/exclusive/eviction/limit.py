@@ -5,9 +5,13 @@ can be evicted: its parts by `parts.py`, an inline body and the register by `row
 page cache, which keeps one copy in the cluster, and so gets all that the others do not use.
 
 The registers' shares are fixed. Parts give way as the page cache grows.
+
+Bytes that cannot be evicted yet are *dirty*. Each origin, and each account that owns buckets with origins, may fill a
+fair share of the limit with them (impl/base/shares.py). Beyond that share, only its own writes are refused.
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
@@ -18,6 +22,7 @@ from impl.base import metrics
 from impl.base.background import BackgroundTask, Job
 from impl.base.errors import Overloaded
 from impl.base.model import PART_BYTES, VERSIONS_START, Register, object_of, replicated
+from impl.base.shares import SHARE, Shares
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import Lister
 from impl.origin.disk.store import CacheStore
@@ -26,7 +31,7 @@ from impl.origin.exclusive.eviction.parts import BACKOFF_FACTOR, BACKOFF_S_MAX, 
 from impl.origin.exclusive.eviction.rows import PAGE_PAUSE_S, Kind, RowEvictor
 from impl.origin.exclusive.eviction.usage import ReplicaUsage
 from impl.origin.exclusive.resolver import Resolver
-from impl.storage.footprint import Footprint
+from impl.storage.footprint import Dirty, Footprint
 
 INLINE_SHARE: Final = 0.25
 METADATA_SHARE: Final = 0.125
@@ -59,6 +64,7 @@ class CacheLimit(Job):
         self._resolver = resolver
         self._limit_bytes = context.settings.cache.size_bytes
         self._full_bytes = max(self._limit_bytes, FULL_BYTES_MIN)
+        self._dirty_bytes_max = max(self._limit_bytes, FULL_BYTES_MIN / SHARE**2)  # for a lone origin's share
         self._pages = pages
         self._rows = rows
         self.parts = PartEvictor(
@@ -81,13 +87,28 @@ class CacheLimit(Job):
         self._is_stuck = False
         self.tasks = (BackgroundTask("evicting", self.run_pass, self._until_due, waits_first=True),)
 
-    async def admit_write(self) -> None:
-        """Wait for eviction if writes have outrun it. Raises Overloaded while dirty data fills the cache."""
-        if (dirty_bytes := self._footprint.totals.dirty_bytes) > self._full_bytes:
-            raise Overloaded(
-                f"{dirty_bytes} bytes cannot be evicted, as their origins do not have them yet, and "
-                f"cache.size_bytes is {self._limit_bytes}; nothing was written; try again later"
-            )
+    def dirty_bytes(self, origin_id: str) -> dict[str, int]:
+        """Return the bytes of an origin's objects that this node cannot evict yet, by `Dirty.reason`."""
+        by_reason = Counter[str]()
+        for kind, size_bytes in self._dirty():
+            if kind.origin == origin_id:
+                by_reason[kind.reason] += size_bytes
+        return dict(sorted(by_reason.items()))
+
+    def why_throttled(self, origin_id: str) -> str | None:
+        """Return why writes to an origin are refused, or None if its dirty bytes are within its share."""
+        if not self._is_full(self._dirty_shares(), origin_id):
+            return None
+        sizes = ", ".join(f"{size_bytes} {reason}" for reason, size_bytes in self.dirty_bytes(origin_id).items())
+        return (
+            f"bytes that cannot be evicted yet ({sizes}) fill this origin's share of cache.size_bytes, "
+            f"which is {self._limit_bytes}"
+        )
+
+    async def admit_write(self, origin_id: str) -> None:
+        """Wait for eviction if writes have outrun it. Raises Overloaded while dirty bytes fill the origin's share."""
+        if reason := self.why_throttled(origin_id):
+            raise Overloaded(f"{reason}; nothing was written; try again later")
         with suppress(TimeoutError):
             async with asyncio.timeout(WRITE_WAIT_S):
                 while self._is_over() and not self._is_stuck:
@@ -136,7 +157,7 @@ class CacheLimit(Job):
         yield from self.parts.collect()
         yield metrics.EVICTED_BYTES.of(self._evicted_bytes)
         yield metrics.EVICTED_REGISTERS.of(self._rows.evicted["registers"])
-        yield metrics.DIRTY_BYTES.of(self._footprint.totals.dirty_bytes)
+        yield metrics.DIRTY_BYTES.of(sum(size_bytes for _, size_bytes in self._dirty()))
 
     @property
     def _evicted_bytes(self) -> int:
@@ -151,6 +172,22 @@ class CacheLimit(Job):
         """If the default origin is a cache, the whole node is one."""
         other_bytes = 0 if self._context.settings.shipping.evict else self._footprint.totals.other_part_bytes
         return max(self._context.parts.used_bytes - other_bytes, 0)
+
+    def _dirty(self) -> Iterator[tuple[Dirty, int]]:
+        tiers = {tier.id: tier for tier in self._resolver.tiers()}
+        for kind, size_bytes in self._footprint.totals.dirty_bytes.items():
+            tier, operations = tiers.get(kind.origin), kind.unless_checked
+            if size_bytes > 0 and (operations is None or (tier and not tier.checks_conditions(set(operations)))):
+                yield kind, size_bytes
+
+    def _dirty_shares(self) -> Shares:
+        shares = Shares()
+        for kind, size_bytes in self._dirty():
+            shares.add(self._resolver.holder_of(kind.origin), size_bytes)
+        return shares
+
+    def _is_full(self, shares: Shares, origin_id: str) -> bool:
+        return not shares.may_take(self._resolver.holder_of(origin_id), self._dirty_bytes_max)
 
     def _is_over(self) -> bool:
         return self._rows_bytes > self._full_bytes / 2 or self._rows_bytes + self._parts_bytes > self._full_bytes
@@ -184,7 +221,8 @@ class CacheLimit(Job):
 
     async def _count_if_due(self) -> None:
         began_s = self._clock.monotonic_s()
-        is_too_high = self._is_stuck or self._footprint.totals.dirty_bytes > self._full_bytes
+        shares = self._dirty_shares()
+        is_too_high = self._is_stuck or any(self._is_full(shares, tier.id) for tier in self._resolver.tiers())
         if self._count_again_s is not None and (began_s < self._count_again_s or not is_too_high):
             return
         queries, rows = self._context.store.queries, self._context.settings.advanced.scan_page_rows
