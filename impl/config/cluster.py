@@ -148,7 +148,7 @@ class AuthSettings(Section, frozen=True):
     """How nodes authenticate to each other."""
 
     cluster_secret: ClusterSecret
-    """The same on all nodes; 16 random characters or more."""
+    """The same on all nodes; 15 random characters or more."""
     other_secret: FormerSecret | None = None
     """Also accepted from other nodes, while the secret is [changed](../operate/nodes.md#change-the-secret)."""
 

@@ -9,8 +9,11 @@ from typing import Final
 
 VARIABLE: Final = re.compile(r"\$\{([A-Za-z_][A-Za-z0-9_]*)\}")
 """`${NAME}`: taken from the environment of the node that reads it."""
-SECRET_CHARS_MIN: Final = 16
-"""For the cluster secret and master keys. Anyone who has a text that they sealed can test guesses offline."""
+SECRET_CHARS_MIN: Final = 15
+"""For the cluster secret and master keys. Anyone who has a text that they sealed can test guesses offline.
+
+The number is the minimum length of a password in NIST SP 800-63B-4, section 3.1.1.2.
+"""
 _SECRET: Final = re.compile(r"(?:.*_)?(?:secret|password|token|credentials|access_key_id|secret_access_key)")
 _URL: Final = re.compile(r"""\b([a-z]+://)(?:[^\s"/]*@)?([^\s"'/?\\]*)[^\s"\\]*""")
 
