@@ -542,6 +542,13 @@ class OriginReadOnly(AmberioError):
     remedy = "Write to another bucket, or have the origin made writable ([exclusive mode](../operate/origins.md))."
 
 
+class ForeignObject(AmberioError):
+    """The request would rewrite an object that someone else wrote to the origin; nothing was changed."""
+
+    code, status = "ForeignObject", 409
+    remedy = "Replace the object with a PUT or a copy first ([foreign objects](../operate/origins.md#foreign-objects))."
+
+
 class AttachmentConflict(AmberioError):
     """The bucket's origin, or the lack of one, does not allow this; nothing was changed."""
 

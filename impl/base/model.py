@@ -82,6 +82,8 @@ ORIGIN_ETAG: Final = STATE_START + "archived-etag"
 """The attribute with the origin's etag of an imported body that is encrypted or a copy; `etag` is the client's."""
 ORIGIN_SHA256: Final = STATE_START + "archived-sha256"
 """The attribute with the digest of an imported body, if the origin has one."""
+ORIGIN_ENCRYPTION: Final = STATE_START + "origin-encryption"
+"""The attribute with the encryption that the origin applies to an imported body, and after a space its KMS key."""
 FOREIGN: Final = STATE_START + "foreign"
 """The attribute of an import that someone else wrote while its origin was exclusive. Only the register says that it may
 be replaced, so that is not evicted."""

@@ -3,6 +3,7 @@
 from typing import Annotated, Final
 
 from impl.config.schema import Agreed, Range, Seconds, Section
+from impl.config.tiers import OriginEncryption
 
 IDS_PER_EPOCH: Final = 10**12
 CLOCK_SKEW_MS_MAX: Final = 15 * 60 * 1000
@@ -37,6 +38,12 @@ class SiteSettings(Section, frozen=True):
     """The URL of its store, unless that is AWS."""
     region: str = "us-east-1"
     """Its region."""
+    sse: OriginEncryption = "none"
+    """The encryption that writes ask that origin for."""
+    sse_kms_key_id: str = ""
+    """The KMS key of that encryption."""
+    requester_pays: bool = False
+    """Whether that origin is a Requester Pays bucket."""
 
     @property
     def id_base(self) -> int:

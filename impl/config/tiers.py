@@ -33,6 +33,12 @@ UPLOAD_ID_END: Final = "L"
 
 Mode = Literal["none", "write_through", "write_back"]
 
+OriginEncryption = Literal["none", "AES256", "aws:kms", "aws:kms:dsse"]
+KMS: Final = "aws:kms"
+"""The beginning of the names of those encryptions that use a key of KMS."""
+KMS_KEY_ID: Final = "[!-~]{0,2048}"
+"""The pattern of such a key's id, alias or ARN."""
+
 
 class S3ArchiveSettings(Section, frozen=True):
     """The location and credentials of an S3 bucket."""
@@ -51,6 +57,12 @@ class S3ArchiveSettings(Section, frozen=True):
     """Its session token, if the key is temporary."""
     addressing: Literal["auto", "path", "virtual"] = "auto"
     """Whether the bucket is in the path or in the host name. With an `endpoint`, `auto` means the path."""
+    sse: OriginEncryption = "none"
+    """The encryption that each write asks the origin for. With `none`, the origin applies its default."""
+    sse_kms_key_id: Annotated[str, Match(KMS_KEY_ID, "use the id, alias or ARN of a key")] = ""
+    """The origin's KMS key, if `sse` is `aws:kms` or `aws:kms:dsse`."""
+    requester_pays: bool = False
+    """Accept the charges of a Requester Pays bucket."""
     connect_s: Seconds = 5.0
     """The timeout for connecting."""
     read_s: Seconds = 30.0
@@ -61,6 +73,8 @@ class S3ArchiveSettings(Section, frozen=True):
     def validated(self, source: Source) -> Self:
         if (url := self.endpoint_url) and url.startswith("http://") and not self.allow_http:
             source.error("endpoint", url, "this sends data in the clear; use https://, or set allow_http: true")
+        if self.sse_kms_key_id and not self.sse.startswith(KMS):
+            source.error("sse", self.sse, "sse_kms_key_id needs aws:kms or aws:kms:dsse")
         if bool(self.access_key_id) != bool(self.secret_access_key):
             missing = "secret_access_key" if self.access_key_id else "access_key_id"
             source.error(f"credentials.{missing}", "missing", "give both, or neither")

@@ -22,7 +22,14 @@ def default_origin(settings: Settings) -> Origin | None:
     else:
         endpoint = s3.endpoint_url or os.environ.get("AWS_ENDPOINT_URL_S3") or os.environ.get("AWS_ENDPOINT_URL")
         location = Location(
-            s3.bucket, section.key_prefix, endpoint.rstrip("/") if endpoint else None, s3.region, s3.addressing
+            s3.bucket,
+            section.key_prefix,
+            endpoint.rstrip("/") if endpoint else None,
+            s3.region,
+            s3.addressing,
+            sse=s3.sse,
+            sse_kms_key_id=s3.sse_kms_key_id,
+            requester_pays=s3.requester_pays,
         )
     place = f"{location.directory or location.bucket} {location.prefix}"
     return Origin(

@@ -12,7 +12,7 @@ from typing import Final, Literal, get_args
 import msgspec
 
 from impl.base.model import CONTROL_START, Head, attribute
-from impl.config.tiers import Mode, ModeRule
+from impl.config.tiers import KMS, Mode, ModeRule, OriginEncryption
 
 ATTRIBUTE: Final = "origin"
 REGION: Final = "[A-Za-z0-9_-]{1,63}"
@@ -56,6 +56,11 @@ class Location(msgspec.Struct, frozen=True, omit_defaults=True):
     addressing: Literal["auto", "path", "virtual"] = "auto"
     directory: str = ""
     """An absolute path. Every node must reach the same files there."""
+    sse: OriginEncryption = "none"
+    sse_kms_key_id: str = ""
+    """The encryption that each write asks the bucket for, and its KMS key. With `none`, the bucket decides."""
+    requester_pays: bool = False
+    """Whether each request accepts the charges of a Requester Pays bucket."""
 
     @property
     def url(self) -> str:
@@ -158,7 +163,7 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def may_have_md5_etags(self) -> bool:
         """Whether an ETag that looks like an MD5 should be compared with the body's."""
-        return self.has_md5_etags or not self.is_tested
+        return self.has_md5_etags or not (self.is_tested or self.location.sse.startswith(KMS))
 
     @property
     def unsafe_conditions(self) -> list[str]:

@@ -16,7 +16,7 @@ from msgspec import Meta
 from msgspec.structs import asdict, replace
 
 from impl.base.errors import InvalidArgument
-from impl.config.tiers import ModeRule
+from impl.config.tiers import KMS, KMS_KEY_ID, ModeRule, OriginEncryption
 from impl.origin.definition import REGION, Location, Origin, OriginMode
 
 RATE_MIN: Final = 64 * 1024
@@ -57,6 +57,12 @@ _MODES: Final = {
     "write_back": "Write-back: only this cluster writes",
     "none": "On demand: only this cluster writes",
 }
+_ENCRYPTIONS: Final = {
+    "none": "The bucket's default",
+    "AES256": "SSE-S3",
+    "aws:kms": "SSE-KMS",
+    "aws:kms:dsse": "DSSE-KMS",
+}
 _STYLES: Final = {"auto": "Automatic", "path": "Bucket in the path", "virtual": "Bucket in the host name"}
 
 
@@ -83,6 +89,30 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     addressing: Annotated[
         Literal["auto", "path", "virtual"] | None,
         Option("--addressing", "Addressing", "How URLs name its bucket: auto, path or virtual.", "choice", _STYLES),
+    ] = None
+    sse: Annotated[
+        OriginEncryption | None,
+        Option(
+            "--sse",
+            "Encryption there",
+            "The encryption that writes ask for: AES256, aws:kms, aws:kms:dsse or none.",
+            "choice",
+            _ENCRYPTIONS,
+        ),
+    ] = None
+    sse_kms_key_id: Annotated[
+        Annotated[str, Meta(pattern=rf"^{KMS_KEY_ID}\Z")] | None,
+        Option("--sse-kms-key-id", "KMS key there", "The origin's KMS key; '' for its default key."),
+    ] = None
+    requester_pays: Annotated[
+        bool | None,
+        Option(
+            "--requester-pays/--owner-pays",
+            "Charges",
+            "Whether requests accept the charges of a Requester Pays bucket.",
+            "boolean",
+            {"false": "The bucket's owner pays", "true": "The requester pays"},
+        ),
     ] = None
     mode: Annotated[
         OriginMode | None,
@@ -213,6 +243,8 @@ def _checked(origin: Origin) -> Origin:
         raise InvalidArgument(f"mode is shared, but {subject} an exclusive mode; use write_through or write_back")
     if origin.location.directory and (origin.upload_bytes_per_s or origin.download_bytes_per_s):
         raise InvalidArgument("the bandwidth to a directory cannot be limited; set both limits to 0")
+    if origin.location.sse_kms_key_id and not origin.location.sse.startswith(KMS):
+        raise InvalidArgument(f"sse is {origin.location.sse}, but a KMS key needs aws:kms; use that, or an empty key")
     if len({rule.prefix for rule in origin.rules}) < len(origin.rules):
         raise InvalidArgument("two rules have the same prefix; give each prefix one mode")
     if len(msgspec.json.encode(origin.rules)) > RULES_BYTES_MAX:

@@ -77,6 +77,7 @@ def recover(
     endpoint_url: Annotated[str | None, typer.Option(metavar="URL", help="The origin's, if not at AWS.")] = None,
     profile: Annotated[str | None, typer.Option(metavar="NAME", help="The AWS profile for the origin.")] = None,
     region: Annotated[str | None, typer.Option(metavar="NAME", help=OPTIONS["region"].help)] = None,
+    requester_pays: Annotated[bool, typer.Option("--requester-pays", help=OPTIONS["requester_pays"].help)] = False,
     accept_problems: Annotated[
         bool, typer.Option("--accept-problems", help="Go on although some origins, tables or volumes are unreadable.")
     ] = False,
@@ -96,6 +97,7 @@ def recover(
         raise ConfigError("give either --conf and --node, with the keys in encryption.keys; or --key, --size, --nodes")
     default_endpoint, default_region = select_profile(profile)
     place = _place(url, endpoint_url or default_endpoint, region or default_region)
+    place = replace(place, requester_pays=requester_pays)
     wanted = QuickstartOptions(nodes, host, port, cache_bytes=size_bytes)
     file = config or data.absolute() / "config.yaml"
     checks_given_keys = dry_run and (key or os.environ.get(KEY_VARIABLE))  # not those of a file that happens to exist
@@ -264,6 +266,19 @@ def _require_home(place: Location, checkpoint: Checkpoint) -> None:
             raise Unrecoverable(f"this is a copy of the state at {urls[0]}; recover from there")
 
 
+def _required_options(found: _Found) -> dict[str, object]:
+    """Return the settings without which the origin of the checkpoint may refuse the new site's fence."""
+    origin = found.checkpoint.origins().get(found.checkpoint.manifest.home.bucket)
+    if origin and origin.previous and origin.previous.location.url == found.place.url:
+        origin = origin.previous
+    required: dict[str, object] = {"requester_pays": True} if found.place.requester_pays else {}
+    if origin and origin.location.sse != "none":
+        required["sse"] = origin.location.sse
+    if origin and origin.location.sse_kms_key_id:
+        required["sse_kms_key_id"] = origin.location.sse_kms_key_id
+    return required
+
+
 async def _open(connector: Connector, place: Location, settings: Settings) -> tuple[Location, OriginBucket, str]:
     """Return the place with its actual region, its bucket, and the prefix of its keys."""
     if (default := default_origin(settings)) and recover_config.is_default_origin(place, settings):
@@ -284,6 +299,7 @@ def _configure(draft: _Draft, found: _Found) -> None:
         sections["site"] = {"epoch": found.epoch, "recovered_ms": node_environment().clock.now_ms()}
         if not is_default:
             sections["site"] |= {"url": place.url, "endpoint": place.endpoint_url, "region": place.region}
+            sections["site"] |= _required_options(found)
     text = recover_config.with_sections(draft.text, sections)
     settings_of(_tree(text), os.environ, f"{draft.file.name}, with the lost site's settings")
     if left_out:

@@ -64,8 +64,8 @@ def on_disk(nodes: Nodes, name: str) -> int:
 
 
 @pytest.mark.parametrize("mode", ["write_back", "write_through"])
-def test_a_small_write_takes_a_head_and_a_put(tmp_path: Path, moto: Moto, mode: str) -> None:
-    """An overwrite takes a second HEAD: to finalize it, or after an object of the origin has been admitted."""
+def test_a_small_write_takes_one_read_and_a_put(tmp_path: Path, moto: Moto, mode: str) -> None:
+    """An overwrite takes a second read: to finalize it, or after an object of the origin has been admitted."""
 
     def cost(prefix: str, body: bytes, objects: int) -> Counter[str]:
         moto.reset()
@@ -82,9 +82,9 @@ def test_a_small_write_takes_a_head_and_a_put(tmp_path: Path, moto: Moto, mode: 
             bucket.origin.put(f"theirs{number}", b"theirs")
         bucket.admin("PUT origin", **bucket.settings(), mode=mode)
         assert not any(client.get("missing") for client in bucket.clients)  # a node that stalls to load botocore probes
-        assert cost("ours", b"new", 9) == {"HEAD": 9, "PUT": 9}
+        assert cost("ours", b"new", 9) == {"GET": 9, "PUT": 9}
         assert cost("ours", b"overwritten", 9) == {"HEAD": 18, "PUT": 9}
-        assert cost("theirs", b"overwritten", 18) == {"HEAD": 18, "PUT": 9}
+        assert cost("theirs", b"overwritten", 18) == {"GET": 18, "PUT": 9}
 
 
 @pytest.mark.deep

@@ -49,6 +49,7 @@ MAY_DIFFER = {
     """,
     "the node's own route to a service, and its credentials there": """
         archive.s3: endpoint allow_http region addressing connect_s read_s
+        archive.s3: sse sse_kms_key_id requester_pays
         archive.s3.credentials: access_key_id secret_access_key session_token
         registry: backend timeout_s
         registry.redis: url username password ca_file
@@ -80,6 +81,7 @@ MAY_DIFFER = {
         log: trace_file
         cache: trace_file
         site: recovered_ms url endpoint region
+        site: sse sse_kms_key_id requester_pays
     """,
     "which requests this node admits, and how it answers them; no other node relies on that": """
         limits: read_leases

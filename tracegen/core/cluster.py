@@ -146,6 +146,8 @@ class ExistingObject(msgspec.Struct, frozen=True):
     key: str
     body: bytes
     content_type: str
+    headers: dict[str, str] = {}
+    """Further headers of its PUT, with names in lower case. Only a simulated S3 origin keeps them."""
 
 
 class OriginChange(msgspec.Struct, frozen=True):

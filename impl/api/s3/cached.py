@@ -15,6 +15,7 @@ from impl.origin.client.requests import OriginRequest, parse
 from impl.origin.definition import RESERVED, Origin, has_dot_segment, is_reserved
 from impl.origin.pages.calls import Found
 from impl.origin.shared.bucket import SharedBucket
+from impl.origin.validation import CONTENT_TYPE_DEFAULT
 from impl.protocol.cache import Description
 from impl.services.encryption.streams import Content
 from impl.services.objects.versions import NULL
@@ -52,7 +53,7 @@ def head_of(description: Description, attributes: Attributes = ()) -> Head:
     """An object of the origin in the form that conditions and ranges are evaluated on."""
     headers = dict(description.headers)
     modified_ms = 1000 * (http_date_s(headers.get("last-modified", "")) or 0)
-    content_type = headers.get("content-type", metadata.CONTENT_TYPE_DEFAULT)
+    content_type = headers.get("content-type", CONTENT_TYPE_DEFAULT)
     return Head(0, False, description.etag, description.size_bytes, content_type, modified_ms, None, (), (), attributes)
 
 

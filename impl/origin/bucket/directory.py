@@ -75,6 +75,9 @@ class DirectoryBucket:
     async def get_tags(self, key: str) -> str:
         return ""
 
+    async def put_tags(self, key: str, tags: str, version: str) -> None:
+        raise ObjectRefused("a directory keeps tags only in labels")
+
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         _, parts = self._of(upload)
         part = await self._run(partial(self._tree.keep, key, body, sha256), key)

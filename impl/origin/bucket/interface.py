@@ -61,6 +61,8 @@ class OriginEntry(msgspec.Struct, frozen=True):
     etag: str
     modified_at_ms: int
     version: str = ""
+    storage_class: str = ""
+    """The origin's storage class, or "" for STANDARD."""
 
 
 class OriginPage(msgspec.Struct, frozen=True):
@@ -88,6 +90,10 @@ class OriginObject(msgspec.Struct, frozen=True):
     has_tags: bool = False
     version: str = ""
     lock: ObjectLock = NO_LOCK
+    storage_class: str = ""
+    """The origin's storage class, or "" for STANDARD."""
+    encryption: str = ""
+    """The origin's own encryption, as in the attribute ORIGIN_ENCRYPTION."""
 
 
 @dataclass(frozen=True)
@@ -184,6 +190,10 @@ class OriginBucket(Protocol):
 
     async def tags(self, key: str) -> str:
         """The tags of an object that `has_tags`, as in the header x-amz-tagging. Raises NotAtOrigin."""
+        ...
+
+    async def put_tags(self, key: str, tags: str, version: str) -> None:
+        """Replace the tags of an object, or of a native version, and change nothing else. Raises NotAtOrigin."""
         ...
 
     async def get(
@@ -360,6 +370,8 @@ class BucketBackend(Protocol):
         ...
 
     async def get_tags(self, key: str) -> str: ...
+
+    async def put_tags(self, key: str, tags: str, version: str) -> None: ...
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         """Raises NotAtOrigin if the upload no longer exists."""

@@ -28,6 +28,7 @@ from impl.base.model import (
     ENVELOPE,
     FOREIGN,
     NULL_VERSION,
+    ORIGIN_ENCRYPTION,
     ORIGIN_ETAG,
     ORIGIN_SHA256,
     PART_CHECKSUMS,
@@ -38,6 +39,7 @@ from impl.base.model import (
     attribute,
     with_attribute,
 )
+from impl.base.summary import STORAGE_CLASS
 from impl.origin.bucket import records
 from impl.origin.bucket.interface import (
     CONTENT_TYPE,
@@ -48,7 +50,9 @@ from impl.origin.bucket.interface import (
     check_headers,
     check_metadata,
 )
+from impl.origin.bucket.signatures import SIGNATURE_CHARS, has_acl
 from impl.origin.definition import UNPACKING
+from impl.origin.validation import USER
 from impl.protocol.tiering import EVICT_AFTER, Seen, write_of
 from impl.protocol.versions import ENTRY, has_history, is_register
 
@@ -104,6 +108,13 @@ async def imported(origin_bucket: OriginBucket, key: str, about: OriginObject) -
         except OriginRefused:  # reading tags needs a permission of its own
             found = found if attribute(found, TAGS) else with_attribute(found, TAGS_LOST, "true")
     return Imported(described.etag, described.size_bytes, found, about.content_type, about.modified_at_ms)
+
+
+def as_foreign(found: Imported, about: OriginObject) -> Imported:
+    """Return what `imported` has found, with the storage class and the encryption that the origin reports."""
+    attributes = with_attribute(found.attributes, STORAGE_CLASS, about.storage_class)
+    encryption = "" if ENCRYPTED in about.metadata else about.encryption
+    return msgspec.structs.replace(found, attributes=with_attribute(attributes, ORIGIN_ENCRYPTION, encryption))
 
 
 def as_shipped(found: Imported, about: OriginObject, record: records.Record | None) -> Imported:
@@ -188,17 +199,19 @@ _CHECKSUM: Final = re.compile(
 )
 _CHECKSUM_START: Final = "x-amz-checksum-"
 _OF_WHOLE_BODY: Final = ("x-amz-checksum-type", "FULL_OBJECT")
+SIGNATURE: Final = "amberio-signature"
+"""The signature of the object's ACL, if it has one (signatures.py)."""
 SHIP_CHARS_MAX: Final = 128
 OURS: Final = frozenset(
-    (CHECKSUM, CLUSTER, GENERATION, SHIP, ETAG, WRITE, KEY, VERSION, LINK, EXACT, ENCRYPTED, *KEPT, *RIGHTS)
+    (CHECKSUM, CLUSTER, GENERATION, SHIP, ETAG, WRITE, KEY, VERSION, LINK, EXACT, ENCRYPTED, SIGNATURE, *KEPT, *RIGHTS)
 )
-USER: Final = "x-amz-meta-"
-"""The prefix of attributes that are user metadata, as in S3's headers."""
 _ENCODED_WORDS: Final = re.compile(r"=\?[!-~]+\?=(?: +=\?[!-~]+\?=)*")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 
 
-def label(head: Head, site: str, ship: str, with_checksum: bool = False, *, key: str = "") -> ObjectLabel:
+def label(
+    head: Head, site: str, ship: str, with_checksum: bool = False, *, key: str = "", signature: str = ""
+) -> ObjectLabel:
     """The label of the shipped object that holds this head's body.
 
     Non-ASCII user metadata is encoded as S3 does it (RFC 2047). What exceeds an origin's limits is dropped: user
@@ -206,6 +219,8 @@ def label(head: Head, site: str, ship: str, with_checksum: bool = False, *, key:
     """
     metadata = {CLUSTER: site, GENERATION: str(head.generation), SHIP: ship, ETAG: quote(head.etag or "")}
     metadata |= {WRITE: _write(head), KEY: _checksum(key)}
+    if signature:
+        metadata[SIGNATURE] = signature
     if trailer(head):
         metadata[ENCRYPTED] = _sizes_and_etag(head)
     if has_history(head):
@@ -220,7 +235,8 @@ def needs_record(head: Head, site: str, with_checksum: bool) -> bool:
     """May the label of this head's object refer to a record? That must then be written first."""
     if head.deleted or is_register(head):
         return False
-    return label(head, site, "0" * SHIP_CHARS_MAX, with_checksum).metadata.get(EXACT) == _IN_RECORD
+    signature = "0" * SIGNATURE_CHARS if has_acl(head) else ""
+    return label(head, site, "0" * SHIP_CHARS_MAX, with_checksum, signature=signature).metadata.get(EXACT) == _IN_RECORD
 
 
 def record_name(head: Head) -> str:

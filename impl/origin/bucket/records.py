@@ -65,6 +65,8 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     link: str = ""
     """The id of a native version of the ordinary object that begins with this body. There is no other copy of a
     large body then."""
+    signature: str = ""
+    """The signature of the version's ACL, if it has one (signatures.py)."""
 
     @property
     def parts(self) -> tuple[PartRef, ...]:

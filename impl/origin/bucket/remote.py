@@ -140,6 +140,9 @@ class RemoteBucket:
     async def tags(self, key: str) -> str:
         return await self._requests.ask("get_tags", partial(self._bucket.get_tags, key))
 
+    async def put_tags(self, key: str, tags: str, version: str) -> None:
+        await self._requests.ask("put_tags", partial(self._bucket.put_tags, key, tags, version))
+
     async def get(
         self, key: str, start: int = 0, stop: int | None = None, *, if_match: str | None = None, version: str = ""
     ) -> Fetched:

@@ -58,6 +58,7 @@ from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
 from impl.origin.client.responses import OBJECT_BYTES_MAX, OriginResponse, not_from_s3
 from impl.origin.definition import REGION, Location, Origin
+from impl.origin.validation import STORAGE_CLASS_FORM
 from impl.protocol.retention import ObjectLock
 
 log = structlog.get_logger(__name__)
@@ -145,7 +146,9 @@ class S3Bucket:
             given["StartAfter"] = after
         response = await self._call("list_objects_v2", given)
         objects = tuple(
-            OriginEntry(found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]))
+            OriginEntry(
+                found["Key"], found["Size"], _etag(found), _ms(found["LastModified"]), storage_class=_class(found)
+            )
             for found in response.get("Contents", ())
         )
         if any(
@@ -165,6 +168,13 @@ class S3Bucket:
     async def get_tags(self, key: str) -> str:
         tags = (await self._call("get_object_tagging", {"Key": key}))["TagSet"]
         return "&".join(f"{quote(tag['Key'], safe='')}={quote(tag['Value'], safe='')}" for tag in tags)
+
+    async def put_tags(self, key: str, tags: str, version: str) -> None:
+        given = {"Key": key, **_version_field(version)}
+        if tag_set := [{"Key": name, "Value": value} for name, value in parse_qsl(tags, keep_blank_values=True)]:
+            await self._call("put_object_tagging", {**given, "Tagging": {"TagSet": tag_set}})
+        else:
+            await self._call("delete_object_tagging", given)
 
     async def upload_part(self, key: str, upload: str, number: int, body: bytes, sha256: str) -> UploadedPart:
         given = {"Key": key, "UploadId": upload, "PartNumber": number, "Body": body, "ChecksumSHA256": _base64(sha256)}
@@ -406,7 +416,14 @@ def _object_in(key: str, response: Response) -> OriginObject:
         has_tags=bool(response.get("TagCount")),
         version="" if response.get("VersionId", "null") == "null" else response["VersionId"],  # that one is replaced
         lock=_lock(response),
+        storage_class=_class(response),
+        encryption=f"{response.get('ServerSideEncryption', '')} {response.get('SSEKMSKeyId', '')}".strip(),
     )
+
+
+def _class(response: Response) -> str:
+    name = response.get("StorageClass", "")
+    return name if name != "STANDARD" and re.fullmatch(STORAGE_CLASS_FORM, name) else ""
 
 
 def _metadata(response: Response) -> dict[str, str]:

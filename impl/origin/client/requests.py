@@ -21,6 +21,8 @@ from impl.origin.definition import AccessKey, Location, Origin
 PAYLOAD_HASH: Final = "x-amz-content-sha256"
 FIRST_BYTE: Final = "bytes=0-0"
 """The range of a GET that is sent in place of a HEAD, because only a response with a body explains a 404."""
+SSE: Final = "x-amz-server-side-encryption"
+SSE_KEY_ID: Final = f"{SSE}-aws-kms-key-id"
 _TOO_DEEP: Final = "/".join("*" * 16)
 _ROOT: Final = re.compile(rb"<(\w+)")
 
@@ -64,6 +66,7 @@ def signed(request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms
     if request.query:
         url += "?" + "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
     headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: "UNSIGNED-PAYLOAD", **request.headers}
+    headers |= required_headers(request, location)
     if isinstance(request.body, bytes) and PAYLOAD_HASH not in request.headers:
         headers[PAYLOAD_HASH] = hashlib.sha256(request.body).hexdigest()
     if isinstance(request.body, bytes) and request.method in ("PUT", "POST"):
@@ -73,6 +76,21 @@ def signed(request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms
         headers |= {"x-amz-security-token": key.session_token} if key.session_token else {}
         headers["authorization"] = _authorization(request.method, url, headers, key, location.region)
     return HttpRequest(request.method, url, headers, request.body, origin.connect_timeout_s, origin.read_timeout_s)
+
+
+def required_headers(request: OriginRequest, location: Location) -> dict[str, str]:
+    """Return the headers that the origin's options add to a request.
+
+    S3 accepts an encryption only with PutObject, CopyObject and CreateMultipartUpload. In shared mode, a client's own
+    choice of encryption wins.
+    """
+    headers = {"x-amz-request-payer": "requester"} if location.requester_pays else {}
+    begins_object = request.key is not None and (request.method, *request.query) in (("PUT",), ("POST", "uploads"))
+    if begins_object and location.sse != "none" and not any(name.startswith(SSE) for name in request.headers):
+        headers[SSE] = location.sse
+        if location.sse_kms_key_id:
+            headers[SSE_KEY_ID] = location.sse_kms_key_id
+    return headers
 
 
 def check_host(location: Location) -> None:

@@ -37,7 +37,7 @@ from impl.base.errors import (
     RangeNotAtOrigin,
 )
 from impl.origin.client.link import OriginLink, bursts
-from impl.origin.client.requests import OriginRequest, root_of, text_of
+from impl.origin.client.requests import SSE, OriginRequest, root_of, text_of
 from impl.origin.client.transport import HttpResponse, TransportError
 from impl.protocol.lineage import is_md5
 
@@ -104,8 +104,7 @@ BY_STATUS: Final[Mapping[int, type[OriginError]]] = {
     501: OriginRefused,
 }
 """For responses without a code, such as those to HEAD, and for codes missing from the table."""
-_ENCRYPTION: Final = "x-amz-server-side-encryption"
-_CUSTOMER_KEY: Final = _ENCRYPTION + "-customer-key"
+_CUSTOMER_KEY: Final = SSE + "-customer-key"
 _SUCCESSES: Final = (200, 201, 202, 204, 206)
 _LATE_STATUSES: Final = {"PreconditionFailed": 412, "ConditionalRequestConflict": 409, "InvalidPart": 400}
 _CODES: Final = {403: "AccessDenied", 404: "NoSuchKey", 412: "PreconditionFailed", 416: "InvalidRange"}
@@ -228,7 +227,7 @@ def check_stored(request: OriginRequest, response: OriginResponse, *, has_md5_et
         return
     sent, headers = request.digests(), response.headers
     stored = {name: value for name, value in headers.items() if name.startswith("x-amz-checksum-") and value}
-    is_plain = headers.get(_ENCRYPTION, "AES256") == "AES256" and _CUSTOMER_KEY not in request.headers
+    is_plain = headers.get(SSE, "AES256") == "AES256" and _CUSTOMER_KEY not in request.headers
     if has_md5_etags and is_plain and not request.query and is_md5(response.etag):
         stored["content-md5"] = b64encode(bytes.fromhex(response.etag)).decode()
     if any(sent.get(name, value) != value for name, value in stored.items()):

@@ -31,6 +31,7 @@ from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels
+from impl.origin.exclusive.importer import checked
 from impl.origin.exclusive.missing_bodies import replaced_meanwhile, report_lost_version
 from impl.origin.exclusive.refusals import OriginQuarantine
 from impl.origin.exclusive.resolver import Resolver
@@ -101,10 +102,12 @@ class Conflicts:
         tier = await self._resolver.holding(path, head)
         about = await tier.origin_bucket.head(tier.key_of(path))
         theirs = await labels.imported(tier.origin_bucket, about.key, about)
+        theirs = theirs if has_history(head) else labels.as_foreign(theirs, about)
+        theirs = await checked(self._resolver.site, path, about, theirs)
         change = (Put if has_history(head) else Import)(
             etag=theirs.etag,
             size_bytes=theirs.size_bytes,
-            content_type=about.content_type,
+            content_type=theirs.content_type,
             updated_at_ms=about.modified_at_ms,
             attributes=with_attribute(theirs.attributes, FOREIGN, "true"),
             versioned=is_versioned,

@@ -36,8 +36,11 @@ from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import PAGE_MAX, OriginObject
 from impl.origin.bucket.records import Record
+from impl.origin.bucket.signatures import has_acl
 from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginTier
+from impl.origin.validation import is_etag, is_time, valid_attributes, valid_content_type
 from impl.protocol import versions
 from impl.protocol.operations import Condition, Import, Mark, Put, Restored, Write, with_terms
 from impl.protocol.origin_fields import OriginTerms
@@ -150,6 +153,12 @@ class Importer:
             await self.import_record(route.inherited, route.inherited.key_of(name), with_body=with_body)
             if await route.inherited.find(route.inherited.deletion_key(name)):
                 return ""
+        if not is_time(record.updated_at_ms) or (record.etag and not is_etag(record.etag)):
+            raise OriginCorrupted(f"the record {key} has an invalid time or ETag; delete it at the origin")
+        record = replace(
+            record, content_type=valid_content_type(record.content_type), attributes=valid_attributes(record.attributes)
+        )
+        record = replace(record, attributes=await self._resolver.site.authenticated(name, record, record.signature))
         change = _import_of(record, body if (with_body and body) or not record.digests else None)
         try:
             await self._coordinator.run(name, with_terms(change, origin=tier.id, origin_etag=about.etag), until_s)
@@ -210,10 +219,25 @@ class Importer:
         return found
 
 
+async def checked(site: SiteRegister, path: str, about: OriginObject, found: labels.Imported) -> labels.Imported:
+    """Return the description of an ordinary object without what is invalid or not signed. Raises NoQuorum."""
+    valid = replace(
+        found,
+        etag=found.etag if is_etag(found.etag) else about.etag,
+        content_type=valid_content_type(found.content_type),
+        updated_at_ms=found.updated_at_ms if is_time(found.updated_at_ms) else about.modified_at_ms,
+        attributes=valid_attributes(found.attributes),
+    )
+    if not has_acl(valid):
+        return valid
+    return replace(valid, attributes=await site.authenticated(path, valid, about.metadata.get(labels.SIGNATURE, "")))
+
+
 async def described(tier: OriginTier, path: str, about: OriginObject, site: str) -> labels.Imported:
     """An ordinary object for its import; exactly as it was, if an earlier site has shipped it.
 
     One whose register this site has evicted keeps the time and the tags that it has at the origin.
+    The label may be forged, so pass the result to `checked`.
     """
     seen, record = labels.seen(about, site), None
     is_own = bool(seen.labelled) and not seen.name and tier.may_be_own(about.modified_at_ms)
@@ -222,7 +246,7 @@ async def described(tier: OriginTier, path: str, about: OriginObject, site: str)
             _, record, _ = await tier.read_record(tier.label_key(path, seen.record))
     found = await labels.imported(tier.origin_bucket, about.key, about)
     if not (seen.is_inherited or is_own):
-        return found
+        return labels.as_foreign(found, about)
     shipped = labels.as_shipped(found, about, record)
     if seen.is_inherited:
         return shipped

@@ -35,7 +35,7 @@ from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels
 from impl.origin.bucket.interface import OriginObject
 from impl.origin.exclusive.fetcher import body_at
-from impl.origin.exclusive.importer import Importer, described
+from impl.origin.exclusive.importer import Importer, checked, described
 from impl.origin.exclusive.resolver import Resolver, Route
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.pages.calls import LookUpPath
@@ -253,6 +253,8 @@ class Lookup:
         if about is not None and await self._resolver.is_stale(tier, path, labels.seen(about, self._site)):
             about = None
         plain = None if about is None else await described(tier, path, about, self._site)
+        if about is not None and plain is not None:
+            plain = await checked(self._resolver.site, path, about, plain)
         is_theirs = about is not None and await self._is_foreign(tier, path, about)
         change = await self.importer.head_from_records(tier, path, about, plain, is_theirs) if has_records else None
         if change is None and about is not None and plain is not None:

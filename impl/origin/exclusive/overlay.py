@@ -24,8 +24,10 @@ from impl.base.model import (
     normalise_path,
     object_of,
     versions_prefix,
+    with_attribute,
 )
 from impl.base.request_scope import unless_client_leaves
+from impl.base.summary import STORAGE_CLASS
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.node.context import NodeContext
 from impl.node.coordinator.lister import PAGE_BYTES_MAX, Lister, listed_bytes
@@ -203,7 +205,10 @@ async def _list(
 
 
 def _abridged(entry: OriginEntry) -> Head:
-    return Head(0, False, entry.etag, entry.size_bytes, "", entry.modified_at_ms, None, (), (), is_imported=True)
+    attributes = with_attribute((), STORAGE_CLASS, entry.storage_class)
+    return Head(
+        0, False, entry.etag, entry.size_bytes, "", entry.modified_at_ms, None, (), (), attributes, is_imported=True
+    )
 
 
 def _is_addressable(path: str) -> bool:

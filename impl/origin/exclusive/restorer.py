@@ -1,22 +1,51 @@
-"""Brings bodies that only an origin may have back to the disks, and verifies the origin's copies."""
+"""Brings bodies that only an origin may have back to the disks, and verifies the origin's copies.
 
+An import that is restored becomes an ordinary write, and is shipped again. That must not happen to a *foreign* object,
+which this site and its predecessors have not written: it would lose its encryption, its ACL at the origin, and other
+properties that the cluster cannot even see. So such an object is not restored, and its tags are changed in place.
+"""
+
+import re
 from typing import Final, Protocol
 
 import msgspec
 from msgspec.structs import replace
 
-from impl.base.errors import ChecksumMismatch, NeverWritten, NotAtOrigin, OriginChanged, OriginCorrupted, Overloaded
-from impl.base.model import NULL_VERSION, Head, StreamedBody, WholeBody, version_path
+from impl.base.errors import (
+    ChecksumMismatch,
+    ForeignObject,
+    NeverWritten,
+    NotAtOrigin,
+    OriginChanged,
+    OriginCorrupted,
+    Overloaded,
+)
+from impl.base.model import (
+    ENVELOPE,
+    NULL_VERSION,
+    ORIGIN_ENCRYPTION,
+    Head,
+    StreamedBody,
+    WholeBody,
+    attribute,
+    is_version,
+    version_path,
+    with_attribute,
+)
+from impl.config.tiers import KMS
 from impl.node.context import NodeContext
 from impl.node.interface import BodySource
 from impl.node.parts.uploads import Uploads, unless_replaced
+from impl.origin.bucket import labels
+from impl.origin.bucket.interface import OriginObject
 from impl.origin.exclusive.fetcher import Fetcher
 from impl.origin.exclusive.lookup import Lookup
+from impl.origin.exclusive.missing_bodies import replaced_meanwhile
 from impl.origin.exclusive.paged import Pieces
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.writer import OriginWriter
-from impl.protocol.change import adds_version, holds, is_overwrite
-from impl.protocol.operations import Condition, Rewrite, Write
+from impl.protocol.change import adds_version, holds, is_overwrite, recorded
+from impl.protocol.operations import Amend, Condition, Rewrite, Write
 from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.versions import position_in, position_of
 
@@ -48,6 +77,7 @@ class Restorer:
     ) -> None:
         self._locate = context.topology.locate
         self._random = context.random
+        self._context = context
         self._resolver = resolver
         self._lookup = lookup
         self._writer = writer
@@ -59,7 +89,7 @@ class Restorer:
         """Bring a path's body back to the disks of its replicas; returns its size in bytes.
 
         On return, a write quorum has stored each part that the head names, with its digest verified. Raises
-        NeverWritten, ChecksumMismatch if there is no intact copy, NoQuorum, DiskFull, Overloaded.
+        NeverWritten, ChecksumMismatch if there is no intact copy, ForeignObject, NoQuorum, DiskFull, Overloaded.
         """
         restored = None
         for _ in range(BRING_BACK_ATTEMPTS):
@@ -70,6 +100,11 @@ class Restorer:
                 return await self.restore(version_path(path, head.version))
             if head.parts == restored and not head.is_imported:
                 return head.size_bytes
+            if await self._foreign(path, head):
+                raise ForeignObject(
+                    f"someone else wrote {path!r} to the origin, where this request would rewrite it without its "
+                    "encryption and other properties; only its tags can change, unless you replace it by a PUT or copy"
+                )
             try:
                 await self._restore_body(path, head)
             except ChecksumMismatch:
@@ -77,6 +112,23 @@ class Restorer:
                 raise
             restored = head.parts
         raise Overloaded(f"{path!r} is changing too often; slow down")
+
+    async def tag_foreign(self, path: str, change: Amend) -> None:
+        """If a change gives a foreign object other tags, set them at the origin. Call this before making the change.
+
+        Of two concurrent changes, one is then refused by its condition. Its retry sets its tags at the origin again.
+        """
+        if (await self._resolver.route(path)).lookup is None:
+            return
+        head = await self._lookup.head(path)
+        if head is None or not holds(change, head) or recorded(head, change.write_id):
+            return
+        names = labels.TAGS, labels.TAGS_LOST
+        if all(attribute(change.attributes, name) == attribute(head.attributes, name) for name in names):
+            return
+        if about := await self._foreign(path, head):
+            tier = await self._resolver.holding(path, head)
+            await tier.origin_bucket.put_tags(about.key, attribute(change.attributes, labels.TAGS), about.version)
 
     async def bring_back(self, path: str, change: Write) -> Write:
         """Before a new version is written, bring back the current body if only the origin may hold it.
@@ -96,6 +148,7 @@ class Restorer:
                 return change
             if not holds(change, head):  # or the next generation might be the one that it expects
                 return change
+            await self._require_same_key(path, head)
             generation = await self.write_again(path, head, is_blind=is_overwrite(change) and head.is_unread)
             if generation is None:
                 continue
@@ -125,7 +178,7 @@ class Restorer:
             updated_at_ms=head.updated_at_ms,
             body=stored.body,
             parts=stored.parts,
-            attributes=head.attributes,
+            attributes=with_attribute(head.attributes, ORIGIN_ENCRYPTION, ""),
             terms=OriginTerms(is_blind=is_blind),
         )
         chosen = await self._writer.run(path, change)
@@ -148,6 +201,38 @@ class Restorer:
                 return False
             raise ChecksumMismatch(f"the origin has no intact copy: {error}") from error
         return True
+
+    async def _foreign(self, path: str, head: Head) -> OriginObject | None:
+        """Return the foreign object that a shipment would replace if this head were written again, or None.
+
+        Only Amberio writes to a directory, or makes an envelope, so those objects are never foreign.
+        """
+        if not head.is_only_at_origin or is_version(path) or attribute(head.attributes, ENVELOPE):
+            return None
+        tier = (await self._writer.writable_route(path)).target
+        if tier is None or tier.is_directory or not tier.ships_imports(path):
+            return None
+        if (source := await self._resolver.find(path, head)) is None or source.id != tier.id:
+            return None  # a transfer takes it elsewhere
+        about = await tier.find(tier.key_of(path))
+        if about is None or about.etag != head.origin_etag:
+            await self._bodies.report_missing(path, head)
+            raise replaced_meanwhile(path)
+        seen = labels.seen(about, self._context.site_name)
+        return None if seen.labelled or seen.is_inherited else about
+
+    async def _require_same_key(self, path: str, head: Head) -> None:
+        """Raise ForeignObject if the record that is to keep this body at the origin would lack its KMS key."""
+        mode, _, key_id = attribute(head.attributes, ORIGIN_ENCRYPTION).partition(" ")
+        if not mode.startswith(KMS) or (tier := (await self._resolver.route(path)).target) is None:
+            return
+        location = tier.origin.location
+        is_same_key = location.sse_kms_key_id in (key_id, re.split("[:/]", key_id)[-1])
+        if tier.id == head.origin and tier.ships_imports(path) and not (location.sse == mode and is_same_key):
+            raise ForeignObject(
+                f"{path!r} would become an older version without the KMS key that it has at the origin; give the "
+                "origin that key with --sse and --sse-kms-key-id, or suspend versioning to replace the object"
+            )
 
     async def _with_body(self, path: str, head: Head) -> Head:
         register = await self._lookup.head(version_path(path, head.version)) if head.is_indexed else None

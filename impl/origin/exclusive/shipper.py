@@ -452,6 +452,7 @@ class Shipper:
         condition = OriginCondition(seen.etag, not seen.is_present)
         if labels.needs_record(head, self._site, with_checksum=bool(tier.bucket)):
             await self.records.put_label(tier, path, head)
+        signature = await self._resolver.site.sign(path, head)
         left_s = self._left_s(probed.began_s)
         if left_s <= 0:  # an expired timeout would still let the request start
             raise self._too_slow(path)
@@ -479,9 +480,9 @@ class Shipper:
                 elif upload is not None:
                     await self.stager.complete(tier, upload, condition)
                 elif is_version(path):
-                    await self.records.put_record(tier, path, head, seen, link, ship)
+                    await self.records.put_record(tier, path, head, seen, link, ship, signature=signature)
                 else:
-                    await self._put(tier, path, head, condition, ship)
+                    await self._put(tier, path, head, condition, ship, signature)
         except TimeoutError:
             raise self._too_slow(path) from None
         self._totals.objects += 1
@@ -499,8 +500,12 @@ class Shipper:
             "raise archive.request_lifetime_s if one request takes this long"
         )
 
-    async def _put(self, tier: OriginTier, path: str, head: Head, condition: OriginCondition, ship: str) -> None:
-        label = labels.label(head, self._site, ship, with_checksum=bool(tier.bucket), key=tier.key_of(path))
+    async def _put(
+        self, tier: OriginTier, path: str, head: Head, condition: OriginCondition, ship: str, signature: str
+    ) -> None:
+        label = labels.label(
+            head, self._site, ship, with_checksum=bool(tier.bucket), key=tier.key_of(path), signature=signature
+        )
         await tier.origin_bucket.put(
             tier.key_of(path),
             await self.stager.read(path, head, range(labels.object_bytes(head))),

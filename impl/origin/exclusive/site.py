@@ -1,4 +1,4 @@
-"""This site's identity, which its fences name, and how far its recovery is. Both are in one register."""
+"""This site's identity, which its fences name, how far its recovery is, and the key that signs its labels."""
 
 import asyncio
 from typing import Final
@@ -6,14 +6,18 @@ from typing import Final
 import msgspec
 
 from impl.base.errors import AmberioError, Fenced, NotReady, OriginThrottled
-from impl.base.model import CONTROL_START
+from impl.base.model import CONTROL_START, Attributes, Head, with_attribute
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
 from impl.origin.bucket.fence import OriginFence, SiteIdentity
 from impl.origin.bucket.interface import OriginBucket
+from impl.origin.bucket.signatures import ACL, Signable, has_acl, is_signed, signature_of
 from impl.protocol.operations import Condition
 
 SITE_PATH: Final = CONTROL_START + "site"
+LABEL_KEY_PATH: Final = CONTROL_START + "label-key"
+"""The register with a random key that never changes. It is in the sealed checkpoint, so a successor inherits it, and
+a rotation of master keys need not ship any label again."""
 
 
 class SiteRecord(msgspec.Struct, frozen=True):
@@ -24,13 +28,14 @@ class SiteRecord(msgspec.Struct, frozen=True):
 
 
 class SiteRegister:
-    """The register as one node uses it."""
+    """The site's registers as one node uses them."""
 
     def __init__(self, context: NodeContext, node: ObjectNode) -> None:
         self._context = context
         self._node = node
         self._epoch = context.settings.site.epoch
         self._identity: SiteIdentity | None = None
+        self._label_key = b""
         self.may_take = asyncio.Event()
         """Until it is set, a recovered site leaves its origins alone."""
 
@@ -82,6 +87,32 @@ class SiteRegister:
     async def open(self) -> None:
         """Record that the recovery is complete (spec: Open)."""
         await self._write(SiteRecord(await self.identity()), Condition())
+
+    async def create_label_key(self) -> bytes:
+        """Return the label key, and choose it first if the site has none. Raises what reads and writes do."""
+        if not await self._read_label_key():
+            key = (self._context.random.token() + self._context.random.token()).encode()
+            await self._node.put(LABEL_KEY_PATH, key, condition=Condition("absent"), write_id=None, content_type="")
+        if not (chosen := await self._read_label_key()):
+            raise NotReady("the key for this site's labels is not recorded yet")
+        return chosen
+
+    async def sign(self, path: str, head: Head) -> str:
+        """Return the signature for a head's label or record, or "" if it has no ACL. Raises as `create_label_key`."""
+        return signature_of(await self.create_label_key(), path, head) if has_acl(head) else ""
+
+    async def authenticated(self, path: str, version: Signable, signature: str) -> Attributes:
+        """Return a version's attributes, with its ACL only if this site or a predecessor signed it. Raises NoQuorum."""
+        if signature and is_signed(await self._read_label_key(), path, version, signature):
+            return version.attributes
+        return with_attribute(version.attributes, ACL, "")
+
+    async def _read_label_key(self) -> bytes:
+        if self._epoch:  # the predecessor's key is restored first
+            await self.may_take.wait()
+        if not self._label_key and (head := await self._node.head(LABEL_KEY_PATH)):
+            self._label_key = head.body or b""
+        return self._label_key
 
     async def _write(self, record: SiteRecord, condition: Condition) -> None:
         body = msgspec.json.encode(record)

@@ -52,6 +52,7 @@ class OriginStore:
     async def apply(self, path: str, change: Write) -> Committed:
         if isinstance(change, Amend):  # it has no new body, and yet is shipped again
             await self.tiering.check_backlog(path)
+            await self.tiering.restorer.tag_foreign(path, change)
         change = await self.tiering.restorer.bring_back(path, change)
         began_s = self._context.clock.monotonic_s()
         with self._load:

@@ -99,6 +99,10 @@ class OriginTier:
             return "none"
         return mode_by_rules(self.origin.rules, self.relative_key(path), mode)
 
+    def ships_imports(self, path: str) -> bool:
+        """Return whether changes of an imported object are shipped. With `init_scan`, the mode `none` ships none."""
+        return bool(self.bucket) or self.origin.lookups != "all" or self.mode_of(path) != "none"
+
     def modes_below(self, prefix: str) -> set[Mode]:
         """Return the modes that paths with this prefix can have."""
         inner = (rule.mode for rule in self.origin.rules if rule.prefix.startswith(self.relative_key(prefix)))

@@ -222,7 +222,7 @@ class Tiering(Job):
         writer's; the write is chosen, and quarantined.
         """
         head = present(chosen.result.head)  # a deletion is forgotten only once it is finalized in the origin
-        # a change of an imported object's tags stays here, as its body is only in the origin
+        # an imported head is never shipped; `Restorer.tag_foreign` has given the origin any new tags
         if head is None or head.is_imported:
             return
         # a retried delete may find that the first attempt, whose outcome was unknown, did delete

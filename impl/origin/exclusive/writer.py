@@ -45,7 +45,7 @@ class OriginWriter:
         The successor of an imported head inherits no origin by itself. What `init_scan` imports is left as it is.
         """
         tier = route.lookup
-        if tier is None or tier is not route.target or (not tier.bucket and tier.origin.lookups == "all"):
+        if tier is None or tier is not route.target or not tier.ships_imports(path):
             return ""
         if is_overwrite(change) and not tier.bucket:  # a recovered site goes on in an outage
             head, _ = await self._lookup.try_to_find(tier, path) or (None, 0)

@@ -11,6 +11,7 @@ from impl.origin.client.responses import OriginResponse
 from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import Body, Found, Key, Wanted
 from impl.origin.pages.pages import Pages
+from impl.origin.validation import valid_headers
 from impl.protocol.cache import Description
 
 CHECKSUM_START: Final = "x-amz-checksum-"
@@ -28,8 +29,8 @@ _WITH_CHECKSUM: Final = {"x-amz-checksum-mode": "ENABLED"}
 
 
 def object_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
-    """Those headers that describe an object, other than its ETag and size."""
-    return tuple(pair for pair in headers.items() if pair[0].startswith(_OF_OBJECTS))
+    """Return the valid headers that describe an object, other than its ETag and size."""
+    return valid_headers(pair for pair in headers.items() if pair[0].startswith(_OF_OBJECTS))
 
 
 def body_of(key: Key, description: Description) -> Body:

@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from impl.base.errors import InvalidArgument
+from impl.origin.client.requests import SSE, SSE_KEY_ID, OriginRequest, signed
 from impl.origin.definition import Location, Origin
 from impl.origin.options import OPTIONS, OriginOptions, edited
 
@@ -18,6 +19,7 @@ def test_every_option_sets_the_field_with_its_name() -> None:
         ({"url": "file://relative", "mode": "none"}, "use s3://"),
         ({"url": "file:///mnt"}, "a directory needs an exclusive mode"),
         ({"url": "file:///mnt", "mode": "none", "upload_bytes_per_s": 10**6}, "cannot be limited"),
+        ({"sse": "AES256", "sse_kms_key_id": "payroll"}, "a KMS key needs aws:kms"),
         ({"rules": [{"prefix": "a"}]}, "rules need an exclusive mode"),
         ({"rules": [{"prefix": "a"}] * 2, "mode": "none"}, "the same prefix"),
     ],
@@ -25,3 +27,23 @@ def test_every_option_sets_the_field_with_its_name() -> None:
 def test_options_that_do_not_fit_together_are_refused(fields: dict[str, object], message: str) -> None:
     with pytest.raises(InvalidArgument, match=message):
         edited(Origin("", Location("cloud")), msgspec.convert({"bucket": "b", **fields}, OriginOptions))
+
+
+@pytest.mark.parametrize(
+    ("sent", "encryption"),
+    [
+        (OriginRequest("PUT", "k"), ("aws:kms", "payroll")),
+        (OriginRequest("POST", "k", {"uploads": ""}), ("aws:kms", "payroll")),
+        (OriginRequest("PUT", "k", headers={SSE: "AES256"}), ("AES256", None)),
+        (OriginRequest("PUT", "k", headers={f"{SSE}-customer-algorithm": "AES256"}), (None, None)),
+        (OriginRequest("PUT", "k", {"partNumber": "1", "uploadId": "u"}), (None, None)),
+        (OriginRequest("PUT", "k", {"tagging": ""}), (None, None)),
+        (OriginRequest("GET", "k"), (None, None)),
+    ],
+)
+def test_all_requests_accept_the_charges_and_only_new_objects_ask_for_encryption(
+    sent: OriginRequest, encryption: tuple[str | None, str | None]
+) -> None:
+    options = OriginOptions("b", sse="aws:kms", sse_kms_key_id="payroll", requester_pays=True)
+    headers = signed(sent, edited(Origin("", Location("cloud")), options), None, 0).headers
+    assert (headers.get(SSE), headers.get(SSE_KEY_ID), headers.get("x-amz-request-payer")) == (*encryption, "requester")

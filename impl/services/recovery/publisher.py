@@ -274,6 +274,7 @@ class Publisher:
     async def _publish(self, record: CheckpointRecord, tier: OriginTier, base: _Base, name: str, cut: Cut) -> bool:
         """False if another node has replaced the section first (spec: Take, Upload, Publish)."""
         await self._keys.sealing_key(DEFAULT_KEY)  # so that the saved canary has it
+        await self._resolver.site.create_label_key()  # so that it is saved before any label needs it
         writer = await self._writer(tier, base.manifest, name)
         section = await cut.take(await read_record(self._node), writer)
 

@@ -132,7 +132,14 @@ class Takeover(JobGroup):
             assert default is not None, "the configuration has one of the two"
             yield SiteStore(default.fence.origin_bucket, default.prefix)
             return
-        location = with_url(Location(endpoint_url=site.endpoint, region=site.region), site.url)
+        location = Location(
+            endpoint_url=site.endpoint,
+            region=site.region,
+            sse=site.sse,
+            sse_kms_key_id=site.sse_kms_key_id,
+            requester_pays=site.requester_pays,
+        )
+        location = with_url(location, site.url)
         origin_bucket = origins.connector.open(Origin("", location), None)
         try:
             yield SiteStore(origin_bucket, location.prefix)

@@ -190,8 +190,7 @@ class Bucket(msgspec.Struct, frozen=True):
 def placeholder(name: str, created_ms: int, region: str) -> Bucket:
     """The bucket for imported objects. Its former settings are unknown, so only root keys may use it.
 
-    It has no owner, and blocks public access: `public-read` is the only ACL that is imported
-    (impl/origin/bucket/labels.py).
+    It has no owner, and blocks public access.
     """
     closed = Documents(public_access_block=PublicAccessBlockConfiguration(True, True, True, True))
     return Bucket(name, created_ms, "", region, documents=closed, creation_id=f"{created_ms:x}-import")

@@ -15,8 +15,8 @@ from impl.api.s3.object import objects
 from impl.api.s3.wire import acls, metadata
 from impl.api.s3.wire.metadata import OBJECT_TAGS_MAX, check_tags
 from impl.api.s3.wire.requests import RestoreRequest, Tagging
-from impl.base.errors import Overloaded
-from impl.base.model import Attributes, version_path, with_attribute
+from impl.base.errors import ForeignObject, Overloaded
+from impl.base.model import Attributes, Head, version_path, with_attribute
 from impl.base.s3_errors import InvalidArgument, InvalidObjectState
 from impl.protocol.operations import Condition
 from impl.protocol.tiering import EVICT_AFTER, evict_after_ms
@@ -101,9 +101,7 @@ async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], A
         for _ in range(TRIES_MAX):
             head = await objects.requested_version(call)
             attributes = change(head.attributes)
-            if head.is_only_at_origin and set(attributes) != set(head.attributes):
-                # An imported object is never shipped, so a recovery would bring back its former tags, ACL and lock.
-                await call.node.restore(call.path)
+            if await _has_restored(call, head, attributes):
                 continue
             written = await call.writer.amend(
                 call.path,
@@ -119,6 +117,23 @@ async def amended(call: S3Call, wanted: object, change: Callable[[Attributes], A
                 )
                 return versions.headers_of_write(call.found, id_of(about), written.generation)
     raise Overloaded(f"{call.path!r} is being written too often; try again")
+
+
+async def _has_restored(call: S3Call, head: Head, attributes: Attributes) -> bool:
+    """Restore an imported object that is to get other attributes, and return whether that was done.
+
+    An import is never shipped, so a recovery would bring back its former tags, ACL and lock. A foreign object cannot
+    be restored. The store changes its tags at the origin instead, and any other change raises ForeignObject.
+    """
+    if not head.is_only_at_origin or set(attributes) == set(head.attributes):
+        return False
+    try:
+        await call.node.restore(call.path)
+    except ForeignObject:
+        if set(metadata.with_tags(attributes, ())) != set(metadata.with_tags(head.attributes, ())):
+            raise
+        return False
+    return True
 
 
 def _restored_until_ms(attributes: Attributes) -> int:

@@ -22,6 +22,7 @@ from impl.origin.client.requests import parse
 from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import UNPACKING, Origin
 from impl.origin.shared.misses import object_headers
+from impl.origin.validation import valid_headers
 
 _NOT_PASSED: Final = frozenset(
     {*EVERYWHERE, *acls.HEADERS, "content-length", "x-amz-source-expected-bucket-owner", "body"}
@@ -91,7 +92,7 @@ def shown(call: S3Call, headers: Iterable[tuple[str, str]]) -> dict[str, str]:
 def response_headers(call: S3Call, headers: Mapping[str, str], *, of_content: bool = False) -> HeaderPairs:
     """The same for a response that is passed on. Unless it is `of_content`, its body is not that of the object."""
     of_object = (pair for pair in object_headers(headers) if of_content or pair[0].startswith(("x-amz-", "last-")))
-    others = (pair for pair in headers.items() if pair[0].startswith(_OF_RESPONSES))
+    others = valid_headers(pair for pair in headers.items() if pair[0].startswith(_OF_RESPONSES))
     return tuple(shown(call, (*of_object, *others)).items())
 
 

@@ -25,6 +25,7 @@ from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import Origin, StoredKey
 from impl.origin.shared.bucket import SharedBucket, WrittenObject
 from impl.origin.shared.misses import CHECKSUM_START, object_headers
+from impl.origin.validation import CONTENT_TYPE_DEFAULT
 from impl.protocol.cache import Description
 from impl.services.objects.spool import spooled
 
@@ -102,7 +103,7 @@ async def _put(call: S3Call, headers: dict[str, str], body: CheckedBody) -> Orig
     if body.size_bytes is None:
         spool = await spooled(body, call.buckets.quotas.spool_directory, lambda _: call.recheck_bucket())
     outgoing = OutgoingBody(body, spool)
-    headers = {"content-type": metadata.CONTENT_TYPE_DEFAULT} | headers
+    headers = {"content-type": CONTENT_TYPE_DEFAULT} | headers
     if tags := metadata.tags_of_header(headers.get("x-amz-tagging", "")):
         described = headers | {metadata.TAGGING_COUNT: str(len(tags))}
     else:

@@ -43,6 +43,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.OutcomeUnknown: ErrorCode("ServiceUnavailable", 503),
     node.NotShipped: ErrorCode("NotShipped", 424),
     node.OriginReadOnly: ErrorCode("AccessDenied", 403),
+    node.ForeignObject: ErrorCode("ForeignObject", 409),
     node.PeerError: ErrorCode("ServiceUnavailable", 503),
     node.NoSuchMasterKey: ErrorCode("KMS.NotFoundException", 400),
     node.KeyUnavailable: ErrorCode("ServiceUnavailable", 503),

@@ -12,9 +12,10 @@ from urllib.parse import parse_qsl, quote, unquote_to_bytes
 
 from impl.access.acl import OBJECT_ACL, PRIVATE, Acl, decode_acl, encode_acl
 from impl.access.authorizer import StoredObject
+from impl.api.s3.wire import sse
 from impl.api.s3.wire.checksums import Algorithm, Checksum, ChecksumType, read_value
 from impl.api.s3.wire.chunked import stored_encoding
-from impl.base.model import PART_SIZES, STATE_START, Attributes
+from impl.base.model import ORIGIN_ENCRYPTION, PART_SIZES, STATE_START, Attributes, attribute
 from impl.base.s3_errors import (
     BadRequest,
     InvalidArgument,
@@ -24,21 +25,16 @@ from impl.base.s3_errors import (
 )
 from impl.base.summary import CHECKSUM_TYPE, STORAGE_CLASS
 from impl.origin.bucket.labels import TAGS_LOST, encoded_word
+from impl.origin.validation import (
+    CONTENT_TYPE_CHARS_MAX,
+    CONTENT_TYPE_DEFAULT,
+    HEADERS_BYTES_MAX,
+    STORED_HEADERS,
+    USER_METADATA_BYTES_MAX,
+)
 from impl.services.rules.bucket import Tag
 
-CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
-HEADERS_BYTES_MAX: Final = 8192
-"""Of the stored standard headers together, as for all headers of a PUT in S3. Listings hold them in memory."""
-USER_METADATA_BYTES_MAX: Final = 2048
 _USER: Final = "x-amz-meta-"
-_KEPT: Final = (
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "expires",
-    "x-amz-website-redirect-location",
-)
 _STORAGE_CLASSES: Final = frozenset(
     {"STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR"}
 )
@@ -109,7 +105,7 @@ def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
 
     Raises MetadataTooLarge, InvalidStorageClass, and the errors of `tags_of_header`.
     """
-    kept = [(name, headers[name]) for name in _KEPT if headers.get(name) and name != "content-encoding"]
+    kept = [(name, headers[name]) for name in STORED_HEADERS if headers.get(name) and name != "content-encoding"]
     if "content-encoding" in headers and (encoding := stored_encoding(headers["content-encoding"])):
         kept.append(("content-encoding", encoding))
     if (storage_class := headers.get(STORAGE_CLASS, "STANDARD")) != "STANDARD":
@@ -129,7 +125,7 @@ def of_request(headers: Mapping[str, str], acl: Acl = PRIVATE) -> Attributes:
 def content_type(headers: Mapping[str, str]) -> str:
     """The media type to store. Raises InvalidArgument if it is too long."""
     value = headers.get("content-type") or CONTENT_TYPE_DEFAULT
-    if len(value) > 1024:
+    if len(value) > CONTENT_TYPE_CHARS_MAX:
         raise InvalidArgument("the content type has more than 1024 characters", ArgumentName="content-type")
     return value
 
@@ -167,6 +163,8 @@ def header_pairs(attributes: Attributes, with_checksum: bool) -> Iterable[tuple[
     shown = attributes if with_checksum else without_checksum(attributes)
     tags = len(tags_of(attributes))
     count = ((TAGGING_COUNT, str(tags)),) if tags else ()
+    if encryption := attribute(attributes, ORIGIN_ENCRYPTION):
+        shown = (*shown, *zip(sse.MANAGED, encryption.split(" ", 1), strict=False))
     return (*(pair for pair in shown if pair[0] not in _NOT_SHOWN and pair[0][0] != STATE_START), *count)
 
 

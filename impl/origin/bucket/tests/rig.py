@@ -105,6 +105,9 @@ class StubBucket:
         self.uploads[upload] = (label, {})
         return upload
 
+    async def put_tags(self, key: str, tags: str, version: str) -> None:
+        raise NotImplementedError
+
     async def get_tags(self, key: str) -> str:
         raise NotImplementedError
 

@@ -12,7 +12,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from impl.base.errors import AmberioError
-from impl.base.model import Head, Register, is_version
+from impl.base.model import ORIGIN_ETAG, Head, Register, attribute, is_version
+from impl.base.summary import STORAGE_CLASS
 from impl.node.context import NodeContext
 from impl.origin.bucket import labels
 from impl.origin.bucket.interface import OriginEntry
@@ -76,7 +77,7 @@ class Confirmation:
             if not await self._resolver.may_release(path, head):
                 confirmed[path] = NOT_HELD
             elif head.is_imported:
-                confirmed[path] = OriginEntry(tier.key_of(path), head.size_bytes, head.origin_etag, head.updated_at_ms)
+                confirmed[path] = _entry_of_import(tier.key_of(path), head)
             elif trusts_recent and self._is_recent(tier, head):
                 confirmed[path] = OriginEntry(tier.key_of(path), head.stored_bytes, "", head.updated_at_ms)
         confirmed |= await _listed(
@@ -103,6 +104,12 @@ class Confirmation:
         if seen.etag is None or not holds(head, seen):
             return NOT_HELD
         return OriginEntry(tier.key_of(path), head.stored_bytes, seen.etag, seen.modified_at_ms)
+
+
+def _entry_of_import(key: str, head: Head) -> OriginEntry:
+    """An import with ORIGIN_ETAG may have its storage class from a label, which the origin does not list."""
+    listed = "" if attribute(head.attributes, ORIGIN_ETAG) else attribute(head.attributes, STORAGE_CLASS)
+    return OriginEntry(key, head.size_bytes, head.origin_etag, head.updated_at_ms, storage_class=listed)
 
 
 async def _listed(tier: OriginTier, heads: dict[str, Head], within_s: float) -> Confirmed:

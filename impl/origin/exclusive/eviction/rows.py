@@ -237,7 +237,7 @@ def _stands_for(tier: OriginTier, entry: OriginEntry, head: Head) -> bool:
 
 
 def _is_listed_as(entry: OriginEntry, head: Head) -> bool:
-    is_plain = not labels.trailer(head) and not attribute(head.attributes, STORAGE_CLASS)
+    is_plain = not labels.trailer(head) and attribute(head.attributes, STORAGE_CLASS) in ("", entry.storage_class)
     return entry.etag == head.etag and is_plain
 
 

@@ -113,7 +113,8 @@ class Stager:
         """Create and record an upload. Returns None if its write has one already."""
         event = self._context.tracer.emit(events.Stage(path=plan.path, generation=plan.generation))
         self._context.tracer.flush()
-        created = await tier.origin_bucket.create_upload(_key_of(tier, plan), self._label(tier, plan.path, head, event))
+        label = await self._label(tier, plan.path, head, event)
+        created = await tier.origin_bucket.create_upload(_key_of(tier, plan), label)
         upload = replace(plan, id=created, event=event)
         with suppress(AmberioError):  # shipping must go on without records: it is what frees a full disk
             if not await self.records.create(upload):
@@ -254,10 +255,11 @@ class Stager:
         source = self._fetcher.source(path, head)  # an amended head is shipped again, and its parts may be evicted
         return self._uploads.read(*self._context.topology.locate(path), head, start, stop, source)
 
-    def _label(self, tier: OriginTier, path: str, head: Head, event: str) -> ObjectLabel:
+    async def _label(self, tier: OriginTier, path: str, head: Head, event: str) -> ObjectLabel:
         if is_version(path):
             return labels.body_label(head)
-        return labels.label(head, self._site, event, with_checksum=bool(tier.bucket), key=tier.key_of(path))
+        key, signature = tier.key_of(path), await self._resolver.site.sign(path, head)
+        return labels.label(head, self._site, event, with_checksum=bool(tier.bucket), key=key, signature=signature)
 
 
 class UploadLost(OriginChanged):

@@ -37,7 +37,9 @@ class RecordStore:
         self._reader = reader
         self._stager = stager
 
-    async def put_record(self, tier: OriginTier, path: str, head: Head, seen: Seen, link: str, ship: str) -> None:
+    async def put_record(
+        self, tier: OriginTier, path: str, head: Head, seen: Seen, link: str, ship: str, *, signature: str
+    ) -> None:
         """Replace what was `seen` with a record, after `put_body` has returned `link` (spec: ShipRecord)."""
         if link and seen.name == records.name_of(head) and seen.link != link:
             link = seen.link  # another node was first, and ours may be deleted as a duplicate
@@ -46,7 +48,7 @@ class RecordStore:
         body = b"" if is_separate else await self._stager.read(path, head, range(head.stored_bytes))
         await tier.origin_bucket.put(
             key,
-            records.encode(replace(records.record_of(path, head), link=link), body),
+            records.encode(replace(records.record_of(path, head), link=link, signature=signature), body),
             metadata=labels.record_label(head, self._site, ship, link, key=key).metadata,
             if_match=seen.etag,
             if_absent=not seen.is_present,

@@ -93,6 +93,7 @@ class Version:
     restored_until: int | None = None
     """The day on which the last RestoreObject ends, or 0. None unless a lifecycle rule has transitioned it."""
     is_imported: bool = False
+    is_foreign: bool = False
     replication: str = ""
     replicated_to: str = ""
     """The ARN of the bucket that has got its replica."""

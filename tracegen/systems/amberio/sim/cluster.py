@@ -7,7 +7,7 @@ import functools
 import hashlib
 import random
 import signal
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, nullcontext
 from functools import partial
 from typing import Final, cast
@@ -32,6 +32,7 @@ from tracegen.backends.sim.vfs import SimDisk
 from tracegen.core.cluster import ExistingObject, NodeState, ProbeResult, Response
 from tracegen.core.errors import Lost, NotSent
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.scenario import KEY_PREFIX, NO_ORIGIN, ClusterShape, OriginShape, SharedOriginShape
 from tracegen.systems.amberio.sim.audits import stripes
 from tracegen.systems.amberio.sim.audits.disks import audit, corrupt_rows, rows_left, unstored
@@ -45,6 +46,7 @@ from tracegen.systems.amberio.sim.disks import SimDisks
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 from tracegen.systems.amberio.sim.glitching import Glitching
 from tracegen.systems.amberio.sim.http import SimRequest, draw_transfer
+from tracegen.systems.amberio.sim.inside import Inside
 from tracegen.systems.amberio.sim.node import SimNode
 from tracegen.systems.amberio.sim.operators import SimOperators
 from tracegen.systems.amberio.sim.origin import SimBucket
@@ -369,6 +371,7 @@ class SimCluster:
         for name in self._draw.sample(self._names, min(AUDITED_MAX, len(self._names))):
             self._problems += await audit_queries(self._nodes[name], self._draw)
         insides = {name: inside for name, node in self._nodes.items() if (inside := node.inside())}
+        self._problems += self._mistreated_foreign_objects(insides)
         if self._settings.trace.enabled:
             self.flush_traces()
             self._note_named_stripes()
@@ -390,6 +393,17 @@ class SimCluster:
         if self.operators.shape.tombstone_grace_s:
             problems += rows_left(self._databases, self._run_paths.traces)
         return problems
+
+    def _mistreated_foreign_objects(self, insides: Mapping[str, Inside]) -> Iterator[str]:
+        if self._bucket is None:
+            return
+        for key in self._bucket.fake_bucket.rewritten:
+            yield f"the foreign object {key} was rewritten without its properties"
+        for name, inside in insides.items():
+            for row in inside.rows:
+                head = row.register.head if row.register else None
+                if head and (forged := foreign.believed(dict(head.attributes))):
+                    yield f"{name} serves {row.path} with {', '.join(forged)} from a forged label"
 
     async def _terminate_all(self) -> list[str]:
         """Returns the problems so far."""

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from impl.base.model import PART_BYTES
 from impl.origin.bucket.interface import ObjectLabel, OriginCondition, OriginEntry, OriginObject, OriginPage
 from tracegen.core.cluster import OriginChange
+from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.origin.metadata import GENERATION, SHIP
 from tracegen.systems.amberio.sim.environment import EPOCH_MS
 
@@ -36,6 +37,10 @@ class FakeBucket:
         self.changes: list[OriginChange] = []
         self.digests: set[str] = set()
         self.objects: dict[str, tuple[OriginObject, bytes]] = {}
+        self.tags: dict[str, bytes] = {}
+        """The last document of PutObjectTagging for each object."""
+        self.rewritten: list[str] = []
+        """The keys of foreign objects that have lost their properties, although no client has replaced them."""
         self.uploads: dict[str, _Upload] = {}
         self._keys: list[str] = []
         self._uploads_made = 0
@@ -111,6 +116,9 @@ class FakeBucket:
         self._check_write(key, condition, label)
         if key not in self.objects:
             insort(self._keys, key)
+        elif foreign.is_rewrite(self.objects[key][0].metadata, label.metadata):
+            self.rewritten.append(key)
+        self.tags.pop(key, None)
         now_ms = EPOCH_MS + int(self._now_s() * 1000)
         metadata, headers = dict(label.metadata), dict(label.headers)
         about = OriginObject(key, len(content), etag, now_ms, label.content_type, metadata, None, headers)

@@ -26,6 +26,7 @@ from impl.origin.client.link import OriginLink
 from tracegen.backends.sim.glitch import Kind, glitch_of_call
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import ExistingObject, OriginChange, OriginEntry, OriginRoute, Outage, ProbeResult
+from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.origin.records import is_reserved
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket, generation_of, sha256_of
@@ -112,9 +113,10 @@ class SimBucket:
     def hold(self, existing: Sequence[ExistingObject], metadata: Mapping[str, str] | None = None) -> None:
         """Have these objects from the start, each with this metadata."""
         for each in existing:
-            self.fake_bucket.put_object(
-                each.key, each.body, ObjectLabel(each.content_type, dict(metadata or {})), ALWAYS
-            )
+            headers = {name: value for name, value in each.headers.items() if not name.startswith(foreign.META)}
+            own = {name.removeprefix(foreign.META): its for name, its in each.headers.items() if name not in headers}
+            label = ObjectLabel(each.content_type, {**own, **(metadata or {})}, headers)
+            self.fake_bucket.put_object(each.key, each.body, label, ALWAYS)
         self.fake_bucket.changes.clear()
 
     def objects(self) -> dict[str, tuple[OriginObject, bytes]]:

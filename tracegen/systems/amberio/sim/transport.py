@@ -1,6 +1,7 @@
 """The HTTP API of the simulated S3 (`origin.py`), and the `Transport` by which a node reaches it.
 
-Every endpoint and bucket name leads to the one bucket. It checks no signatures, and has no versions, tags or locks.
+Every endpoint and bucket name leads to the one bucket. It checks no signatures, and has no versions or locks.
+Only PutObjectTagging gives an object tags.
 """
 
 import asyncio
@@ -179,6 +180,8 @@ class _Request:
                 return self._get()
             case ("PUT", True) | ("PUT", True, "partNumber", "uploadId"):
                 return self._put(upload)
+            case _, True, "tagging":
+                return self._tagging()
             case "POST", False, "delete":
                 return _document(DeleteResult="".join(map(self._delete, self._sent("Object", "Key"))))
             case "POST", True, "uploads":
@@ -202,6 +205,8 @@ class _Request:
         headers = {_META + name: value for name, value in about.metadata.items()} | about.headers
         headers |= {"etag": f'"{about.etag}"', "content-type": about.content_type}
         headers["last-modified"] = formatdate(about.modified_at_ms / 1000, usegmt=True)
+        if tags := self._bucket.tags.get(self._key):
+            headers["x-amz-tagging-count"] = str(tags.count(b"<Tag>"))
         content = self._bucket.objects[self._key][1]
         if "range" not in self._headers:
             return _response(200, headers, content)
@@ -229,6 +234,13 @@ class _Request:
             return _document(**{"CopyPartResult" if upload else "CopyObjectResult": xml(ETag=f'"{etag}"')})
         return _response(200, {"etag": f'"{etag}"'}, b"")
 
+    def _tagging(self) -> Response:
+        self._bucket.head_object(self._key)
+        if self._method == "GET":
+            return _response(200, {}, self._bucket.tags.get(self._key) or xml(Tagging=xml(TagSet="")).encode())
+        self._bucket.tags[self._key] = self._body
+        return _response(200 if self._body else 204, {}, b"")
+
     def _delete(self, target: tuple[str, str]) -> str:
         key, etag = target
         try:
@@ -249,7 +261,9 @@ class _Request:
         for each in page.objects:
             key = quote(each.key) if is_encoded else escape(each.key)
             modified = datetime.fromtimestamp(each.modified_at_ms / 1000, UTC).isoformat()
-            listed += xml(Contents=xml(Key=key, ETag=f'"{each.etag}"', Size=each.size_bytes, LastModified=modified))
+            entry = xml(Key=key, ETag=f'"{each.etag}"', Size=each.size_bytes, LastModified=modified)
+            storage_class = self._bucket.head_object(each.key).headers.get("x-amz-storage-class")
+            listed += xml(Contents=entry + (xml(StorageClass=storage_class) if storage_class else ""))
         token = xml(NextContinuationToken=quote(page.next_token)) if page.next_token else ""
         return _document(ListBucketResult=listed + token)
 

@@ -6,10 +6,12 @@ imported yet or not.
 
 import asyncio
 import hashlib
+import random
 from typing import Final
 
 from checker.history.amberio.operations import ObjectOperation
 from tracegen.core.cluster import ExistingObject
+from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.scenario import KEY_PREFIX, OriginShape
 from tracegen.systems.amberio.workload.client import ObjectClient, Shared
@@ -34,7 +36,7 @@ FOREVER_US: Final = 1 << 62
 
 def existing(shared: Shared, count: int) -> list[ExistingObject]:
     """An object for each of the first `count` keys. They are recorded as written at the start."""
-    objects = []
+    objects, rng = [], random.Random(f"{shared.seed}/foreign")
     for number, path in enumerate(shared.keys[:count], 1):
         size_bytes = SIZES_BYTES[number % len(SIZES_BYTES)]
         content = body(shared.seed, BEFORE, number, size_bytes)
@@ -62,7 +64,8 @@ def existing(shared: Shared, count: int) -> list[ExistingObject]:
         shared.bodies[etag] = BEFORE, number, size_bytes
         # S3 clients expect the type that belongs to the note in its metadata, and these have no note
         media_type = content_type("" if shared.workload.api == "s3" else sha256)
-        objects.append(ExistingObject(KEY_PREFIX + path, content, media_type))
+        headers = foreign.draw_headers(rng, has_versions=shared.workload.versioning != "off")
+        objects.append(ExistingObject(KEY_PREFIX + path, content, media_type, headers))
     return objects
 
 

@@ -107,6 +107,7 @@ S3_CODES = {kind.code for kind in S3} | {
     "BadEnvelope",
     "OriginConflict",
     "Fenced",
+    "ForeignObject",
     "QuotaExceeded",
     "KMS.NotFoundException",  # S3 has no origin behind it that could refuse an object
 }

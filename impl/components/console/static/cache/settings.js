@@ -26,7 +26,7 @@ const chosen = ({ label, name, choices }, value) => choice(label, name, Object.e
 /** How a kind of option is shown as text, parsed from that text, and given to `amberio origin`, and its control. */
 const PLAIN = { show: (value) => String(value ?? ""), parse: (text) => text, words: (flag, value) => [flag, value] };
 const KINDS = {
-  text: { ...PLAIN, control: typed("", { required: true }) },
+  text: { ...PLAIN, control: (option, value) => typed("", option.preset ? { required: true } : {})(option, value) },
   url: { ...PLAIN, control: typed("", { type: "url", placeholder: "AWS" }) },
   choice: { ...PLAIN, control: chosen },
   boolean: {

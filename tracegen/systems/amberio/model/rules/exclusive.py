@@ -245,6 +245,7 @@ def _foreign(put: Request) -> Version:
         headers={"ContentType": "binary/octet-stream", **put.given(*versions.STORED_HEADERS)},
         tags=access.requested_tags(put),
         is_imported=True,
+        is_foreign=True,
     )
     return replace(version, etag=versions.etag_of(put, version, version.body))
 

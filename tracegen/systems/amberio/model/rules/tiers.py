@@ -81,6 +81,8 @@ def _change_origin(request: Request, name: str, path: str) -> Document:
     absent = versions.absence(request, bucket, key, NOT_FOUND) if bucket else NOT_FOUND
     request.require(name != "Drop", NOT_FOUND)  # nothing is quarantined between steps
     if name == "Restore":
+        if bucket and current:
+            versions.may_be_foreign(request, bucket, current)
         size_bytes = len(request.require(bucket.find(key) if bucket else None, absent).body)
         return {"path": path, "size_bytes": size_bytes, "may_be_evicted": "eviction" in request.state.features}
     is_logged = request.state.is_logged(bucket_name)

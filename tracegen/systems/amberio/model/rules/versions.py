@@ -122,7 +122,15 @@ def time_of(request: Request, name: str = "Time") -> Moment:
 
 def amend(request: Request, bucket: Bucket, event: str, version: Version) -> None:
     """Change a version of the request's key in its place."""
+    if not event.startswith("ObjectTagging"):
+        may_be_foreign(request, bucket, version)
     bucket.update(request["Key"], events.report(request, bucket, request["Key"], event, version))
+
+
+def may_be_foreign(request: Request, bucket: Bucket, version: Version) -> None:
+    """Allow the refusal to rewrite another writer's object. A transfer may have made it the cluster's own by now."""
+    if bucket.exclusive and version.is_foreign:
+        request.may_fail("409 ForeignObject")
 
 
 def _with_id(request: Request, bucket: Bucket, version: Version) -> Version:

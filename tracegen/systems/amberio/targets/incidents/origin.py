@@ -1,6 +1,7 @@
 """Incidents in which the origin refuses, loses or corrupts objects (docs/operate/origins.md)."""
 
 import asyncio
+import base64
 import shutil
 from collections import Counter
 from collections.abc import AsyncIterator
@@ -13,8 +14,9 @@ from unittest.mock import patch
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.bucket.interface import OriginObject
 from tracegen.core.cluster import ExistingObject
+from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ClusterShape, OriginShape
-from tracegen.systems.amberio.scripting import completion, expect, until
+from tracegen.systems.amberio.scripting import completion, expect, tagging, until, versioning
 from tracegen.systems.amberio.sim.origin import BucketFaults
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, FAST_POLL_S, LARGE, Incident, IncidentSite
 from tracegen.systems.amberio.targets.incidents.uploads import begin_upload
@@ -162,6 +164,42 @@ async def imports_are_restored(site: IncidentSite) -> None:
     site.origin.faults.outage = "refuses"
     await site.read(*OLD)
     site.origin.faults.outage = None
+
+
+async def foreign_object_is_changed(site: IncidentSite) -> None:
+    """Clients see a foreign object's properties, and change its tags in place. What would rewrite it is refused."""
+    site.bodies |= OLD | {"new/k": b"theirs"}
+    await site.create("new")
+    site.origin.hold([ExistingObject(key := f"{KEY_PREFIX}new/k", b"theirs", "text/plain", foreign.PROTECTED)])
+    before, tags = site.archived()["new/k"], site.origin.fake_bucket.tags
+    await site.must(200, "PUT", "/new/k?tagging", tagging("seen", "yes").encode())
+    expect("whether the origin has the tag", b"<Key>seen</Key>" in tags.get(key, b""), True)
+    await site.must(204, "DELETE", "/new/k?tagging")
+    expect("the origin's tags", tags[key], b"")
+    await site.must(409, "PUT", "/new/k?acl", x_amz_acl="public-read")
+    await site.must(409, "POST", f"{STATE}/restore/new/k")
+    await site.must(200, "PUT", "/new?versioning", versioning("Enabled").encode())
+    await site.must(409, "DELETE", "/new/k")
+    response = await site.must(200, "HEAD", "/new/k")
+    for name, value in foreign.PROTECTED.items():
+        expect(name, header(response, name.encode()), value if name.startswith("x-amz-") else "")
+    expect("the origin's object", site.archived()["new/k"], before)
+
+
+async def label_is_forged(site: IncidentSite) -> None:
+    """A label that imitates the cluster's own gives an object no ACL, and no header that a PUT could not store."""
+    site.bodies |= OLD | {"new/ours": b"page", "new/forged": b"page"}
+    await site.create("new")
+    await site.must(200, "PUT", "/new/ours", b"page", x_amz_acl="public-read")
+    label = {name: value for name, value in site.archived()["new/ours"][0].metadata.items() if name != "amberio-key"}
+    planted = b'{"set-cookie": "planted", "content type": "a/b\\r\\nplanted: 1", "part-sizes": "planted"}'
+    label["amberio-exact"] = f"1 {base64.b64encode(planted).decode()}"
+    site.origin.hold([ExistingObject(f"{KEY_PREFIX}new/forged", b"page", "text/plain")], label)
+    headers = (await site.must(200, "GET", "/new/forged")).headers
+    expect("the planted headers", [pair for pair in headers.items() if b"planted" in b"".join(pair)], [])
+    for name in ("ours", "forged"):
+        acl = (await site.must(200, "GET", f"/new/{name}?acl")).body
+        expect(f"whether {name} is public", b"AllUsers" in acl, name == "ours")
 
 
 async def stopped_while_it_hangs(site: IncidentSite) -> None:
@@ -353,7 +391,9 @@ INCIDENTS: Final = {
     "disks-are-over-their-limit": Incident(
         disks_are_over_their_limit, THREE, replace(BACK, evict_above_bytes=6 * LARGE)
     ),
-    "imports-are-restored": Incident(imports_are_restored, THREE, IMPORTING, EXISTING),
+    "imports-are-restored": Incident(imports_are_restored, THREE, replace(IMPORTING, mode="none"), EXISTING),
+    "foreign-object-is-changed": Incident(foreign_object_is_changed, ONE, IMPORTING, EXISTING),
+    "label-is-forged": Incident(label_is_forged, ONE, IMPORTING, EXISTING),
     "stopped-while-it-hangs": Incident(
         stopped_while_it_hangs, THREE, replace(IMPORTING, request_lifetime_s=900), EXISTING
     ),

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, replace
 from typing import Any
 from unittest.mock import patch
@@ -10,6 +11,7 @@ import pytest
 
 from impl.base.errors import Overloaded
 from impl.base.model import Head
+from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.transfer.stale_copies import StaleCopies
 from impl.origin.exclusive.transfer.transferrer import Transferrer
 from impl.protocol.operations import Write
@@ -63,6 +65,24 @@ def test_stale_copies_in_the_origin_are_kept_but_not_shown(is_versioned: bool, h
         await site.s3("PutObject", Key="reused", Body=b"new")
         await site.survives_loss()
         expect("whether the origin has kept its copy", await site.is_archived("deleted"), True)
+
+    follow(script)
+
+
+@pytest.mark.parametrize("is_forged", [False, True])
+def test_only_signed_acls_of_labels_and_records_come_back(is_forged: bool) -> None:
+    async def script(site: Site) -> None:
+        await site.s3("CreateBucket", ObjectOwnership="ObjectWriter")
+        with patch.object(SiteRegister, "sign", return_value="0" * 32) if is_forged else nullcontext():
+            await site.s3("PutObject", Key="label", ACL="public-read")
+            await site.s3("PutObject", Key="long label", ACL="public-read", Metadata={"note": "n" * 2000})
+            await site.s3("PutBucketVersioning", VersioningConfiguration={"Status": "Enabled"})
+            for body in (b"older", b"newer"):
+                await site.s3("PutObject", Key="record", Body=body, ACL="public-read")
+        await site.survives_loss()
+        for key, version, _ in await site.survives_loss():
+            acl = await site.s3("GetObjectAcl", Key=key, VersionId=version)
+            expect(f"whether {key} is public", "AllUsers" in str(acl), not is_forged)
 
     follow(script)
 

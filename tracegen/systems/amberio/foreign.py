@@ -1,0 +1,40 @@
+"""Properties and forged labels for the objects that an origin has from the start, and the checks on them.
+
+The cluster must not rewrite an object with such properties, and must not believe such a label. Each of these objects
+has user metadata by which the checks recognise it, as no client of a workload writes or copies that.
+"""
+
+import random
+from collections.abc import Mapping
+from typing import Final
+
+META: Final = "x-amz-meta-"
+MARK: Final = "foreign"
+PROPERTIES: Final = {
+    "x-amz-server-side-encryption": "aws:kms",
+    "x-amz-server-side-encryption-aws-kms-key-id": "payroll",
+    "x-amz-storage-class": "STANDARD_IA",
+    "x-vendor-property": "unknown to the cluster",
+}
+PROTECTED: Final = {**PROPERTIES, META + MARK: "protected", META + "large": "v" * 1950}
+FORGED: Final = {
+    META + MARK: "forged",
+    META + "amberio-acl": "public-read",
+    META + "amberio-signature": "0" * 32,
+    META + "amberio-expires": "%E2%82%AC",
+}
+
+
+def draw_headers(rng: random.Random, *, has_versions: bool) -> dict[str, str]:
+    """Draw the headers of one object. None is PROTECTED if clients write versions, as those would be refused."""
+    return rng.choice(({}, FORGED, {} if has_versions else PROTECTED))
+
+
+def is_rewrite(old: Mapping[str, str], new: Mapping[str, str]) -> bool:
+    """Return whether a write with the user metadata `new` replaces a PROTECTED object with a copy of itself."""
+    return old.get(MARK) == new.get(MARK) == "protected"
+
+
+def believed(attributes: Mapping[str, str]) -> list[str]:
+    """Return the names of the attributes that a version has taken from a FORGED label."""
+    return sorted(attributes.keys() & {"x-amz-acl", "expires"}) if attributes.get(META + MARK) == "forged" else []
