@@ -508,14 +508,21 @@ class OriginCorrupted(NegativeResponse):
 
 
 class OriginRefused(NegativeResponse):
-    """The origin refuses until an operator acts: wrong credentials, no such bucket, or no space. Nothing was done."""
+    """The origin refuses until an operator acts, for example because it has no space. Nothing was done."""
 
     code, status = "OriginRefused", 502
     remedy = "Check the origin's settings, and its keys' permissions."
 
 
+class OriginUnusable(OriginRefused):
+    """The origin rejects the cluster's key or clock, lacks the bucket, or refuses without an S3 error code."""
+
+    code, status, retry_after_s = "OriginUnusable", 503, 1
+    remedy = OriginUnavailable.remedy
+
+
 class OriginDenied(OriginRefused):
-    """The origin answers 403: the cluster's credentials are not valid, or do not allow this. Nothing was done."""
+    """The origin answers 403: the cluster's credentials do not allow this request. Nothing was done."""
 
     code, status = "OriginDenied", 403
 

@@ -331,7 +331,7 @@ CACHE_EVICTED_BYTES: Final = Counter("amberio_cache_evicted_bytes", "Bytes of pa
 
 ORIGIN_UP: Final = Gauge(
     "amberio_origin_up",
-    "0 if the last request to the origin failed, else 1. The default origin's bucket is `*`.",
+    "0 if the origin fails, or refuses all requests or shipments, else 1. The default origin's bucket is `*`.",
     ("bucket",),
 )
 ORIGIN_REQUESTS: Final = Counter(

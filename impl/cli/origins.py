@@ -434,6 +434,8 @@ def _summary(found: CacheStatus) -> Iterator[tuple[str, str]]:
         if dirty := max((lag.dirty_bytes for lag in lags), key=lambda sizes: sum(sizes.values())):
             named = ", ".join(f"{size(size_bytes)} {reason}" for reason, size_bytes in dirty.items())
             yield "dirty", f"not evictable yet on the fullest node: {named}"
+    if unchecked := [node for node, report in found.nodes.items() if report.lag and report.lag.is_fence_unchecked]:
+        yield "fence", f"unchecked on {', '.join(unchecked)}, so this site may have been replaced"
     if quarantined := _quarantined(found):
         yield from (("not shipped", f"{path}: {reason}") for path, reason in sorted(quarantined.items()))
         yield "", RESOLVING

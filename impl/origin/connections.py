@@ -1,8 +1,10 @@
 """The origins of buckets as one node sees them: their definitions, credentials, clients and traffic."""
 
 import asyncio
+import dataclasses
 import os
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -10,17 +12,26 @@ from msgspec.structs import replace
 from prometheus_client import Metric
 
 from impl.base.background import Job
-from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable
+from impl.base.errors import AmberioError, KeyUnavailable, NegativeResponse, OriginRefused, OriginUnavailable
 from impl.base.model import BUCKETS_START, attribute
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectWriter
 from impl.origin.bucket.remote import RemoteBucket
 from impl.origin.client.client import OriginClient
-from impl.origin.client.link import OriginLink, link_metrics
+from impl.origin.client.link import PROBE, OriginLink, link_metrics
 from impl.origin.client.requests import OriginRequest
 from impl.origin.configured import configured_key, default_origin
 from impl.origin.connector import Connector
-from impl.origin.definition import ALL_BUCKETS, SEALED_KEY, AccessKey, Location, Origin, StoredKey, origin_of
+from impl.origin.definition import (
+    ALL_BUCKETS,
+    SEALED_KEY,
+    SITE_START,
+    AccessKey,
+    Location,
+    Origin,
+    StoredKey,
+    origin_of,
+)
 from impl.origin.disk.store import CacheStore
 from impl.origin.environment import OriginEnvironment
 
@@ -80,7 +91,11 @@ class Origins(Job):
 
     async def client(self, bucket: str, origin: Origin) -> OriginClient:
         """Return a client for the next few requests. Raises what `key_of` and `Connector.client` do."""
-        return await self.connector.client(origin, await self.key_of(origin), self.link(bucket))
+        try:
+            return await self.connector.client(origin, await self.key_of(origin), self.link(bucket))
+        except (OriginUnavailable, KeyUnavailable) as error:
+            self.link(bucket).note_outage(str(error))
+            raise
 
     def open(self, bucket: str, current: Callable[[], Origin], *, was_there: bool = True) -> RemoteBucket:
         """Open an exclusive origin as `Connector.open_with` does. Each request uses the key of its `current` record."""
@@ -98,19 +113,39 @@ class Origins(Job):
         opened = self._unseal(attribute(head.attributes, SEALED_KEY), origin.credentials.path)
         return msgspec.json.decode(opened, type=AccessKey)
 
+    def trouble(self) -> str | None:
+        """Return the name and the trouble of an origin that cannot be used, or None if all can."""
+        troubled = (link for link in self.links.values() if link.traffic.trouble)
+        return next((f"{link.traffic.trouble} (bucket {link.name})" for link in troubled), None)
+
     async def probe(self, bucket: str, origin: Origin) -> None:
-        """Bring `Traffic.trouble` up to date. A refusal is no trouble, as the key may be limited to a prefix."""
-        traffic = self.link(bucket).traffic
+        """Test an origin, so that its link shows whether it can be used now."""
+        link = self.link(bucket)
         try:
             async with asyncio.timeout(PROBE_S):
                 if origin.location.directory:
                     await self._list_once(bucket, origin)
                 else:
-                    await (await self.client(bucket, origin)).call(OriginRequest("HEAD"))
+                    await _probe_store(await self.client(bucket, origin))
+        except OriginRefused:
+            link.note_probes_denied()
         except NegativeResponse:
             pass
         except (AmberioError, TimeoutError) as error:
-            traffic.trouble = traffic.trouble or str(error) or f"it has not answered within {PROBE_S:g} s"
+            link.note_outage(str(error) or f"it has not answered within {PROBE_S:g} s")
+
+    async def probe_failed(self) -> None:
+        """Probe each S3 origin whose last request has failed. `OriginMonitor` does that for directories."""
+
+        async def probe(bucket: str) -> None:
+            with suppress(AmberioError):  # the bucket cannot be read now
+                if (origin := await self.of(bucket)) is None:
+                    self.links.pop(bucket, None)
+                elif self.link(bucket).needs_probe and origin.transfer != "abandon" and not origin.location.directory:
+                    await self.probe(bucket, origin)
+
+        if failed := [bucket for bucket, link in self.links.items() if link.needs_probe or link.traffic.trouble]:
+            await asyncio.gather(*map(probe, failed))
 
     async def close(self) -> None:
         await self.connector.close()
@@ -129,3 +164,15 @@ class Origins(Job):
 def without_links(location: Location) -> Location:
     """Return a location whose directory, if it has one, is named without symbolic links."""
     return replace(location, directory=os.path.realpath(location.directory)) if location.directory else location
+
+
+async def _probe_store(client: OriginClient) -> None:
+    """List a prefix with few keys. If the cluster may not do that, read an object that it was allowed to use."""
+    query = {"list-type": "2", "max-keys": "1", "prefix": client.origin.location.prefix + SITE_START}
+    try:
+        await client.send(OriginRequest("GET", None, query, operation=PROBE))
+    except OriginRefused:
+        if (allowed := client.link.last_allowed) is None or allowed[0].id != client.origin.id:
+            raise
+        origin, key = allowed
+        await dataclasses.replace(client, origin=origin).send(OriginRequest("HEAD", key, operation=PROBE))

@@ -144,6 +144,8 @@ class Origin(msgspec.Struct, frozen=True, omit_defaults=True):
     transfer: Transfer = ""
     previous: "Origin | None" = None
     """During a `move`, where the objects come from."""
+    accepts_other_site: bool = False
+    """Whether an operator has allowed reading the origin although another site owns it."""
 
     @property
     def is_detaching(self) -> bool:

@@ -30,6 +30,13 @@ class Lag(msgspec.Struct, frozen=True):
     discovery: DiscoveryState
 
 
+class OriginTrouble(msgspec.Struct, frozen=True):
+    """Why an origin cannot be used. Only operators may see the `reason`, since it can name buckets and addresses."""
+
+    reason: str
+    is_fenced: bool
+
+
 class OriginRecord(msgspec.Struct, frozen=True):
     """What this node has recorded about a path and its origin copy; `here` are the parts on its disk."""
 
@@ -105,6 +112,9 @@ class TieredNode(RoutedNode, Protocol):
 
     def lag(self) -> Lag | None:
         """Return this node's backlog for all exclusive origins, or None if it knows of no such origin."""
+
+    def origin_trouble(self) -> OriginTrouble | None:
+        """Return why one of this node's origins, in any mode, cannot be used. Return None if all can."""
 
     def is_importing(self) -> bool:
         """Return whether the default origin may have buckets that the cluster has not found yet."""

@@ -155,6 +155,16 @@ class OriginOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
             {"false": "Allowed", "true": "Refused"},
         ),
     ] = None
+    accepts_other_site: Annotated[
+        bool | None,
+        Option(
+            "--allow-owned/--refuse-owned",
+            "If another site owns it",
+            "With --read-only, allow an origin that another site owns.",
+            "boolean",
+            {"false": "Refuse it", "true": "Read its objects as they are stored"},
+        ),
+    ] = None
     ttl_s: Annotated[
         Annotated[float, Meta(ge=0, le=10**10)] | None,
         Option("--ttl", "TTL", "How soon others' changes are seen; 60s by default.", "duration", applies="shared"),

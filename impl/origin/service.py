@@ -57,7 +57,8 @@ class CacheService:
         origin = await cache.origins.of(call.prefix.bucket)
         if origin is None or origin.id != call.prefix.origin_id:  # it has been detached
             cache.store.pin(call.prefix.origin_id, ())
-            cache.origins.links.pop(call.prefix.bucket, None)
+            if origin is None or origin.is_shared:  # after a move, the new origin goes on using the link
+                cache.origins.links.pop(call.prefix.bucket, None)
         elif not origin.is_shared:
             prefix = f"{call.prefix.bucket}/{call.prefix.key}"
             return await cache.entries.drop(call) + await self._tiering.drop(prefix, call.with_pages)
@@ -66,7 +67,7 @@ class CacheService:
     async def _report(self, call: calls.Report) -> NodeReport:
         origins, store = self.cache.origins, self.cache.store
         origin = await origins.of(call.bucket)
-        if origin and origin.transfer != "abandon" and (call.probes or origins.link(call.bucket).traffic.trouble):
+        if origin and origin.transfer != "abandon" and (call.probes or origins.link(call.bucket).needs_probe):
             await origins.probe(call.bucket, origin)
         usage, lag = await store.usage(call.origin_id), await self._tiering.lag_of(call.bucket)
         if origin and not origin.is_shared:

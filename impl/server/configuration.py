@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -10,8 +9,6 @@ from typing import Final
 import msgspec
 
 from impl.access.keys_file import read as read_keys
-from impl.base.background import Job
-from impl.base.environment import RealDisk
 from impl.base.errors import ConfigError
 from impl.bodies.codec import check_codes
 from impl.cluster.registry.agreement import AgreedCluster, agree, registry_of
@@ -22,11 +19,10 @@ from impl.config.secret_values import without_secrets
 from impl.config.settings import Settings
 from impl.config.source import Errors
 from impl.config.tls import TlsContext, peer_context, server_context
-from impl.origin.configured import default_origin
 from impl.protocol.membership import Member, Membership
 from impl.protocol.placement import Site
 from impl.server.config_file import Tree, examine, load, read_tree
-from impl.storage.layout import DISK_TABLE, NEEDS_ORIGIN
+from impl.storage.layout import DISK_TABLE
 from impl.storage.multidisk.discovery import with_disks_in_use
 
 SECRET_VARIABLE: Final = "AMBERIO_SECRET"
@@ -159,45 +155,3 @@ def with_data(configuration: Mapping[str, object], me: NodeSettings, directories
             for disk, directory in zip(node["disks"], directories, strict=True):
                 disk["path"] = directory
     return changed
-
-
-class OriginMarker(Job):
-    """Keeps a node from starting without its default origin once that may hold the only copy of some bodies.
-
-    Without the origin, reads of such objects would fail. Worse, a new version of one would not bring the old body back
-    first, and would replace it in the origin when that is configured again. Raises ConfigError.
-    """
-
-    def __init__(self, settings: Settings, me: NodeSettings) -> None:
-        origin = default_origin(settings)
-        self._is_needed = origin is not None and (settings.shipping.is_cache(origin.id) or origin.lookups != "none")
-        self._files = [disk.path / NEEDS_ORIGIN for disk in me.disks]
-        if origin is None and (found := [str(file) for file in self._files if file.exists()]):
-            raise ConfigError(
-                "no default origin is configured, but this node has run with eviction or init_scan, "
-                "so one may have the only "
-                "copy of some bodies: put the section `archive` back (with `mode: none`, no new objects go there); or, "
-                f"if you need none of those bodies, remove {' and '.join(found)}"
-            )
-        self._content = f"Some bodies of this node may be in {origin and origin.id} only.\n".encode()
-        if found := [str(file) for file in self._files if self._names_another(file)]:
-            raise ConfigError(
-                "the default origin's bucket, directory or key_prefix has changed, "
-                "but the former one may have the only copy "
-                "of some bodies: put it back; or copy it to the new one with its metadata, or restore its bodies "
-                f"(docs/operate/origins.md), and then remove {' and '.join(found)}"
-            )
-
-    def _names_another(self, file: Path) -> bool:
-        try:
-            return file.read_bytes() != self._content
-        except OSError:
-            return False
-
-    def start(self) -> None:
-        """Mark the disks of a node that may evict or import. A full or failed one is tried again at the next start."""
-        if self._is_needed:
-            for file in self._files:
-                with suppress(OSError):
-                    if not file.exists():
-                        RealDisk().write_durably(file, [self._content])

@@ -44,8 +44,9 @@ from impl.origin.connections import Origins
 from impl.origin.environment import origin_environment
 from impl.server import logging as logs
 from impl.server.components import COMPONENTS, MISSING
-from impl.server.configuration import NodeConfig, OriginMarker
+from impl.server.configuration import NodeConfig
 from impl.server.listeners import SocketListeners
+from impl.server.origin_marker import OriginMarker
 from impl.server.process import RESTART, Reloads, StopSignals, first_of
 from impl.server.server import Environment, Server, start_server
 from impl.services.jobs.delivery_client import RealDeliveryClient
@@ -157,6 +158,7 @@ def _environment(
     listeners = SocketListeners(config, reloads, node.clock, node.random, http_server, http_workers, peer_tls)
     workers = WorkerPool(limits.workers_max, limits.worker_bytes_max, limits.worker_s)
     relay = _RelayClient(settings, peer_tls)
+    marker = OriginMarker(settings, config.me)
 
     async def examine(runtime: NodeRuntime, origins: Origins) -> list[Finding]:
         from impl.server.doctor.examination import while_running  # lazy import: a start does not need it
@@ -179,7 +181,7 @@ def _environment(
         stop=stop,
         examine=examine,
         host=JobGroup(
-            OriginMarker(settings, config.me),
+            marker,
             relay,
             listeners,
             workers,
@@ -189,6 +191,7 @@ def _environment(
             ProcessMetrics(node.clock),
         ),
         totals=listeners.totals,
+        share_marker=marker.sharing,
     )
 
 

@@ -150,6 +150,8 @@ class Environment:
     """The background work and the metrics of all the above. It starts last, and closes first."""
     totals: Callable[[Iterable[Metric]], Iterator[Metric]] = iter
     """Adds the metrics of any HTTP workers to those of this process."""
+    share_marker: Callable[[OriginAccess], Job | None] = lambda _: None
+    """See `OriginMarker.sharing`."""
 
 
 async def start_server(config: NodeConfig, environment: Environment, *, may_migrate: bool = True) -> "Server":
@@ -239,7 +241,8 @@ class Server(Collector):
             self.import_pass,
             Backfill(context, tiering, requests.reader),
         )
-        self.jobs = JobGroup(runtime, log_tier, *imports, self.takeover, environment.host)
+        marking = environment.share_marker(origins)
+        self.jobs = JobGroup(runtime, log_tier, *imports, marking, self.takeover, environment.host)
 
     def component(self, kind: type[_Running]) -> _Running:
         """Return the running component of this class, which must be installed. This is for the simulator."""

@@ -9,7 +9,7 @@ from impl.node.interface import ObjectWriter
 from impl.node.node import Node
 from impl.node.store import ObjectStore
 from impl.origin.exclusive.store import OriginStore
-from impl.origin.interface import Lag
+from impl.origin.interface import Lag, OriginTrouble
 from impl.services.external_log import BeforeWrite, ExternalLog, LoggedStore
 
 View = Literal["routed", "registers", "log"]
@@ -58,6 +58,9 @@ class TieredView(RoutedView):
 
     def lag(self) -> Lag | None:
         return self._tiering.lag() if self._tiering.resolver.tiers() else None
+
+    def origin_trouble(self) -> OriginTrouble | None:
+        return self._tiering.resolver.trouble()
 
     def is_importing(self) -> bool:
         return not self._tiering.discovery.is_done

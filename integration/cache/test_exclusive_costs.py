@@ -193,7 +193,7 @@ def test_headers_metadata_and_tags_are_the_same_on_both_sides(nodes: Nodes, moto
 
 
 @pytest.mark.parametrize("writer", ["origin", "cluster"])
-@pytest.mark.parametrize(("fault", "status"), [("refuse", 403), ("throttle", 503)])
+@pytest.mark.parametrize(("fault", "status"), [("refuse", 503), ("throttle", 503)])
 def test_an_error_of_the_origin_reaches_the_reader(
     nodes: Nodes, moto: Moto, writer: str, fault: Fault, status: int
 ) -> None:

@@ -34,7 +34,7 @@ def answer_with(moto: Moto, head: str, body: str) -> None:
 @pytest.mark.parametrize(
     ("line", "head", "body", "status"),
     [
-        ("GET /k", "499 Client Closed Request", "", 400),
+        ("GET /k", "499 Client Closed Request", "", 503),
         ("GET /k?tagging", "299 Fine", "<Tagging/>", 503),
         ("GET /k", f"{PARTIAL}0-{2**70}/{2**71}", "x", 503),
         ("GET /k", f"{PARTIAL}0-0/-5", "x", 503),

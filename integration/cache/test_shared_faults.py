@@ -23,7 +23,7 @@ KEYS = [f"k{number}" for number in range(24)]
 @pytest.mark.parametrize(
     ("fault", "expected"),
     [
-        ("refuse", (403, "AccessDenied")),
+        ("refuse", (503, "ServiceUnavailable")),
         ("throttle", (503, "SlowDown")),
         ("fail", (503, "ServiceUnavailable")),
         ("cut", (503, "ServiceUnavailable")),
@@ -46,10 +46,12 @@ def test_the_origins_retry_after_reaches_the_client_through_any_node(nodes: Node
     assert {nodes.request(f"GET /{bucket.name}/k", at=node).headers.get("retry-after") for node in nodes.names} == {"0"}
 
 
-def test_the_status_follows_the_origin_without_any_client(nodes: Nodes, moto: Moto) -> None:
+@pytest.mark.parametrize("fault", ["cut", "refuse"])
+def test_the_status_follows_the_origin_without_any_client(nodes: Nodes, moto: Moto, fault: Fault) -> None:
     bucket = attached(nodes, moto)
-    moto.trouble = lambda _: "cut"
+    moto.trouble = lambda _: fault
     assert nodes.amberio("origin", "status", bucket.name).code == 1
+    assert nodes.request("GET /_/api/v1/healthz").json["status"] == "degraded"
     moto.reset()
     assert not any(report["traffic"]["trouble"] for report in bucket.admin("GET cache")["nodes"].values())
 
@@ -77,7 +79,7 @@ def test_an_expired_object_is_served_in_an_outage_only_if_allowed_and_is_marked(
     assert nodes.request(read, cache_control="no-cache").status == 503
     assert any(report["traffic"]["trouble"] for report in bucket.admin("GET cache")["nodes"].values())
     moto.trouble = lambda _: "refuse"
-    wait_until(lambda: nodes.request(read).status == 403)
+    wait_until(lambda: b"InvalidAccessKeyId" in nodes.request(read).body)
 
 
 @pytest.mark.gate

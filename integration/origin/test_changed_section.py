@@ -101,3 +101,13 @@ def test_an_origin_is_given_up_only_after_evicted_bodies_are_back(tmp_path: Path
         nodes.remove_markers()
         nodes.restart(None, **bodies)
         assert nodes.readable() == BODIES.keys()
+
+
+@pytest.mark.gate
+def test_a_replacement_node_learns_that_the_origin_is_needed_after_eviction_is_off(tmp_path: Path) -> None:
+    with running(nodes := site(tmp_path, 3, {"evict": True})):
+        nodes.restart({})
+        nodes.kill("n3")
+        shutil.rmtree(nodes.disk("n3"))
+        nodes.start("n3")
+        wait_until((nodes.disk("n3") / "needs-archive").exists)

@@ -21,7 +21,7 @@ def test_the_conditions_of_the_default_origin_count_once_they_are_tested(is_igno
 
     async def check() -> None:
         origin_bucket, origin = await open_moto(moto), Origin("id", Location("bucket"), scope="all", is_tested=False)
-        monitor = OriginMonitor(origin_bucket, origin, Mock(), was_there=True, is_cache=True)
+        monitor = OriginMonitor(origin_bucket, origin, Mock(), origin_bucket.link, was_there=True, is_cache=True)
         tier = OriginTier(origin, "", origin_bucket, monitor, Mock())
         assert not tier.checks_conditions({PUT})
         await tier.monitor.run_pass()

@@ -62,6 +62,7 @@ def test_the_same_bytes_in_the_same_generation_are_shipped_as_their_ciphertext_i
 def test_a_node_that_only_reads_reports_that_the_origin_is_away(tmp_path: Path) -> None:
     with running(first := Importing(tmp_path / "first", 1)):
         assert first.put("n1", "bucket/key", BODY).status == 201
+    shutil.rmtree(tmp_path / "archive/objects/.amberio=d/site=d")
     with running(second := Importing(tmp_path / "second", 1)):
         second.until_imported()
         (tmp_path / "archive").rename(tmp_path / "unmounted")

@@ -49,7 +49,7 @@ def test_an_object_that_the_origin_refuses_for_ever_stops_no_other_write(tmp_pat
             wait_until(lambda: body_at_origin(moto, nodes, "bucket/public") == b"new", "the others are not shipped")
 
             retried = nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a")
-            assert retried.status == 502 and state()["quarantined"] == 2
+            assert retried.status == 503 and state()["quarantined"] == 2
             moto.reset()
             assert nodes.ask("n1", "POST", f"{STATE}/retry/bucket/private/a").json["generation"] == 1
             assert body_at_origin(moto, nodes, "bucket/private/a") == b"kept"
@@ -68,6 +68,8 @@ def test_a_client_that_writes_through_learns_that_the_origin_refuses_its_object(
         with running(nodes):
             assert nodes.ask("n1", "PUT", "/bucket").status == 200
             moto.trouble = refuse_private
+            assert nodes.ask("n1", "PUT", "/bucket/private/a", b"kept").status == 503
+            wait_until(lambda: nodes.ask("n1", "PUT", "/bucket/private/a", b"kept").status != 503)
             refused = nodes.ask("n1", "PUT", "/bucket/private/a", b"kept")
             assert (refused.status, refused.headers["x-amberio-outcome"]) == (424, "unknown")
             assert b"<Code>NotShipped</Code>" in refused.body and b"403" in refused.body

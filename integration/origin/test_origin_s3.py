@@ -120,7 +120,8 @@ def test_a_permanent_failure_is_named_after_a_few_attempts(fault: Fault, kind: t
             moto.trouble = lambda _: fault
             with pytest.raises(kind):
                 await work
-            assert len(moto.seen) == attempts
+            asks_why = fault == "refuse" and moto.seen[0].startswith("HEAD")
+            assert len(moto.seen) == attempts + asks_why
         moto.trouble = lambda _: None
         await origin_bucket.close()
 

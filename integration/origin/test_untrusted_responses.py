@@ -14,7 +14,7 @@ from awscrt.checksums import crc32c
 from msgspec.structs import replace
 
 from impl.base.environment import RealRandom
-from impl.base.errors import OriginCorrupted, OriginUnavailable
+from impl.base.errors import OriginCorrupted, OriginUnavailable, OriginUnusable
 from impl.components.logtier.cold import runs
 from impl.origin.bucket.remote import RemoteBucket
 from impl.origin.bucket.retries import OriginLimits
@@ -121,10 +121,10 @@ def test_the_test_finds_that_if_match_is_ignored_on_a_missing_key() -> None:
 
 
 @pytest.mark.parametrize("response", [*GATEWAY_PAGES, *MALFORMED_OBJECTS, *MALFORMED_LISTS])
-def test_a_malformed_response_to_a_read_is_an_outage(response: Response) -> None:
+def test_a_malformed_response_to_a_read_says_nothing_about_the_object(response: Response) -> None:
     store = Store(lambda _: response)
     for read in (store.bucket.get, store.bucket.head, store.bucket.list):
-        with pytest.raises(OriginUnavailable):
+        with pytest.raises((OriginUnavailable, OriginUnusable)):
             store.run(cast(Awaitable[object], read("k")))
 
 

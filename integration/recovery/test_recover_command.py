@@ -1,6 +1,7 @@
 """`amberio recover` on real nodes. The generator's action `LoseSite` checks in depth what comes back."""
 
 import json
+import shutil
 import time
 from collections.abc import Iterator
 from contextlib import closing, suppress
@@ -148,10 +149,17 @@ def test_a_running_site_loses_no_acknowledged_write_and_stays_fenced(old: Attach
 def test_an_origin_can_be_attached_only_once_its_owner_has_detached_it(old: Attached, tmp_path: Path) -> None:
     with running(Nodes(tmp_path / "rival", 1, preset=RECOVERABLE)) as nodes:
         rival, settings = Attached(nodes, "rival", old.origin), old.settings("site/") | {"mode": "write_through"}
-        refused = rival.ask("PUT origin", **settings)
-        assert refused.status == 409 and b"amberio recover" in refused.body
+        shared = old.settings("site/")
+        for wanted in (settings, settings | {"is_read_only": True}, shared, old.settings("site/folder/")):
+            refused = rival.ask("PUT origin", **wanted)
+            assert refused.status == 409 and b"amberio recover" in refused.body
+        rival.admin("PUT origin", **shared, is_read_only=True, accepts_other_site=True)
+        assert rival.ask("POST origin", is_read_only=False).status == 409
+        rival.admin("DELETE origin")
         old.nodes.json("origin", "detach", old.name)
-        wait_until(lambda: rival.ask("PUT origin", **settings).status == 200)
+        wait_until(lambda: rival.ask("PUT origin", **shared).status == 200)
+        rival.admin("DELETE origin")
+        rival.admin("PUT origin", **settings)
         rival.clients[0].put("new", b"")
         assert old.ask("PUT origin", **settings).status == 409
 
@@ -173,6 +181,17 @@ def test_the_key_alone_brings_back_configuration_users_and_a_lost_log(tmp_path: 
         assert [old.request(f"PUT /{bucket}/k", b"").status for bucket in ("logged", "plain")] == [200, 200]
         assert old.amberio("cluster", "status", **user).code == 0
         assert new.interrupt() == 0
+
+
+def test_the_only_node_of_a_log_points_to_recover_as_soon_as_it_starts_on_a_wiped_disk(tmp_path: Path) -> None:
+    with running(Logged(tmp_path, 1)) as node:
+        wait_until(lambda: node.request("PUT /logged").status == 200)
+        node.json("cluster", "checkpoint")
+        node.kill("n1")
+        shutil.rmtree(node.disk("n1"))
+        node.start("n1")
+        wait_until(lambda: b"amberio recover" in node.request("GET /_health").body)
+        wait_until(lambda: "amberio recover" in node.log("n1"))
 
 
 def test_no_saved_table_names_a_file_that_was_deleted_in_a_logged_bucket(tmp_path: Path) -> None:

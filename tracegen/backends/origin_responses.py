@@ -30,6 +30,7 @@ GATEWAY_PAGES: Final = (
     _response(200, "<html>Please sign in</html>"),
     _response(200, "OK"),
     _response(302, "", {"location": "/maintenance"}),
+    _response(400, "Bad Request"),
     _response(502, "<html><h1>Bad Gateway</h1></html>"),
 )
 DENIALS: Final = (

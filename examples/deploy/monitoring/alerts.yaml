@@ -195,7 +195,6 @@ groups:
           runbook_url: docs/operate/runbooks.md#amberioshippingdown
 
       - alert: AmberioOriginUnreachable
-        # the gauge is about the last request, which may be long ago
         expr: amberio_origin_up == 0 and increase(amberio_origin_requests_total[4m]) > 0
         for: 5m
         labels: {severity: warning}

@@ -95,7 +95,11 @@ class NodesAdmin(Job):
         figures = self._process.figures()
         disks = self._disks(figures)
         lag = msgspec.convert(self._node.lag(), ShippingLag | None, from_attributes=True)
-        problems = (self._node.not_ready(), self._node.no_quorum(), *figures.problems(disks, lag))
+        problems = (
+            self._node.not_ready(),
+            self._node.no_quorum(),
+            *figures.problems(disks, self._node.origin_trouble()),
+        )
         return NodeReport(
             incarnation=self._node.incarnation,
             uptime_s=self._clock.monotonic_s() - self._started_s,

@@ -10,6 +10,7 @@ from prometheus_client import Metric
 from impl.base import metrics
 from impl.base.model import DiskStatus, ReplicaSet
 from impl.node.disks.rebalancer import Rebalancing
+from impl.origin.interface import OriginTrouble
 from impl.protocol.membership import MemberState
 
 Health = Literal["healthy", "degraded", "unavailable"]
@@ -202,7 +203,7 @@ class Figures:
             sent_bytes=int(sum(count for _, count in self._of_clients(metrics.HTTP_SENT_BYTES, "_total"))),
         )
 
-    def problems(self, disks: Sequence[DiskReport], lag: ShippingLag | None) -> Iterator[str]:
+    def problems(self, disks: Sequence[DiskReport], trouble: OriginTrouble | None) -> Iterator[str]:
         """What is wrong with the node's data."""
         yield from (f"disk {disk.disk} ({disk.path}): {disk.status}" for disk in disks if disk.status != "healthy")
         if lost := self.total(metrics.REGISTERS_LOST):
@@ -211,8 +212,8 @@ class Figures:
             yield f"{damaged} stripes lack shards"
         elif self.total(metrics.STRIPES_UNCHECKED):
             yield "a node or a disk went up or down, and the stripes are not checked yet"
-        if lag is not None and lag.trouble is not None:
-            yield f"the origin cannot be used: {lag.trouble}"
+        if trouble is not None:
+            yield f"the origin cannot be used: {trouble.reason}"
 
     def _of_clients(self, family: metrics.Family, suffix: str) -> Iterator[tuple[str, float]]:
         for sample in self._samples.get(family.name, ()):

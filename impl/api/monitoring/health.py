@@ -95,8 +95,9 @@ def checks_of(node: TieredNode) -> Checks:
         return ", ".join(f"disk {disk}: {status}" for disk, status in node.disks().items() if status != "healthy")
 
     def origin() -> str:
-        lag = node.lag()
-        return "" if lag is None or lag.trouble is None else "the origin cannot be used"
+        if (trouble := node.origin_trouble()) and trouble.is_fenced:
+            return "the origin belongs to another site; if that site is lost, run `amberio recover`"
+        return "" if trouble is None else "the origin cannot be used"
 
     return {
         "serving": (node.not_ready, "unhealthy"),

@@ -358,8 +358,7 @@ class NativeApi:
             raise NoQuorum(reason)
         disks = [DiskItem(disk, status) for disk, status in node.disks().items()]
         are_healthy = all(disk.status == "healthy" for disk in disks)
-        lag = node.lag()
-        archive = "away" if lag is not None and lag.trouble is not None else ""
+        archive = "away" if node.origin_trouble() else ""
         response = HealthResponse(
             "ok" if are_healthy and not archive else "degraded",
             node.node_id,

@@ -7,7 +7,7 @@ from impl.api.http.conditions import http_date_s
 from impl.api.s3 import versions
 from impl.api.s3.call import S3Call
 from impl.api.s3.wire import metadata
-from impl.base.errors import KeyTooLong, NegativeResponse
+from impl.base.errors import KeyTooLong, NegativeResponse, OriginUnusable
 from impl.base.model import Attributes, Head
 from impl.base.s3_errors import InvalidArgument, NoSuchKey, NotImplementedByS3
 from impl.config.tiers import KEY_BYTES_MAX
@@ -78,7 +78,7 @@ async def tags_of(shared: SharedBucket, key: str, query: Mapping[str, str]) -> t
     try:
         _, document = await shared.call(OriginRequest("GET", key, {"tagging": "", **query}))
     except NegativeResponse as refusal:
-        if refusal.reply.status not in (403, 501):
+        if isinstance(refusal, OriginUnusable) or refusal.reply.status not in (403, 501):
             raise
         return ()
     return tuple(Tag(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in parse(document).iter("Tag"))

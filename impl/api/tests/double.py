@@ -94,6 +94,9 @@ class NodeDouble:
     async def await_log_shipped(self) -> None:
         pass
 
+    def origin_trouble(self) -> None:
+        return None
+
     def lag(self) -> None:
         return None
 

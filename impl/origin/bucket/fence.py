@@ -2,23 +2,38 @@
 
 A site is one cluster's disks; `amberio recover` makes a new site of the same lineage, with a higher epoch. A node
 writes only under a lease, which is a recent read of the fence. So an idle node sends nothing.
+
+A write-back needs no lease to be acknowledged. To keep a replaced site from acknowledging writes that it can never
+ship, a node *inspects* the fence after its start, and records on its disks whether the fence has refused it.
 """
 
 import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, Literal
+from typing import Final, Literal, NamedTuple
 
 import msgspec
 import structlog
 from msgspec.structs import replace
 
 from impl.base.environment import Clock
-from impl.base.errors import Fenced, NotAtOrigin, OriginChanged, OriginCorrupted, OriginError, OriginUnavailable
+from impl.base.errors import (
+    AmberioError,
+    Fenced,
+    NotAtOrigin,
+    OriginChanged,
+    OriginCorrupted,
+    OriginDenied,
+    OriginError,
+    OriginThrottled,
+    OriginUnavailable,
+)
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.retries import InDoubt
+from impl.origin.client.link import SILENT_AFTER_S
 from impl.origin.definition import SITE_START
+from impl.storage.records import NodeRecords
 
 FENCE_KEY: Final = SITE_START + "fence"
 FENCE_BYTES_MAX: Final = 4096
@@ -26,6 +41,11 @@ WAIT_LEASES: Final = 1.5
 """The half allows for the rates of clocks, and lets the last requests of the former owner arrive."""
 ATTEMPTS_MAX: Final = 8
 CHECK_S: Final = 1.0
+FOLDERS_MAX: Final = 8
+REMEMBERED: Final = (
+    "the origin belonged to another site when this node last read its fence; send clients there, or run "
+    "`amberio recover` if that site is lost"
+)
 
 log = structlog.get_logger(__name__)
 
@@ -63,6 +83,20 @@ async def read_fence(origin_bucket: OriginBucket, prefix: str) -> tuple[FenceRec
         raise OriginCorrupted(f"{prefix}{FENCE_KEY} is damaged ({error}); {remedy}") from None
 
 
+async def find_owner(origin_bucket: OriginBucket, prefix: str) -> tuple[str, SiteIdentity] | None:
+    """Return the nearest prefix, at or above this one, whose fence a site holds, and that site. Raises OriginError.
+
+    A fence that the cluster's key may not read counts as absent.
+    """
+    above = ["", *(prefix[: at + 1] for at, character in enumerate(prefix) if character == "/")]
+    for each in reversed(above[-FOLDERS_MAX:]):
+        with suppress(OriginDenied):
+            found, _ = await read_fence(origin_bucket, each)
+            if found is not None and found.state != "released":
+                return each, found.owner
+    return None
+
+
 def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -> FenceRecord | None:
     """What a site writes on its way to `held`; None if the origin is not for it (spec: Take, Finish)."""
     if found is None:
@@ -72,6 +106,17 @@ def next_record(found: FenceRecord | None, held: FenceRecord, may_claim: bool) -
     if held.owner.replaces(found.owner):
         return replace(found, owner=held.owner, state="taking")
     return held if found.owner == held.owner else None
+
+
+class Inspection(NamedTuple):
+    """What a node needs to inspect a fence. The counter `key` of its `records` is 1 while the fence refuses it."""
+
+    records: NodeRecords
+    key: str
+    timeout_s: Callable[[], float]
+    """Returns how long the origin may take to respond before it counts as unreachable."""
+    may_begin: Callable[[], bool]
+    """Returns False while a recovered site must leave its origins alone. It serves no clients then."""
 
 
 class OriginFence:
@@ -90,6 +135,7 @@ class OriginFence:
         lease_s: float,
         is_recovered: bool = False,
         may_claim: bool = False,
+        inspection: Inspection | None = None,
     ) -> None:
         """`may_claim` a released origin: not for a node that may only have missed the detachment."""
         self.origin_bucket = origin_bucket
@@ -102,6 +148,36 @@ class OriginFence:
         self._until_s = self._until_ms = -math.inf
         self._renewal: asyncio.Task[None] | None = None
         self.refusal = ""
+        self._inspection = inspection
+        self._inspecting: asyncio.Task[None] | None = None
+        self._is_unreachable = False
+        self._is_recorded: bool | None = None
+        self.is_unchecked = identify is not None
+        """Whether this node has yet to read the fence since its start."""
+
+    def inspect(self) -> asyncio.Task[None] | None:
+        """Read the fence in the background if it is unchecked or has refused, and return the task."""
+        inspection = self._inspection
+        if not (self._identify and inspection and inspection.may_begin() and (self.is_unchecked or self.refusal)):
+            return None
+        if self._inspecting is None or self._inspecting.done():
+            self._inspecting = asyncio.ensure_future(self._inspect(self._identify, inspection))
+            self._inspecting.add_done_callback(lambda task: task.cancelled() or task.exception())
+        return self._inspecting
+
+    async def await_inspection(self) -> None:
+        """Return once the fence has been read since the start, or has proved unreachable. Call this before a write.
+
+        Raises OriginThrottled if this site's own identity cannot be read, which is no outage of the origin.
+        """
+        if not self.is_unchecked or self._is_unreachable or self.refusal or (task := self.inspect()) is None:
+            return
+        try:
+            await asyncio.shield(task)
+        except OriginThrottled:  # the task may have begun before the cluster had a quorum
+            if task := self.inspect():
+                await asyncio.shield(task)
+        self._is_unreachable = self.is_unchecked
 
     async def hold(self) -> None:
         """Return under a lease, after claiming or taking the origin if need be. Raises Fenced, OriginError."""
@@ -144,9 +220,9 @@ class OriginFence:
                 await self._write(replace(found, state="released"), etag)
 
     def close(self) -> None:
-        """Abandon a renewal in progress."""
-        if self._renewal is not None:
-            self._renewal.cancel()
+        """Abandon the requests in progress."""
+        for task in filter(None, (self._renewal, self._inspecting)):
+            task.cancel()
 
     def _is_fresh(self) -> bool:
         """By both clocks: the monotonic one stands still while a machine is suspended."""
@@ -165,11 +241,50 @@ class OriginFence:
                 await self._write(new, etag)
             return
         assert found is not None
-        refusal = "" if is_ours else self._reason(found, site)
+        self._until_s, self._until_ms = began_s + found.lease_s, began_ms + 1000 * found.lease_s
+        await self._note("" if is_ours else self._reason(found, site))
+
+    async def _inspect(self, identify: Callable[[], Awaitable[SiteIdentity]], inspection: Inspection) -> None:
+        if await inspection.records.counter(inspection.key) and self.is_unchecked:
+            self._set_refusal(REMEMBERED)
+        began_s, until_s = self._clock.monotonic_s(), self._until_s
+        try:
+            async with asyncio.timeout(inspection.timeout_s()):
+                found, _ = await read_fence(self.origin_bucket, self._prefix)
+        except (OriginError, TimeoutError):
+            # after a quick failure, the first write can afford another attempt
+            self._is_unreachable |= self._clock.monotonic_s() - began_s > SILENT_AFTER_S
+            return
+        try:
+            refusal = "" if found is None else self._refusal_by(found, await identify())
+        except Fenced as error:
+            refusal = str(error)
+        if self._until_s == until_s:  # otherwise a renewal has read the fence meanwhile
+            if self.refusal and not refusal:
+                self._until_s = min(until_s, began_s)  # only a renewal may turn a refusal into a lease
+            await self._note(refusal)
+
+    def _refusal_by(self, found: FenceRecord, site: SiteIdentity) -> str:
+        may_hold = next_record(found, FenceRecord(site, "held", self._lease_s), self._may_claim)
+        return "" if may_hold else self._reason(found, site)
+
+    def _set_refusal(self, refusal: str) -> None:
         if refusal and not self.refusal:
             log.error("this site is fenced", reason=refusal)
         self.refusal = refusal
-        self._until_s, self._until_ms = began_s + found.lease_s, began_ms + 1000 * found.lease_s
+
+    async def _note(self, refusal: str) -> None:
+        """Take over the result of a read at once, and then record it on the disks."""
+        self._set_refusal(refusal)
+        self.is_unchecked, is_refused = False, bool(refusal)
+        if (inspection := self._inspection) is None or self._is_recorded == is_refused:
+            return
+        try:
+            if await inspection.records.counter(inspection.key) != is_refused:
+                await inspection.records.set_counter(inspection.key, int(is_refused))
+            self._is_recorded = is_refused
+        except AmberioError as error:  # the next read tries again
+            log.warning("the state of the fence is not recorded on disk", reason=str(error))
 
     async def _write(self, record: FenceRecord, etag: str | None) -> None:
         body = msgspec.json.encode(record)

@@ -29,7 +29,6 @@ from impl.base.errors import (
     ObjectAltered,
     ObjectRefused,
     OriginChanged,
-    OriginDenied,
     OriginError,
     OriginRefused,
     OriginUnavailable,
@@ -124,12 +123,8 @@ class S3Bucket:
     async def head_object(self, key: str) -> OriginObject:
         try:
             return _unless_directory(_object_in(key, await self._call("head_object", {"Key": key})))
-        except OriginDenied:
-            raise
-        except OriginRefused:
-            with suppress(RangeNotSatisfiable):  # Only the response to a GET says whether the key is the reason.
-                await self._read(key, 0, 1, None)
-            raise
+        except ObjectRefused as error:
+            raise NotAtOrigin(f"the origin can have no object with this key: {error}") from error
 
     async def delete_object(self, key: str, if_match: str | None) -> None:
         given = {"Key": key, **_conditions(OriginCondition(if_match))}

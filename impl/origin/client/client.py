@@ -9,9 +9,9 @@ from typing import Final
 import msgspec
 
 from impl.base.environment import Clock
-from impl.base.errors import AmberioError, NotAtOrigin, OriginError, OriginUnavailable, RangeNotAtOrigin
+from impl.base.errors import AmberioError, NotAtOrigin, OriginError, OriginRefused, OriginUnavailable, RangeNotAtOrigin
 from impl.base.requester import current_read
-from impl.origin.client.link import SILENT_AFTER_S, OriginLink, bursts
+from impl.origin.client.link import PROBE, SILENT_AFTER_S, OriginLink, bursts
 from impl.origin.client.requests import FIRST_BYTE, OriginRequest, signed
 from impl.origin.client.responses import OriginResponse, check_stored, failure_of, not_from_s3, receive
 from impl.origin.client.transport import HttpResponse, Transport, TransportError
@@ -49,24 +49,26 @@ class OriginClient:
         return response
 
     async def _head(self, request: OriginRequest) -> OriginResponse:
-        """Send a HEAD. Its 404 may come from a gateway or mean that the bucket is missing, so a GET must confirm it."""
-        get = OriginRequest(
-            "GET",
-            request.key,
-            {name: value for name, value in request.query.items() if name == "versionId"},
-            {**request.headers, "range": FIRST_BYTE},
-            operation=request.operation and "GetObject",
+        """Send the HEAD of an object. If it gets a 404 or is refused, raise the error that a GET gets.
+
+        The response to a HEAD has no error code. Its 404 may come from a gateway, or mean that the bucket is missing.
+        """
+        get = msgspec.structs.replace(
+            request,
+            method="GET",
+            headers=request.headers if "partNumber" in request.query else {**request.headers, "range": FIRST_BYTE},
+            operation=request.operation.replace("Head", "Get"),
         )
         for _ in range(HEADS_MAX):
-            with suppress(NotAtOrigin):
+            with suppress(NotAtOrigin, OriginRefused):
                 return await self._send(request, is_streamed=False)
-            with suppress(RangeNotAtOrigin):  # Unless the GET raises NotAtOrigin, the object exists by now.
+            with suppress(RangeNotAtOrigin):  # If the GET finds an object, so should the next HEAD.
                 (await self._send(get, is_streamed=True)).close()
         raise not_from_s3(request)
 
     async def _send(self, request: OriginRequest, *, is_streamed: bool) -> OriginResponse:
         if request.is_read and not self.link.breaker.admits_read():
-            self.link.traffic.trouble = self.link.traffic.trouble or "it leaves all requests unanswered"
+            self.link.note_outage("it leaves all requests unanswered")
             raise self._not_sent(request)
         if not request.is_read and self.link.breaker.is_open:
             await self._require_answer(request)
@@ -75,12 +77,16 @@ class OriginClient:
                 request, await self._exchange(request), self.link, self.origin.download_bytes_per_s
             )
             self.link.traffic.fetches += response.status < 500 and self._is_fetch(request)
+            if response.status < 300 and request.key and not request.query and request.method != "DELETE":
+                self.link.last_allowed = self.origin, request.key
+            if response.status < 300 and request.creates_etag:
+                self.link.note_writes(None)
             return await receive(request, response, is_streamed=is_streamed)
 
     async def open(self, request: OriginRequest, *, is_streamed: bool = True) -> OriginResponse:
         """Like `send`, but briefly retry a read that is the first to meet an outage. Writes are never repeated."""
         began_s = self.clock.monotonic_s()
-        for delay_s in RETRY_DELAYS_S if request.is_read and self.link.traffic.trouble is None else ():
+        for delay_s in RETRY_DELAYS_S if request.is_read and self.link.outage is None else ():
             try:
                 return await self.send(request, is_streamed=is_streamed)
             except OriginUnavailable:
@@ -99,12 +105,12 @@ class OriginClient:
         """Test a silent origin with a read. A write would wait for a minute, and then have an unknown outcome."""
         with suppress(OriginError, TimeoutError):
             async with asyncio.timeout(SILENT_AFTER_S):
-                await self.send(OriginRequest("HEAD"))
+                await self.send(OriginRequest("HEAD", operation=PROBE))
         if self.link.breaker.is_open:
             raise self._not_sent(write)
 
     def _not_sent(self, request: OriginRequest) -> OriginUnavailable:
-        return failure_of(request, "the origin does not answer", self.link.traffic.trouble or "", was_sent=False)
+        return failure_of(request, "the origin does not answer", self.link.outage or "", was_sent=False)
 
     async def _exchange(self, request: OriginRequest) -> HttpResponse:
         sent = signed(request, self.origin, self.key, self.clock.now_ms())
@@ -127,6 +133,8 @@ class OriginClient:
 
     def _is_fetch(self, request: OriginRequest) -> bool:
         """Return whether a request reads an object for the cache, and not for a shipment or the checkpoint."""
+        if request.operation == PROBE:
+            return False
         asks_for_metadata = request.method == "HEAD" or request.headers.get("range") == FIRST_BYTE
         is_probe = asks_for_metadata and not self.origin.is_shared and current_read() is None
         return request.is_read and request.key is not None and SITE_START not in request.key and not is_probe

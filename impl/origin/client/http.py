@@ -6,6 +6,7 @@ import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import lru_cache
+from pathlib import Path
 from typing import Any, Final
 
 import aiohttp
@@ -23,6 +24,9 @@ HEADERS_MAX: Final = 1200
 KEEP_ALIVE_S: Final = 4.0
 """Less than servers keep an idle connection: a write that meets its closing has an unknown outcome."""
 BUFFER_BYTES: Final = 256 * 1024
+KEY_FILES_EVERY_S: Final = 1.0
+"""How often requests check whether a file with AWS credentials has changed."""
+_KEY_FILES: Final = {"AWS_SHARED_CREDENTIALS_FILE": "~/.aws/credentials", "AWS_CONFIG_FILE": "~/.aws/config"}
 _FAILURES: Final = (aiohttp.ClientError, OSError, TimeoutError)
 _UNSENT: Final = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, aiohttp.InvalidURL)
 
@@ -38,6 +42,8 @@ class HttpTransport:
             raise TransportError(f"AWS_CA_BUNDLE cannot be read: {error}", was_sent=False) from None
         self._session: aiohttp.ClientSession | None = None
         self._credentials: Any = None
+        self._key_files: list[bytes] = []
+        self._next_check_s = 0.0
 
     async def send(self, request: HttpRequest) -> HttpResponse:
         url = URL(request.url, encoded=True)
@@ -63,8 +69,10 @@ class HttpTransport:
 
     async def default_key(self) -> AccessKey | None:
         try:
-            if self._credentials is None:
-                self._credentials = await asyncio.to_thread(lambda: botocore.session.Session().get_credentials())
+            now_s = asyncio.get_running_loop().time()
+            if self._credentials is None or now_s >= self._next_check_s:
+                self._next_check_s = now_s + KEY_FILES_EVERY_S
+                await asyncio.to_thread(self._find_credentials)
             if (found := self._credentials) is None:
                 return None
             blocks = hasattr(found, "refresh_needed") and found.refresh_needed()
@@ -76,6 +84,16 @@ class HttpTransport:
     async def close(self) -> None:
         if self._session is not None:
             await self._session.close()
+
+    def _find_credentials(self) -> None:
+        """Look for credentials if there are none, or if their files have changed. botocore reads a file only once."""
+        files = _read_key_files()
+        if self._credentials is None:
+            self._credentials = botocore.session.Session().get_credentials()
+        elif files != self._key_files:
+            with suppress(BotoCoreError):  # the file may be half written, and the former key may still work
+                self._credentials = botocore.session.Session().get_credentials() or self._credentials
+        self._key_files = files
 
     def _opened(self) -> aiohttp.ClientSession:
         if self._session is None:
@@ -142,6 +160,14 @@ async def _watched(body: AsyncIterator[bytes], silence: asyncio.Timeout, silence
         yield piece
         watch(False)
     watch(True)
+
+
+def _read_key_files() -> list[bytes]:
+    contents = []
+    for variable, default in _KEY_FILES.items():
+        with suppress(OSError, RuntimeError):  # there is no such file, or no home directory
+            contents.append(Path(os.environ.get(variable, default)).expanduser().read_bytes())
+    return contents
 
 
 @lru_cache

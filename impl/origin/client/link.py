@@ -1,6 +1,7 @@
-"""What all requests of one node to one origin share: a circuit breaker, bandwidth caps, and counters."""
+"""What all requests of one node to one origin share: its health, a circuit breaker, bandwidth caps, and counters."""
 
 import asyncio
+import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -13,14 +14,23 @@ from prometheus_client.registry import Collector
 
 from impl.base import metrics
 from impl.base.environment import Clock
-from impl.base.errors import OriginError, OriginUnavailable
+from impl.base.errors import ObjectRefused, OriginError, OriginRefused, OriginUnavailable
 from impl.base.metrics import Distribution
 from impl.base.requester import if_missed
+from impl.origin.definition import Origin
 
 SILENT_AFTER_S: Final = 5.0
 UNANSWERED_MAX: Final = 16
 PROBE_EVERY_S: Final = 1.0
 BURST_S: Final = 0.1
+WARN_EVERY_S: Final = 10.0
+PROBE: Final = "probe"
+"""The operation of a request that only tests the origin. The cluster's key may lack the permission for it."""
+KEY_CODES: Final = (
+    *("InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidSecurity", "AccountProblem", "RequestTimeTooSkewed"),
+    *("ExpiredToken", "InvalidToken", "InvalidTokenId", "TokenRefreshRequired"),
+)
+"""The error codes with which S3 rejects the cluster's key or clock, whatever the request is."""
 
 log = structlog.get_logger(__name__)
 
@@ -38,7 +48,7 @@ class Traffic(msgspec.Struct):
     requests: int = 0
     sent_bytes: int = 0
     trouble: str | None = None
-    """Why the last request to the origin failed; None if it was answered."""
+    """Why the origin cannot be used, or None if it can. Only `OriginLink` sets this."""
 
     def count(self, *, reads: int = 0, size_bytes: int = 0) -> None:
         """Count what the current request reads; also as missed, if it waits for the origin at any time."""
@@ -132,7 +142,15 @@ class Breaker:
 
 
 class OriginLink(Collector):
-    """The state of one node's requests to one origin. `name` is the origin's bucket, for the log and the metrics."""
+    """The state of one node's requests to one origin. `name` is the origin's bucket, for the log and the metrics.
+
+    Health checks, status commands, metrics and the log all report `traffic.trouble`, which has one of three causes:
+
+    - An outage: the last request got no usable response. Any other response ends the outage.
+    - The origin refuses all requests, until it answers one. An error code may show that at once. A mere denial may
+      concern only one object, so it counts only if the probes that follow are denied as well (`Origins.probe`).
+    - The origin takes no writes, as a failed shipment and a test write have shown. Only a write ends that.
+    """
 
     def __init__(self, clock: Clock, name: str = "") -> None:
         self._clock = clock
@@ -144,6 +162,19 @@ class OriginLink(Collector):
         """The number of requests by their operation and their `Classification`, or "abandoned"."""
         self.times = defaultdict[str, Distribution](metrics.ORIGIN_SECONDS.series)
         self.retries = self.in_flight = self.waiting = self.corrupted = self.uploads_left = 0
+        self.outage: str | None = None
+        self.write_failure: str | None = None
+        self.last_allowed: tuple[Origin, str] | None = None
+        """The origin and the key of the object that was last read or written, which a probe may therefore read."""
+        self._refusal: str | None = None
+        self._denial: str | None = None
+        self._has_warned = False
+        self._warned_s = -math.inf
+
+    @property
+    def needs_probe(self) -> bool:
+        """Whether a request has failed or was denied, and none has been answered since."""
+        return bool(self.outage or self._refusal or self._denial)
 
     @contextmanager
     def request(self, operation: str) -> Iterator[None]:
@@ -153,10 +184,11 @@ class OriginLink(Collector):
         self.in_flight += 1
         try:
             yield
-            outcome, self.traffic.trouble = "answer", None
+            outcome = "answer"
+            self._note_answer()
         except OriginError as error:
             outcome = error.classification
-            self.note_error(error)
+            self.note_error(error, is_probe=operation == PROBE)
             raise
         finally:
             self.in_flight -= 1
@@ -166,13 +198,48 @@ class OriginLink(Collector):
     def collect(self) -> Iterator[Metric]:
         return link_metrics([self])
 
-    def note_error(self, error: OriginError) -> None:
-        """Record whether an error shows that the origin is in trouble, or that it works."""
-        is_trouble = isinstance(error, OriginUnavailable) or error.reply.status == 503
-        if is_trouble and self.traffic.trouble is None and not error.reply.status:
-            log.warning("the origin does not answer", bucket=self.name, reason=error.detail)
-        reason = f"it answers {error.reply.status}" if error.reply.status else error.detail
-        self.traffic.trouble = reason if is_trouble else None
+    def note_error(self, error: OriginError, *, is_probe: bool = False) -> None:
+        """Record what an error shows about the origin's health."""
+        if error.classification == "answer":
+            self._note_answer()
+            return
+        is_outage = isinstance(error, OriginUnavailable) or error.reply.status == 503
+        self.outage = _reason(error) if is_outage else None
+        if error.reply.code in (*KEY_CODES, "NoSuchBucket"):
+            self._refusal = _reason(error)
+        elif isinstance(error, OriginRefused) and not isinstance(error, ObjectRefused) and not is_probe:
+            self._denial = _reason(error)
+        self._report()
+
+    def note_outage(self, reason: str) -> None:
+        """Record that a request could not be sent, or that its sender has given up waiting."""
+        self.outage = self.outage or reason
+        self._report()
+
+    def note_probes_denied(self) -> None:
+        """Record that the origin has refused all probes. That is trouble only if it has refused a real request, too."""
+        self._refusal = self._refusal or self._denial
+        self._report()
+
+    def note_writes(self, error: OriginError | None) -> None:
+        """Record why the origin takes no writes at all, or with None that it takes them."""
+        self.write_failure = None if error is None else f"it takes no writes: {_reason(error)}"
+        self._report()
+
+    def _note_answer(self) -> None:
+        self.outage = self._refusal = self._denial = None
+        self._report()
+
+    def _report(self) -> None:
+        trouble = self.traffic.trouble = self.outage or self._refusal or self.write_failure
+        if not self.name or bool(trouble) == self._has_warned:  # a command reports its errors itself
+            return
+        if not trouble:
+            log.info("the origin can be used again", bucket=self.name)
+            self._has_warned = False
+        elif (now_s := self._clock.monotonic_s()) - self._warned_s >= WARN_EVERY_S:
+            log.warning("the origin cannot be used", bucket=self.name, reason=trouble)
+            self._has_warned, self._warned_s = True, now_s
 
 
 def link_metrics(links: Sequence[OriginLink]) -> Iterator[Metric]:
@@ -204,3 +271,7 @@ def bursts(piece: bytes, bytes_per_s: int) -> list[bytes]:
     """Split a piece so that capped transfers take turns in small steps. An origin closes a connection that idles."""
     step_bytes = int(bytes_per_s * BURST_S)
     return [piece[at : at + step_bytes] for at in range(0, len(piece), step_bytes)] if step_bytes else [piece]
+
+
+def _reason(error: OriginError) -> str:
+    return f"it answers {error.reply.status} {error.reply.code}" if error.reply.status else error.detail

@@ -33,10 +33,11 @@ from impl.base.errors import (
     OriginReply,
     OriginThrottled,
     OriginUnavailable,
+    OriginUnusable,
     OtherBytesStored,
     RangeNotAtOrigin,
 )
-from impl.origin.client.link import OriginLink, bursts
+from impl.origin.client.link import KEY_CODES, OriginLink, bursts
 from impl.origin.client.requests import SSE, OriginRequest, root_of, text_of
 from impl.origin.client.transport import HttpResponse, TransportError
 from impl.protocol.lineage import is_md5
@@ -84,15 +85,11 @@ BY_CODE: Final[Mapping[str, type[OriginError]]] = {
     "XMinioInvalidResourceName": ObjectRefused,
     "XMinioObjectExistsAsDirectory": ObjectRefused,
     "XMinioParentIsObject": ObjectRefused,
-    # a 400 that is about the cluster's key
-    "ExpiredToken": OriginDenied,
-    "InvalidToken": OriginDenied,
-    "TokenRefreshRequired": OriginDenied,
+    # about the cluster's key, clock or region
+    **dict.fromkeys(KEY_CODES, OriginUnusable),
     "AuthorizationHeaderMalformed": OriginDenied,
-    # a 403 that is not about permissions
-    "RequestTimeTooSkewed": OriginRefused,
     # a 404 that is not about the object
-    "NoSuchBucket": OriginRefused,
+    "NoSuchBucket": OriginUnusable,
 }
 BY_STATUS: Final[Mapping[int, type[OriginError]]] = {
     **dict.fromkeys((301, 307, 401, 403), OriginDenied),
@@ -266,8 +263,10 @@ def _error_of(request: OriginRequest, status: int, headers: Mapping[str, str], d
         return not_from_s3(request)
     code = text_of("Code", document) or _CODES.get(status, f"Status{status}")
     kind = _kind_of(request, status, code)
+    if kind in (OriginRefused, OriginDenied) and 400 <= status < 500 and not text_of("Code", document):
+        kind = OriginUnusable
     # the message of a denial may name the cluster's credentials
-    message = "" if kind is OriginDenied or status == 403 else text_of("Message", document)
+    message = "" if kind in (OriginDenied, OriginUnusable) or status == 403 else text_of("Message", document)
     shown = tuple((name, headers[name]) for name in _OF_ERRORS if name in headers)
     reply = OriginReply(status, code, message, shown, request.is_relayed)
     text = f"the origin answers {status} {code}" + ("" if request.is_relayed else f" to {request.operation}")
@@ -282,7 +281,7 @@ def _kind_of(request: OriginRequest, status: int, code: str) -> type[OriginError
     if status == 503 and (BY_CODE.get(code) is OriginThrottled or request.method == "HEAD"):
         return OriginThrottled  # the response to a HEAD has no code, and nearly every 503 of S3 is SlowDown
     if status == 404 and code not in BY_CODE and request.query.keys() <= {"versionId"}:
-        return OriginRefused  # Something other than the object is missing, such as an access point.
+        return OriginUnusable  # Something other than the object is missing, such as an access point.
     if not 400 <= status < 500:
         return BY_STATUS.get(status, OriginUnavailable)
     return BY_CODE.get(code) or BY_STATUS.get(status, OriginRefused)

@@ -162,7 +162,7 @@ class Lookup:
         tier = route.lookup
         if tier is None or tier.id == tombstone.origin or not decides(route, tombstone.head):
             return True
-        return not self.may_have(tier, path) or (not tier.monitor.trouble and await _ask(tier, path, 0) is None)
+        return not self.may_have(tier, path) or (not tier.monitor.has_failed and await _ask(tier, path, 0) is None)
 
     def too_slow(self, path: str) -> OriginUnavailable:
         """The error for a path or prefix whose responses keep expiring."""
@@ -170,7 +170,7 @@ class Lookup:
 
     async def try_to_find(self, tier: OriginTier, path: str) -> tuple[Head | None, float] | None:
         """As `_find`, for a write that must go on in an outage: None if the origin does not respond."""
-        if tier.monitor.trouble is None:
+        if not tier.monitor.has_failed:
             with suppress(OriginError):
                 return await self._find(path, is_optional=True)
         return None
@@ -204,7 +204,7 @@ class Lookup:
                 with self._waiters.waiting_for(path):
                     await unless_client_leaves(concurrent.wait())
                 continue
-            if attempt or tier.monitor.trouble:  # the link may be too slow for more
+            if attempt or tier.monitor.has_failed:  # the link may be too slow for more
                 body_bytes = min(body_bytes, INLINE_BODY_BYTES_MAX)
             asking = self._asking.setdefault(path, asyncio.Event())
             try:

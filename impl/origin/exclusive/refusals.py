@@ -5,13 +5,13 @@ the disks of their replicas and are retried every `archive.quarantine_retry_s`. 
 as usual. Operators may retry one themselves (`retry`), or decide that the origin can do without it (`drop`).
 A head is also quarantined while another writer's object is in its place (`conflicts.py`).
 
-An error does not always show whether one object or the whole origin is at fault (`impl/origin/bucket/failures.py`). A
-probe does: a write with a condition that never holds. Only an origin that takes writes refuses it because of its
-condition. The origin may have recovered between a refusal and that probe, so only the next refusal quarantines a head.
+An error does not always show whether one object or the whole origin is at fault. A probe does: a write with a condition
+that never holds. Only an origin that takes writes refuses it because of its condition. The origin may have recovered
+between a refusal and that probe, so a head is quarantined only once its path has been refused for LASTING_S.
 """
 
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 import structlog
 
@@ -42,13 +42,23 @@ OF_THE_CLUSTER: Final = (NoQuorum, NotReady, Overloaded, PeerError, DiskFull, Di
 """Errors of this cluster that prevent a shipment; the origin is not at fault."""
 FAILURES_MAX: Final = 5
 """How many times in a row shipping a head may fail for a transient reason, while the origin takes writes."""
-REFUSALS_MAX: Final = 2
-"""The same for a reason that may be the object's or the origin's, such as a denied access."""
+LASTING_S: Final = 1.5
+"""For how long the origin must refuse a path if the reason may be the object's or the origin's, such as a denial."""
+UNRELATED_S: Final = 60.0
+"""After this time, a refusal says nothing about later writes to its path. Another node may have shipped the path."""
 WATCHED_MAX: Final = 10_000
 """Limit on the paths whose failures are counted."""
 REASON_CHARS_MAX: Final = 500
 
 log = structlog.get_logger(__name__)
+
+
+class _Refusals(NamedTuple):
+    """The monotonic times at which the origin has refused a path, and the generation that it has refused last."""
+
+    first_s: float
+    last_s: float
+    generation: int
 
 
 class OriginQuarantine:
@@ -66,21 +76,38 @@ class OriginQuarantine:
         self._liveness = context.liveness
         self._clock = context.clock
         self._failures: dict[str, int] = {}
+        self._refusals: dict[str, _Refusals] = {}
 
     async def refused(self, path: str, generation: int, error: Exception) -> bool:
-        """A head was not shipped. If waiting will not help, return True; it is quarantined now, or at its next refusal.
+        """Record that a head was not shipped, and return whether the error concerns only this object.
 
-        Raises as `quarantined`.
+        If it does, the head is quarantined as soon as the error `is_lasting`. Raises what `quarantined` does.
         """
+        refused_s = self._clock.monotonic_s()
         if not await self._is_for_good(path, error):
             return False
-        is_ambiguous = isinstance(error, OriginRefused) and not isinstance(error, ObjectRefused)
-        if is_ambiguous and self._failures[path] < REFUSALS_MAX:
+        self._note_refusal(path, generation, refused_s)
+        if not self.is_lasting(path, error):
             return True
         reason = str(error) if isinstance(error, AmberioError) else f"an unexpected error: {error!r}"
         if await self.quarantined(path, generation, reason, is_conflict=isinstance(error, OriginConflict)):
             log.warning("quarantined: the object cannot be shipped", path=path, reason=reason)
         return True
+
+    def is_lasting(self, path: str, error: Exception) -> bool:
+        """Return whether retrying soon is useless, given an error for which `refused` has returned True."""
+        if isinstance(error, ObjectRefused) or not isinstance(error, OriginRefused):
+            return True
+        known = self._refusals.get(path)
+        return known is not None and known.last_s - known.first_s >= LASTING_S
+
+    def _note_refusal(self, path: str, generation: int, at_s: float) -> None:
+        known = self._refusals.pop(path, None)
+        if known is None or (known.generation != generation and at_s - known.last_s > UNRELATED_S):
+            known = _Refusals(at_s, at_s, generation)
+        if len(self._refusals) >= WATCHED_MAX:
+            del self._refusals[next(iter(self._refusals))]
+        self._refusals[path] = _Refusals(known.first_s, at_s, generation)
 
     async def _is_for_good(self, path: str, error: Exception) -> bool:
         if isinstance(error, (*OF_THE_CLUSTER, OriginThrottled)):
@@ -90,6 +117,7 @@ class OriginQuarantine:
         if not await self._takes_writes(path):
             origin = self._origin_of(path)
             self._failures = {each: count for each, count in self._failures.items() if self._origin_of(each) != origin}
+            self._refusals = {each: times for each, times in self._refusals.items() if self._origin_of(each) != origin}
             return False
         if len(self._failures) >= WATCHED_MAX:
             self._failures.clear()
@@ -97,13 +125,8 @@ class OriginQuarantine:
         return isinstance(error, OriginRefused) or self._failures[path] >= FAILURES_MAX
 
     async def _takes_writes(self, path: str) -> bool:
-        if (tier := self._resolver.latest(path)) is None:
-            return False
-        try:
-            await tier.monitor.try_write()
-        except OriginError:
-            return False
-        return True
+        tier = self._resolver.latest(path)
+        return tier is not None and await tier.monitor.takes_writes()
 
     def _origin_of(self, path: str) -> str:
         tier = self._resolver.latest(path)
@@ -111,6 +134,7 @@ class OriginQuarantine:
 
     def shipped(self, path: str) -> None:
         """Forget the failures of a path: the origin has taken it."""
+        self._refusals.pop(path, None)
         self._failures.pop(path, None)
 
     async def quarantined(

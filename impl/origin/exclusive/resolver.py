@@ -27,6 +27,7 @@ from impl.origin.connections import Origins
 from impl.origin.definition import ALL_BUCKETS, Origin, Transfer, origin_of
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginMonitor, OriginTier
+from impl.origin.interface import OriginTrouble
 from impl.protocol.tiering import Seen
 
 BUCKET_CHARS: Final = range(3, 64)
@@ -215,9 +216,19 @@ class Resolver:
         ]
 
     def fenced(self) -> list[str]:
-        """A line for each origin to which this site may not write, as far as this node has noticed."""
+        """Return a line for each origin whose fence has refused this node, or is unchecked because of trouble."""
         fenced = (tier for tier in self.tiers() if tier.fence.refusal)
-        return [f"{tier.bucket or tier.title} is fenced: {tier.fence.refusal}" for tier in fenced]
+        unchecked = (tier for tier in self._written() if tier.fence.is_unchecked and tier.trouble)
+        return [
+            *(f"{tier.bucket or tier.title} is fenced: {tier.fence.refusal}" for tier in fenced),
+            *(f"the fence of {tier.title} is unchecked, so this site may have been replaced" for tier in unchecked),
+        ]
+
+    def trouble(self) -> OriginTrouble | None:
+        """Return why one of this node's origins, in any mode, cannot be used. Return None if all can."""
+        if refusal := next(filter(None, (tier.fence.refusal for tier in self.tiers())), None):
+            return OriginTrouble(refusal, is_fenced=True)
+        return OriginTrouble(reason, is_fenced=False) if (reason := self._origins.trouble()) else None
 
     def is_any_silent(self) -> bool:
         """Return whether the circuit breaker of any exclusive origin is open."""
@@ -246,7 +257,10 @@ class Resolver:
             elif now_s - opened.used_s > UNUSED_S:
                 self._owners.pop(opened.tier.id, None)
                 await self._opened.pop(key).tier.origin_bucket.close()
+        for tier in self._written():
+            tier.fence.inspect()
         await asyncio.gather(*(tier.monitor.run_pass() for tier in self.tiers()))
+        await self._origins.probe_failed()
         for tier in self.tiers():
             await tier.monitor.watch_features()
 
@@ -265,6 +279,11 @@ class Resolver:
         """The name of a path's bucket; "" if it can have none."""
         bucket, slash, _ = object_of(path).partition("/")
         return bucket if slash and len(bucket) in BUCKET_CHARS and self._context.settings.s3.enabled else ""
+
+    def _written(self) -> list[OriginTier]:
+        """Return the origins in use, except a default origin that gets writes only on demand."""
+        has_log = self._context.settings.external_log is not None
+        return [tier for tier in self.tiers() if tier.bucket or has_log or tier.origin.modes != {"none"}]
 
     def _route_of(self, bucket: str, origin: Origin) -> Route:
         if origin.transfer == "abandon":
@@ -289,8 +308,15 @@ class Resolver:
 
         unguarded = self._origins.open(bucket or ALL_BUCKETS, current, was_there=was_there)
         # attaching has claimed the fence of a bucket's origin; nobody does that for the default origin
-        fence = self.site.fence(unguarded, origin.location.prefix, may_claim=not bucket, writes=not origin.is_read_only)
+        fence = self.site.fence(
+            unguarded,
+            origin.location.prefix,
+            may_claim=not bucket,
+            writes=not origin.is_read_only,
+            inspection=self.site.inspection(current),
+        )
         guarded, is_cache = unguarded.guarded(fence.guard), context.settings.shipping.is_cache(origin.id)
-        monitor = OriginMonitor(guarded, origin, context.store.records, was_there=was_there, is_cache=is_cache)
+        link = self._origins.link(bucket or ALL_BUCKETS)
+        monitor = OriginMonitor(guarded, origin, context.store.records, link, was_there=was_there, is_cache=is_cache)
         self._opened[key] = _Opened(OriginTier(origin, bucket, guarded, monitor, fence), context.clock.monotonic_s())
         return self._opened[key].tier

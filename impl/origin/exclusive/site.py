@@ -1,6 +1,7 @@
 """This site's identity, which its fences name, how far its recovery is, and the key that signs its labels."""
 
 import asyncio
+from collections.abc import Callable
 from typing import Final
 
 import msgspec
@@ -9,9 +10,10 @@ from impl.base.errors import AmberioError, Fenced, NotReady, OriginThrottled
 from impl.base.model import CONTROL_START, Attributes, Head, with_attribute
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
-from impl.origin.bucket.fence import OriginFence, SiteIdentity
+from impl.origin.bucket.fence import Inspection, OriginFence, SiteIdentity
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.signatures import ACL, Signable, has_acl, is_signed, signature_of
+from impl.origin.definition import Origin
 from impl.protocol.operations import Condition
 
 SITE_PATH: Final = CONTROL_START + "site"
@@ -40,7 +42,13 @@ class SiteRegister:
         """Until it is set, a recovered site leaves its origins alone."""
 
     def fence(
-        self, origin_bucket: OriginBucket, prefix: str, *, may_claim: bool = False, writes: bool = True
+        self,
+        origin_bucket: OriginBucket,
+        prefix: str,
+        *,
+        may_claim: bool = False,
+        writes: bool = True,
+        inspection: Inspection | None = None,
     ) -> OriginFence:
         """The fence of an origin. One to which the cluster never `writes` has none."""
         settings = self._context.settings
@@ -52,6 +60,16 @@ class SiteRegister:
             lease_s=settings.recovery.lease_s,
             is_recovered=self._epoch > 0,
             may_claim=may_claim,
+            inspection=inspection,
+        )
+
+    def inspection(self, current: Callable[[], Origin]) -> Inspection:
+        """Return how this node inspects the fence of an origin, whose record `current` returns."""
+        return Inspection(
+            self._context.store.records,
+            f"fenced {current().id}",
+            lambda: current().connect_timeout_s + current().read_timeout_s,
+            lambda: not self._epoch or self.may_take.is_set(),
         )
 
     async def identity(self) -> SiteIdentity:

@@ -8,9 +8,16 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
-import structlog
-
-from impl.base.errors import Fenced, NotAtOrigin, OriginChanged, OriginError, OriginRefused
+from impl.base.errors import (
+    Fenced,
+    NotAtOrigin,
+    OriginChanged,
+    OriginError,
+    OriginRefused,
+    OriginThrottled,
+    OriginUnavailable,
+    OriginUnusable,
+)
 from impl.base.model import (
     ENVELOPE,
     SYSTEM_START,
@@ -30,6 +37,7 @@ from impl.origin.bucket.fence import OriginFence
 from impl.origin.bucket.interface import Fetched, OriginBucket, OriginEntry, OriginObject
 from impl.origin.bucket.native import NO_FEATURES, NativeFeatures, read_features
 from impl.origin.client import probe
+from impl.origin.client.link import OriginLink
 from impl.origin.definition import RESERVED, Origin, is_reserved
 from impl.protocol.lineage import PUT, is_md5
 from impl.storage.records import NodeRecords
@@ -44,8 +52,6 @@ WATCH_PASSES: Final = 600
 LINKED_KEY: Final = RESERVED + "linked"
 PROBE_KEY: Final = probe.KEY_START + "condition"
 _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
-
-log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True)
@@ -82,11 +88,12 @@ class OriginTier:
     @property
     def trouble(self) -> str | None:
         """Why nothing can be shipped there; None if all is well."""
-        return self.fence.refusal or self.monitor.trouble
+        return self.fence.refusal or self.monitor.link.traffic.trouble
 
     async def refuse_if_fenced(self, *, renews: bool = False) -> None:
-        """See `OriginFence.check`."""
-        await self.fence.check(renews=renews and self.monitor.trouble is None)
+        """Call this before a write. See `OriginFence.await_inspection` and `OriginFence.check`."""
+        await self.fence.await_inspection()
+        await self.fence.check(renews=renews and not self.monitor.has_failed)
 
     async def hold_fence(self) -> None:
         """Call this before a client learns that the origin has its write (spec: Acknowledge). Raises OriginError."""
@@ -171,6 +178,8 @@ class OriginTier:
             return (await self.origin_bucket.get(key, 0, 1)).about
         except NotAtOrigin:
             return None
+        except OriginUnusable:
+            raise
         except OriginRefused:  # The body cannot be read, for example in an archival storage class.
             return await self.find(key)
 
@@ -282,10 +291,17 @@ class OriginTier:
 
 
 class OriginMonitor:
-    """Whether the origin is reachable; `trouble` says why it does not answer, None if it does."""
+    """Tests what an exclusive origin supports, and whether it is back after a failure. `link` has its health."""
 
     def __init__(
-        self, origin_bucket: OriginBucket, origin: Origin, records: NodeRecords, *, was_there: bool, is_cache: bool
+        self,
+        origin_bucket: OriginBucket,
+        origin: Origin,
+        records: NodeRecords,
+        link: OriginLink,
+        *,
+        was_there: bool,
+        is_cache: bool,
     ) -> None:
         """`was_there` is as in `was_there_before`. If `is_cache` is true, bodies are evicted once they are shipped."""
         self._prefix = origin.location.prefix
@@ -295,7 +311,11 @@ class OriginMonitor:
         self._records = records
         self.was_there = was_there
         self._has_responded = origin.is_tested
-        self.trouble: str | None = None
+        self._is_directory = bool(origin.location.directory)
+        self._is_read_only = origin.is_read_only
+        self.link = link
+        self.has_failed = False
+        """Whether a request has failed despite its retries since the last list. Optional requests are then left out."""
         self.discovered_at_ms = 0
         self.has_opaque_entries = False
         self.known_features = NO_FEATURES
@@ -307,9 +327,13 @@ class OriginMonitor:
 
     async def run_pass(self) -> None:
         """Probe the origin, unless it has answered and nothing failed since. Raises DiskFull, InternalError."""
-        if not self._has_responded or self.trouble is not None:
+        if not self._has_responded or self.has_failed or (self._is_directory and self.link.needs_probe):
             await self._try_list()
-        if self._tests_puts and self.checks_puts is None and self.trouble is None:
+        if self._is_read_only:
+            self.link.note_writes(None)
+        elif self.link.write_failure and not self.has_failed:
+            await self.takes_writes()
+        if self._tests_puts and self.checks_puts is None and not self.has_failed:
             try:
                 await self.try_write()
             except OriginError as error:
@@ -346,6 +370,18 @@ class OriginMonitor:
         """May a lifecycle rule of the origin delete the only copy of an old version?"""
         return self._has_links and not self.known_features.keeps_old
 
+    async def takes_writes(self) -> bool:
+        """Test whether the origin takes any write, after a shipment has failed. The link reports the result."""
+        try:
+            await self.try_write()
+        except OriginError as error:
+            has_responded = error.reply.status or not self.link.outage
+            if has_responded and not isinstance(error, Fenced | OriginThrottled):
+                self.link.note_writes(error)
+            return False
+        self.link.note_writes(None)
+        return True
+
     async def try_write(self) -> None:
         """Write with a condition that never holds. Raises OriginError unless the origin takes writes."""
         key = self._prefix + PROBE_KEY
@@ -363,10 +399,10 @@ class OriginMonitor:
             await self._origin_bucket.list(self._prefix, None, 1)
         except OriginError as error:
             self.failed(error)
+            if self._is_directory:
+                self.link.note_probes_denied()
             return
-        if self.trouble is not None:
-            log.info("the origin is reachable again")
-        self._has_responded, self.trouble = True, None
+        self._has_responded, self.has_failed = True, False
         if not self.was_there:
             await self._records.set_counter(self._record_key, 1)
             self.was_there = True
@@ -375,9 +411,9 @@ class OriginMonitor:
         """Record that a request got no response, or that the origin refuses all requests."""
         if isinstance(error, Fenced):  # it answers, and the fence reports this
             return
-        if self.trouble is None:
-            log.error("the origin does not answer; writes wait for it on the disks", reason=error.detail)
-        self.trouble = error.detail
+        self.has_failed = True
+        if isinstance(error, OriginUnavailable):
+            self.link.note_outage(error.detail)
 
 
 async def was_there_before(context: NodeContext, origin: Origin) -> bool:

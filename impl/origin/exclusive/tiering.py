@@ -277,6 +277,7 @@ class Tiering(Job):
         shipping.add_done_callback(self._ended)
         try:
             await self._until_done(path, shipping)
+            self.refusals.shipped(path)
             await self._hold_fence(path)
         except (AmberioError, TimeoutError) as error:  # of any kind: the write is chosen
             if isinstance(error, ChecksumMismatch):  # an amended head needs its evicted body
@@ -309,9 +310,9 @@ class Tiering(Job):
         shipping.result()
 
     async def _is_refused(self, path: str, generation: int, error: AmberioError) -> bool:
-        """Does the origin refuse this object, and take others? Then it is quarantined, now or in a later pass."""
+        """Return whether the origin keeps refusing this object while it takes others. If so, quarantine the object."""
         try:
-            return await self.refusals.refused(path, generation, error)
+            return await self.refusals.refused(path, generation, error) and self.refusals.is_lasting(path, error)
         except AmberioError:
             return False
 
@@ -442,14 +443,13 @@ class Tiering(Job):
             own = ((path, why) for path, why in named if prefix or self.resolver.latest(path) is tier)
             quarantined |= {object_of(path): why.reason for path, why in own if path.startswith(start)}
         lag = OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s, quarantined)
-        if tier is not None:
-            lag = replace(lag, dirty_bytes=self.limit.dirty_bytes(tier.id), throttled=self.limit.why_throttled(tier.id))
-        try:
-            if tier is not None:
-                await tier.refuse_if_fenced(renews=True)
-        except Fenced as error:
-            return replace(lag, fenced=str(error))
-        return lag
+        if tier is None:
+            return lag
+        lag = replace(lag, dirty_bytes=self.limit.dirty_bytes(tier.id), throttled=self.limit.why_throttled(tier.id))
+        tier.fence.inspect()
+        with suppress(Fenced):
+            await tier.fence.check(renews=not tier.monitor.has_failed)
+        return replace(lag, fenced=tier.fence.refusal or None, is_fence_unchecked=tier.fence.is_unchecked)
 
     def collect(self) -> Iterator[Metric]:
         """The metrics of tiering, for Prometheus."""

@@ -86,6 +86,8 @@ class OriginLag(msgspec.Struct, frozen=True):
     """The bytes that cannot be evicted yet, by the reason: `unshipped`, `quarantined` or `unfinalized`."""
     throttled: str | None = None
     """Why writes are refused, if those bytes have used up the origin's share of the cache."""
+    is_fence_unchecked: bool = False
+    """Whether the node has been unable to read the origin's fence since its start."""
 
 
 class NodeReport(msgspec.Struct, frozen=True):

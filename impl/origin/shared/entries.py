@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from impl.base.errors import AmberioError
+from impl.base.errors import AmberioError, OriginRefused
 from impl.node.context import NodeContext
 from impl.origin.connections import Origins
 from impl.origin.disk.file import Name
@@ -166,9 +166,12 @@ class Entries:
 
     async def _is_unavailable(self, key: Key, miss: asyncio.Task[Found]) -> bool:
         """Wait briefly for a miss. A refusal is an answer: revoked access must not be served from the cache."""
-        is_outage = self._origins.link(key.bucket).traffic.trouble is not None
+        is_outage = self._origins.link(key.bucket).outage is not None
         await asyncio.wait((miss,), timeout=STALE_IN_OUTAGE_AFTER_S if is_outage else STALE_AFTER_S)
-        return not miss.done() or (isinstance(error := miss.exception(), AmberioError) and error.status == 503)
+        if not miss.done():
+            return True
+        error = miss.exception()
+        return isinstance(error, AmberioError) and error.status == 503 and not isinstance(error, OriginRefused)
 
 
 def _name(key: Key) -> Name:

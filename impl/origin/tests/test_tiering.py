@@ -90,6 +90,9 @@ class Refusing:
     async def through(self, path: str, known: ChosenHead) -> None:
         raise self._error
 
+    def is_lasting(self, path: str, error: Exception) -> bool:
+        return True
+
     async def refused(self, path: str, generation: int, error: Exception) -> bool:
         assert (generation, error) == (HEAD.generation, self._error)
         if isinstance(self._is_of_object, AmberioError):
@@ -121,7 +124,7 @@ def test_a_write_through_waits_beyond_its_timeout_only_while_parts_are_sent(monk
 
     monkeypatch.setattr("impl.origin.exclusive.tiering.THROUGH_S", 0.1)
     monkeypatch.setattr("impl.origin.exclusive.tiering.HEARTBEAT_S", 0.01)
-    run_in_idle_time(written_through(Mock(through=slow, staging={"b/k"})))
+    run_in_idle_time(written_through(Mock(through=slow, staging={"b/k"}), Mock()))
     with pytest.raises(OutcomeUnknown):
         run_in_idle_time(written_through(Mock(through=slow, staging=())))
 

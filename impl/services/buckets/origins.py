@@ -18,6 +18,7 @@ from impl.base.errors import (
     InvalidArgument,
     OriginDenied,
     OriginError,
+    OriginRefused,
     OriginReply,
     OriginUnavailable,
     OutcomeUnknown,
@@ -26,6 +27,7 @@ from impl.base.model import Head, Stored
 from impl.base.s3_errors import BucketNotEmpty
 from impl.keys.cluster_keys import ClusterKeys
 from impl.node.interface import Written
+from impl.origin.bucket.fence import find_owner
 from impl.origin.client.probe import probe, region_of
 from impl.origin.connections import without_links
 from impl.origin.definition import (
@@ -95,6 +97,7 @@ class Attachments:
             wanted = replace(wanted, transfer="attach")
         origin = await self._tested(self._renamed(wanted), credentials)
         try:
+            await self._require_no_other_site(origin)
             await self.claim(name, origin)
             if found is None:
                 await self._create(self._attached(bucket, origin))
@@ -138,6 +141,8 @@ class Attachments:
             raise InvalidArgument("credentials are not sent to another endpoint unless you give them again")
         if credentials or origin.location != before.location or (before.is_read_only and not origin.is_read_only):
             origin = await self._tested(origin, credentials)
+            if (origin.id, origin.is_read_only) != (before.id, before.is_read_only):
+                await self._require_no_other_site(origin)
             await self.claim(name, origin)
         _check_mode(origin)
         await self._replace(bucket, before, origin)
@@ -289,6 +294,30 @@ class Attachments:
             except Fenced as error:
                 raise AttachmentConflict(f"{origin.location.url} cannot be attached: {error}") from error
 
+    async def _require_no_other_site(self, origin: Origin) -> None:
+        """Refuse a shared or read-only origin within another site's, whose objects may be encrypted or out of date.
+
+        For other origins, `claim` decides. Raises AttachmentConflict, OriginError.
+        """
+        is_claimed = not (origin.is_shared or origin.is_read_only)
+        if is_claimed or (origin.is_read_only and origin.accepts_other_site):
+            return
+        origins = self._caches.cache.origins
+        origin_bucket = origins.connector.open(origin, await origins.key_of(origin))
+        try:
+            found = await find_owner(origin_bucket, origin.location.prefix)
+        finally:
+            await origin_bucket.close()
+        if found is None:
+            return
+        (prefix, owner), own = found, await self._transferrer.resolver.site.read()
+        if own is None or not (own.identity == owner or own.identity.replaces(owner)):
+            url = replace(origin.location, prefix=prefix).url
+            raise AttachmentConflict(
+                f"{url} belongs to another Amberio site, which may have encrypted its objects. If that site is lost, "
+                f"run `amberio recover {url}`. To read the objects as they are stored, give --read-only --allow-owned"
+            )
+
     async def _release(self, name: str, origin: Origin) -> None:
         """Only after the bucket has let go of it. If this fails, other clusters are refused with a remedy."""
         if origin.is_shared:
@@ -357,7 +386,7 @@ def _check_mode(origin: Origin) -> None:
 
 def _failed_test(origin: Origin, error: OriginError) -> AmberioError:
     where = f"{origin.location.url} at {origin.location.endpoint_url or 'AWS'}"
-    if error.status == 503:
+    if error.status == 503 and not isinstance(error, OriginRefused):
         remedy = "; check the endpoint" if error.reply != OriginReply() else ""
         return OriginUnavailable(f"{where} cannot be reached: {error.detail}{remedy}")
     remedy = "check its name and the credentials"

@@ -18,7 +18,7 @@ from impl.api.s3.wire.bodies import CheckedBody
 from impl.api.s3.wire.checksums import Algorithm, Checksum, algorithm_named
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.responses import CopyObjectResult, CopyPartResult
-from impl.base.errors import NegativeResponse
+from impl.base.errors import NegativeResponse, OriginUnusable
 from impl.base.model import Head
 from impl.origin.client.requests import OriginRequest, text_of
 from impl.origin.client.responses import OriginResponse
@@ -127,7 +127,7 @@ async def _algorithm_of_upload(call: S3Call) -> Algorithm | None:
     try:
         _, document = await shared_bucket(call).call(OriginRequest("GET", call.key, query, headers))
     except NegativeResponse as refusal:
-        if refusal.reply.status not in (403, 501):
+        if isinstance(refusal, OriginUnusable) or refusal.reply.status not in (403, 501):
             raise
         return None
     return next((each for each in Algorithm if each == text_of("ChecksumAlgorithm", document)), None)

@@ -52,6 +52,7 @@ NODE_ERRORS: Final[dict[type[AmberioError], ErrorCode]] = {
     node.DiskFailed: ErrorCode("ServiceUnavailable", 503),
     node.AttachmentConflict: ErrorCode("InvalidBucketState", 409),
     node.OriginUnavailable: ErrorCode("ServiceUnavailable", 503),
+    node.OriginUnusable: ErrorCode("ServiceUnavailable", 503),
     node.OriginThrottled: ErrorCode("SlowDown", 503),
     node.OriginChanged: ErrorCode("OperationAborted", 409),
     node.OriginRefused: ErrorCode("OriginRefused", 502),
@@ -115,11 +116,11 @@ def _relayed(error: node.OriginError) -> tuple[ErrorCode, Pairs]:
     """Return the code and headers for a client of a shared bucket, whose request has failed at the origin."""
     status, code = error.reply.status, error.reply.code
     headers = tuple(pair for pair in error.reply.headers if pair[0] != "date")
-    if isinstance(error, node.OriginUnavailable):
+    if isinstance(error, node.OriginUnavailable | node.OriginUnusable):
         return NODE_ERRORS[node.OriginUnavailable], () if error.outcome else (("x-amberio-outcome", "failed"),)
     if isinstance(error, node.OriginThrottled) and status != 409:
         return NODE_ERRORS[node.OriginThrottled], headers
     if isinstance(error, node.OriginDenied) or status == 403:
-        # a code about the cluster's key or clock would make the client doubt its own
+        # a code about the cluster's account or region would make the client doubt its own
         return ErrorCode(code if code == "InvalidObjectState" else "AccessDenied", 403), headers
     return ErrorCode(code, status if status in set(HTTPStatus) else 400), headers

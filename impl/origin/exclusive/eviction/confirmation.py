@@ -91,7 +91,7 @@ class Confirmation:
         """The configuration may have changed at the node's start, and in an outage a cached body is worth most."""
         is_since_start = head.recent[-1].at_ms > self._started_ms
         age_ms = abs(self._clock.now_ms() - head.recent[-1].at_ms)
-        return is_since_start and not tier.monitor.trouble and age_ms < 1000 * self._lookup_lifetime_s
+        return is_since_start and not tier.monitor.has_failed and age_ms < 1000 * self._lookup_lifetime_s
 
     async def _probe(self, tier: OriginTier, path: str, head: Head) -> OriginEntry | str:
         try:

@@ -10,12 +10,13 @@ from msgspec.structs import replace
 from impl.base.errors import Fenced
 from impl.config.recovery import RecoverySettings
 from impl.origin.bucket.fence import FENCE_KEY, OriginFence, SiteIdentity, read_fence
+from impl.origin.definition import ALL_BUCKETS
 from tracegen.core.cluster import RouteFaults
 from tracegen.systems.amberio.scenario import KEY_PREFIX, OriginShape
 from tracegen.systems.amberio.scripting import POLL_S, expect
 from tracegen.systems.amberio.sim.environment import SimClock
 from tracegen.systems.amberio.sim.transport import open_bucket
-from tracegen.systems.amberio.targets.incidents.origin import THREE
+from tracegen.systems.amberio.targets.incidents.origin import ONE, THREE
 from tracegen.systems.amberio.targets.incidents.site import A_WHILE_S, Incident, IncidentSite
 
 LEASE_S: Final = 1.5
@@ -26,11 +27,7 @@ LATE_S: Final = 4.0
 async def replaced_site_stops(site: IncidentSite) -> None:
     """Of two recoveries, one wins. It finds all that is ever acknowledged, however slow the former site's links are."""
     cluster, origin, acknowledged = site.cluster, site.cluster.sim_bucket, set[str]()
-    await site.stop(*cluster.nodes)
-    for node in map(cluster.sim_node, cluster.nodes):
-        node.settings = replace(node.settings, recovery=RecoverySettings(lease_s=LEASE_S))
-    await site.start(*cluster.nodes)
-    await site.put("first", size_bytes=1)
+    await _claim_origin(site)
 
     async def write(node: str) -> None:
         for number in itertools.count():
@@ -60,6 +57,44 @@ async def replaced_site_stops(site: IncidentSite) -> None:
     origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)  # for the final checks, which need all to be shipped
 
 
+async def replaced_site_restarts(site: IncidentSite) -> None:
+    """A site that restarts goes on in an outage, but not if it can read that it was replaced, or has ever read that."""
+    origin = site.cluster.sim_bucket
+
+    async def restart(faults: RouteFaults) -> None:
+        await site.stop("n1")
+        origin.route("n1").faults = faults
+        await site.start("n1", wait_s=0)
+
+    await _claim_origin(site)
+    for outage in (RouteFaults(outage="refuses"), RouteFaults(outage="silent")):
+        await restart(outage)
+        await asyncio.sleep(5 * A_WHILE_S if outage.outage == "silent" else 0)
+        await site.put("in-an-outage", size_bytes=1)
+        lag = await site.at("n1", site.inside("n1").server.tiering.lag_of(ALL_BUCKETS))
+        expect("whether the status calls the fence unchecked", lag and lag.is_fence_unchecked, True)
+    await restart(RouteFaults())
+    await site.until_shipped()
+    await asyncio.sleep(4 * A_WHILE_S)  # until the checkpoint is saved, and the site is idle
+    fence = origin.objects()[KEY_PREFIX + FENCE_KEY]
+    await _recover(site, "successor", 0)
+    for faults in (RouteFaults(slow_s=2.0), RouteFaults(outage="refuses")):
+        await restart(faults)
+        await site.must(409, "PUT", "never-shipped", b"x")
+    origin.fake_bucket.swap(KEY_PREFIX + FENCE_KEY, fence)
+    await restart(RouteFaults())
+    await site.put("given-back", size_bytes=1)
+
+
+async def _claim_origin(site: IncidentSite) -> None:
+    cluster = site.cluster
+    await site.stop(*cluster.nodes)
+    for node in map(cluster.sim_node, cluster.nodes):
+        node.settings = replace(node.settings, recovery=RecoverySettings(lease_s=LEASE_S))
+    await site.start(*cluster.nodes)
+    await site.put("first", size_bytes=1)
+
+
 async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
     """The keys that a recovery finds; none if it loses. Its writes are delayed, and it may be killed once."""
     clock, origin = SimClock(site.cluster.loop), site.cluster.sim_bucket
@@ -83,5 +118,8 @@ async def _recover(site: IncidentSite, name: str, delay_s: float) -> set[str]:
 INCIDENTS: Final = {
     "replaced-site": Incident(
         replaced_site_stops, THREE, OriginShape("s3", "write_through", request_lifetime_s=900), seeds=range(1, 4)
-    )
+    ),
+    "replaced-site-restarts": Incident(
+        replaced_site_restarts, ONE, OriginShape("s3", "write_back", request_lifetime_s=900)
+    ),
 }

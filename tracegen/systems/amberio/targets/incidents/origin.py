@@ -13,6 +13,7 @@ from unittest.mock import patch
 
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.bucket.interface import OriginObject
+from impl.origin.exclusive.tier import PROBE_KEY
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ClusterShape, OriginShape
@@ -41,6 +42,37 @@ async def key_is_refused(site: IncidentSite) -> None:
     await asyncio.sleep(A_WHILE_S)
     expect("what is quarantined", await _quarantined(site), ["a"])
     site.origin.faults.refuse = False
+    site.origin.refused_keys.clear()
+
+
+async def refusal_is_brief(site: IncidentSite) -> None:
+    """A write-through that the origin refuses for a second gets only errors that clients retry, each time."""
+    for _ in range(3):
+        site.origin.refused_keys.add(f"{KEY_PREFIX}a")
+        asyncio.get_running_loop().call_later(1, site.origin.refused_keys.clear)
+        await site.put("a", size_bytes=1)
+
+
+async def trouble_is_reported(site: IncidentSite) -> None:
+    """Health shows a revoked key, and an origin that takes no writes, but not the refusal of one object."""
+
+    async def must_stay(status: str) -> None:
+        await asyncio.sleep(2 * A_WHILE_S)
+        for _ in range(12):
+            found = (await site.json("/_/api/v1/healthz"))["status"], site.metric("origin_up")
+            expect("the health, and the metric", found, (status, float(status == "ok")))
+            await asyncio.sleep(0.5)
+
+    site.origin.faults.refuse = True
+    await site.put("waits", size_bytes=1)
+    await must_stay("degraded")
+    site.origin.refused_keys |= {KEY_PREFIX + key for key in ("waits", PROBE_KEY)}
+    site.origin.faults.refuse = False
+    await must_stay("degraded")
+    site.origin.refused_keys.clear()
+    site.origin.refused_keys.add(f"{KEY_PREFIX}a")
+    await site.put("a", size_bytes=1)
+    await must_stay("ok")
     site.origin.refused_keys.clear()
 
 
@@ -252,9 +284,10 @@ async def refusal_comes_late(site: IncidentSite) -> None:
     """The refusal of one generation does not quarantine the next one."""
     site.origin.refused_keys.add(f"{KEY_PREFIX}a")
     way = site.origin.route("n1")
-    way.faults.slow_s = 0.3
+    way.faults.slow_s = 0.6
     await site.put("a")
-    await until("the origin has refused it", lambda: way.done["refuse"], FAST_POLL_S)
+    # each attempt is a GET, a HEAD and a GET, and only the second attempt shows that the refusal lasts
+    await until("the origin has refused it twice", lambda: way.done["refuse"] >= 6, FAST_POLL_S)
     site.origin.refused_keys.clear()
     await site.put("a", size_bytes=1)
 
@@ -380,6 +413,8 @@ IMPORTING: Final = replace(THROUGH, holds=len(OLD))
 EXISTING: Final = tuple(ExistingObject(KEY_PREFIX + path, body, "text/plain") for path, body in OLD.items())
 INCIDENTS: Final = {
     "key-is-refused": Incident(key_is_refused, THREE, THROUGH),
+    "refusal-is-brief": Incident(refusal_is_brief, ONE, THROUGH),
+    "trouble-is-reported": Incident(trouble_is_reported, ONE, BACK),
     "key-keeps-failing": Incident(key_keeps_failing, ONE, BACK),
     "completion-is-repeated": Incident(completion_is_repeated, ONE, THROUGH),
     "retry-is-refused": Incident(retry_is_refused, ONE, replace(THROUGH, request_lifetime_s=900)),
@@ -398,7 +433,7 @@ INCIDENTS: Final = {
         stopped_while_it_hangs, THREE, replace(IMPORTING, request_lifetime_s=900), EXISTING
     ),
     "directory-is-unmounted": Incident(directory_is_unmounted, THREE, replace(BACK, kind="directory")),
-    "refusal-comes-late": Incident(refusal_comes_late, ONE, PATIENT),
+    "refusal-comes-late": Incident(refusal_comes_late, ONE, replace(PATIENT, request_lifetime_s=900)),
     "origin-recovers-after-a-refusal": Incident(origin_recovers_after_a_refusal, ONE, PATIENT),
     "import-during-an-outage": Incident(import_during_an_outage, THREE, IMPORTING, EXISTING, begins_in_outage=True),
     "lookup-comes-late": Incident(lookup_comes_late, FORGETTING, IMPORTING, EXISTING),

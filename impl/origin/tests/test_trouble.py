@@ -1,0 +1,72 @@
+"""An origin's health follows from what its requests experience, and refusals that may pass are retried by clients."""
+
+import asyncio
+from collections.abc import Callable
+from unittest.mock import AsyncMock, Mock, patch
+
+import pytest
+
+from impl.base.environment import RealClock
+from impl.base.errors import OriginError
+from impl.origin.client.requests import OriginRequest
+from impl.origin.client.transport import HttpRequest
+from impl.origin.connections import Origins
+from impl.origin.definition import Location, Origin
+
+ORIGIN = Origin("id", Location("cloud"), "anonymous")
+OK, DENIED = (200, ""), (403, "AccessDenied")
+
+
+class Store:
+    """An origin whose `policy` returns the status and the error code for a URL, and one node's view of it."""
+
+    def __init__(self, policy: Callable[[str], tuple[int, str]]) -> None:
+        self.policy = policy
+        context = Mock(clock=RealClock(), settings=Mock(archive=Mock(kind="none", s3=None)))
+        self.origins = Origins(context, Mock(open_transport=AsyncMock(return_value=self)), Mock(), Mock(), Mock())
+
+    async def send(self, request: HttpRequest) -> Mock:
+        status, code = self.policy(request.url)
+        body = f"<Error><Code>{code}</Code></Error>" if code and request.method != "HEAD" else ""
+        return Mock(status=status, headers={}, read=AsyncMock(side_effect=[body.encode(), b""]))
+
+    def read(self, key: str, method: str = "GET") -> OriginError | None:
+        try:
+            asyncio.run(asyncio.run(self.origins.client("edge", ORIGIN)).call(OriginRequest(method, key)))
+        except OriginError as error:
+            return error
+        return None
+
+    def trouble(self) -> str | None:
+        asyncio.run(self.origins.probe("edge", ORIGIN))
+        return self.origins.link("edge").traffic.trouble
+
+
+@pytest.mark.parametrize("refusal", [(403, "InvalidAccessKeyId"), (400, "ExpiredToken"), (400, ""), DENIED])
+def test_an_origin_that_refuses_everything_is_in_trouble_until_it_answers(refusal: tuple[int, str]) -> None:
+    store = Store(lambda _: OK)
+    store.read("k")
+    store.policy = lambda _: refusal
+    with patch("impl.origin.client.link.log") as log:
+        store.read("k")
+        assert store.trouble() and store.trouble()
+    log.warning.assert_called_once()
+    store.policy = lambda url: DENIED if "list-type" in url else OK
+    assert store.trouble() is None
+
+
+@pytest.mark.parametrize("allowed", ["public", "list-type"])
+def test_neither_a_denied_prefix_nor_a_denied_probe_is_trouble(allowed: str) -> None:
+    store = Store(lambda url: OK if allowed in url else DENIED)
+    assert store.trouble() is store.trouble() is None
+    for key in ("public", *(f"private/{number}" for number in range(5))):
+        store.read(key)
+    assert store.trouble() is None
+
+
+@pytest.mark.parametrize(
+    ("refusal", "status"), [((400, "ExpiredToken"), 503), ((403, "InvalidAccessKeyId"), 503), (DENIED, 403)]
+)
+def test_a_refused_head_has_the_error_of_a_get(refusal: tuple[int, str], status: int) -> None:
+    error = Store(lambda _: refusal).read("k", "HEAD")
+    assert error is not None and (error.status, error.reply.code) == (status, refusal[1])

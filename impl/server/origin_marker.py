@@ -1,0 +1,96 @@
+"""The file `needs-archive`, which says that the default origin may have the only copy of some bodies."""
+
+import asyncio
+import itertools
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from impl.base.background import BackgroundTask, Job
+from impl.base.environment import RealDisk
+from impl.base.errors import ConfigError
+from impl.base.model import SYSTEM_START
+from impl.config.cluster import NodeSettings
+from impl.config.settings import Settings
+from impl.origin.access import OriginAccess
+from impl.origin.configured import default_origin
+from impl.protocol.operations import Condition
+from impl.storage.layout import NEEDS_ORIGIN
+from impl.storage.records import FIRST
+
+NEEDED_START: Final = SYSTEM_START + "needs-origin/"
+"""Followed by the default origin's id: a register that exists if that origin may have the only copy of some bodies."""
+WAIT_S_MAX: Final = 300
+
+
+class OriginMarker(Job):
+    """Keeps a node from starting without its default origin once that may hold the only copy of some bodies.
+
+    Without the origin, reads of such objects would fail. Worse, a new version of one would not bring the old body back
+    first, and would replace it in the origin when that is configured again. Raises ConfigError.
+    """
+
+    def __init__(self, settings: Settings, me: NodeSettings) -> None:
+        origin = default_origin(settings)
+        self._is_needed = origin is not None and (settings.shipping.is_cache(origin.id) or origin.lookups != "none")
+        self._files = [disk.path / NEEDS_ORIGIN for disk in me.disks]
+        self._was_marked = any(map(os.path.exists, self._files))
+        if origin is None and (found := [str(file) for file in self._files if file.exists()]):
+            raise ConfigError(
+                "no default origin is configured, but this node has run with eviction or init_scan, "
+                "so one may have the only "
+                "copy of some bodies: put the section `archive` back (with `mode: none`, no new objects go there); or, "
+                f"if you need none of those bodies, remove {' and '.join(found)}"
+            )
+        self._content = f"Some bodies of this node may be in {origin and origin.id} only.\n".encode()
+        if found := [str(file) for file in self._files if self._names_another(file)]:
+            raise ConfigError(
+                "the default origin's bucket, directory or key_prefix has changed, "
+                "but the former one may have the only copy "
+                "of some bodies: put it back; or copy it to the new one with its metadata, or restore its bodies "
+                f"(docs/operate/origins.md), and then remove {' and '.join(found)}"
+            )
+
+    def _names_another(self, file: Path) -> bool:
+        try:
+            return file.read_bytes() != self._content
+        except OSError:
+            return False
+
+    def start(self) -> None:
+        """Mark the disks of a node that may evict or import. A full or failed one is tried again at the next start."""
+        if self._is_needed or self._was_marked:
+            self._mark()
+
+    def sharing(self, origins: OriginAccess) -> Job | None:
+        """Return the job that passes the marker on to nodes with new disks, or None if this node has no part in that.
+
+        Once eviction and `init_scan` are switched off, the settings no longer show that the origin is needed. Nodes
+        with the marker then create a register, for which the nodes that were added or replaced keep looking.
+        """
+        context, node, default = origins.context, origins.node, origins.resolver.default
+        is_new = context.store.records.disk_generation > FIRST or context.settings.node(node.node_id).is_added
+        if default is None or self._is_needed or not (self._was_marked or is_new):
+            return None
+        path, is_done = NEEDED_START + default.id, False
+
+        async def share() -> None:
+            nonlocal is_done
+            if is_done or node.not_ready() or node.no_quorum():
+                return
+            if self._was_marked:
+                await node.put(path, b"", condition=Condition("absent"), write_id=None, content_type="")
+                is_done = True
+            elif await node.head(path):
+                await asyncio.to_thread(self._mark)
+                is_done = True
+
+        waits_s = (min(passes, WAIT_S_MAX) for passes in itertools.count(1))
+        return BackgroundTask("origin marker", share, lambda: context.clock.sleep(next(waits_s)), waits_first=False)
+
+    def _mark(self) -> None:
+        for file in self._files:
+            with suppress(OSError):
+                if not file.exists():
+                    RealDisk().write_durably(file, [self._content])
