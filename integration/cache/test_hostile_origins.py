@@ -15,7 +15,7 @@ from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto, stalled
 from integration.support.presets import ADMINISTERED
 
-PARTIAL = '206 Partial Content\r\nETag: "e"\r\nContent-Range: bytes '
+PARTIAL = '206 Partial Content\r\nETag: "e"\r\nLast-Modified: Wed, 01 Jan 2025 00:00:00 GMT\r\nContent-Range: bytes '
 PORTAL = "<html><body>Please log in</body></html>"
 NESTED = f"<ListBucketResult>{'<a>' * 5000}{'</a>' * 5000}</ListBucketResult>"
 

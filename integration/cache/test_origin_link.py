@@ -68,7 +68,9 @@ class Wire:
             raise TransportError("it did not answer in time", was_sent=True)
         if not isinstance(request.body, bytes):
             await self._record(request.body)
-        return Reply(mebibyte(), {"content-length": str(MIB)})
+        return Reply(
+            mebibyte(), {"content-length": str(MIB), "last-modified": "Wed, 01 Jan 2025 00:00:00 GMT", "etag": "e"}
+        )
 
     async def upload(self) -> None:
         await self.client.open(OriginRequest("PUT", "k", body=mebibyte()))

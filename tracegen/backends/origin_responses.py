@@ -41,7 +41,7 @@ DENIALS: Final = (
 MALFORMED_OBJECTS: Final = (
     _response(206, "x", {"etag": '"e"', "content-range": f"bytes 0-0/{2**70}"}),
     _response(206, "x", {"etag": '"e"', "content-range": "bytes 0-0/*"}),
-    _response(206, "x", {"content-range": "bytes 0-0/1", "last-modified": "yesterday"}),
+    _response(206, "x", {"etag": '"e"', "content-range": "bytes 0-0/1"}),
     _response(206, "x", {"content-range": "bytes 0-0/1"}),
 )
 MALFORMED_LISTS: Final = (

@@ -47,12 +47,15 @@ def test_a_first_disk_generation_is_durable_at_both_ends_before_any_message(slow
 
 
 @pytest.mark.parametrize(
-    ("requester", "responder_disk"),
-    [(KnownDouble(1), KnownDouble(1, n1=2)), (KnownDouble(1, n2=3), KnownDouble(2, n1=1))],
+    ("requester", "responder_disk", "events"),
+    [
+        (KnownDouble(1), KnownDouble(1, n1=2), ["cannot link to a node", "refused a link"]),
+        (KnownDouble(1, n2=3), KnownDouble(2, n1=1), ["cannot link to a node"]),
+    ],
     ids=["who is dialled knows", "who dials knows"],
 )
-def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
-    requester: KnownDouble, responder_disk: KnownDouble, monkeypatch: pytest.MonkeyPatch
+def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node_that_learns_why(
+    requester: KnownDouble, responder_disk: KnownDouble, events: list[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     logged: list[tuple[str, str, str]] = []
 
@@ -69,10 +72,10 @@ def test_an_earlier_disk_is_refused_with_one_clear_line_at_each_node(
 
     async def scenario() -> None:
         async with linked(requester, responder_disk) as (peers, _):
-            await until(lambda: len(logged) == 2)
+            await until(lambda: len(logged) == len(events))
             await asyncio.sleep(0.2)
             assert not is_up(peers)
-        assert {event for event, _, _ in logged} == {"refused a link", "cannot link to a node"} and len(logged) == 2
+        assert sorted(event for event, _, _ in logged) == events
         assert any(reason == "disk_generation" and " is an earlier disk of n" in text for _, reason, text in logged), (
             logged
         )

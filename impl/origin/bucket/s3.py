@@ -279,8 +279,6 @@ class S3Bucket:
             response = await self._send(request, is_streamed=body_bytes_max > 0)
         except NotAtOrigin as error:
             raise missing(str(error), error.reply) from error
-        if model.name in ("GetObject", "HeadObject"):
-            response.extent()  # It raises an error unless the sizes are valid.
         body = await response.read_all(body_bytes_max) if body_bytes_max else b""
         try:
             decoded = _decode(model, response.headers, response.document.strip())

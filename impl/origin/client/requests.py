@@ -54,6 +54,11 @@ class OriginRequest(msgspec.Struct, frozen=True):
         return self.method in ("GET", "HEAD")
 
     @property
+    def reads_object(self) -> bool:
+        """Whether it is a GetObject or a HeadObject."""
+        return self.is_read and self.key is not None and self.query.keys() <= {"versionId", "partNumber"}
+
+    @property
     def creates_etag(self) -> bool:
         """Whether it writes an object or a part, so that only a response with an ETag confirms it."""
         return self.method in ("PUT", "POST") and self.key is not None and (not self.query or "uploadId" in self.query)

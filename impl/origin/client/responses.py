@@ -40,6 +40,7 @@ from impl.base.errors import (
 from impl.origin.client.link import KEY_CODES, OriginLink, bursts
 from impl.origin.client.requests import SSE, OriginRequest, root_of, text_of
 from impl.origin.client.transport import HttpResponse, TransportError
+from impl.origin.validation import is_etag
 from impl.protocol.lineage import is_md5
 
 DOCUMENT_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -201,6 +202,11 @@ async def receive(request: OriginRequest, response: OriginResponse, *, is_stream
     is read here into `response.document`, up to DOCUMENT_BYTES_MAX.
     """
     is_success = response.status in _SUCCESSES or (response.status == 304 and request.is_read)
+    if response.status in _SUCCESSES and request.reads_object:
+        response.extent()  # It raises an error unless the sizes are valid.
+        if not (is_etag(response.etag) and "last-modified" in response.headers):
+            response.close()
+            raise not_from_s3(request)
     if is_success and is_streamed:
         return response
     document = response.document = await response.read_all()

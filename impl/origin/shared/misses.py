@@ -116,9 +116,6 @@ class Misses:
 
 def _described(response: OriginResponse) -> Description:
     span, size_bytes = response.extent()
-    if not response.etag:
-        response.close()
-        raise OriginUnavailable("the origin's response has no ETag; is its endpoint that of an S3 store?")
     headers = object_headers(response.headers)
     if len(span) < size_bytes:  # a checksum would be that of a part
         headers = tuple(pair for pair in headers if not pair[0].startswith(CHECKSUM_START))

@@ -84,7 +84,16 @@ def error_of(request: OriginRequest, arriving: Arriving) -> OriginError:
 
 def refusal(status: int, code: str, retry_after: str = "") -> Arriving:
     document = f"<Error><Code>{code}</Code><Message>not for AKIAOURS</Message></Error>" if code else ""
-    return Arriving(status, {"retry-after": retry_after}, iter([document.encode()]))
+    return Arriving(
+        status,
+        {
+            "retry-after": retry_after,
+            "last-modified": "Wed, 01 Jan 2025 00:00:00 GMT",
+            "etag": "e",
+            "content-length": str(len(document)),
+        },
+        iter([document.encode()]),
+    )
 
 
 @pytest.mark.parametrize(("status", "code", "kind"), RESPONSES)

@@ -28,7 +28,11 @@ class Store:
     async def send(self, request: HttpRequest) -> Mock:
         status, code = self.policy(request.url)
         body = f"<Error><Code>{code}</Code></Error>" if code and request.method != "HEAD" else ""
-        return Mock(status=status, headers={}, read=AsyncMock(side_effect=[body.encode(), b""]))
+        return Mock(
+            status=status,
+            headers={"last-modified": "Wed, 01 Jan 2025 00:00:00 GMT", "etag": "e", "content-length": "0"},
+            read=AsyncMock(side_effect=[body.encode(), b""]),
+        )
 
     def read(self, key: str, method: str = "GET") -> OriginError | None:
         try:

@@ -48,6 +48,7 @@ NOT_SAVED: Final = {
     SYSTEM_START + "transfers/": "the same",
     SYSTEM_START + "discovered/": "the same",
     SYSTEM_START + "imported/": "the same",
+    SYSTEM_START + "needs-origin/": "a recovered site always needs its origin",
     SYSTEM_START + "opaque-entries/": "a recovered site looks up all that its predecessor has shipped",
     SYSTEM_START + "import-keys": "the canary is saved",
 }

@@ -7,7 +7,6 @@ from tracegen.systems.amberio.model.patterns import ANY, Including, OneOf, Satis
 from tracegen.systems.amberio.model.principals import authorize_admin, principal_of
 from tracegen.systems.amberio.model.request import INVALID, Request, read, rule
 from tracegen.systems.amberio.model.rules.limits import administered_bucket
-from tracegen.systems.amberio.model.rules.shared import is_offered
 from tracegen.systems.amberio.model.state import REGION, Attachment, Bucket, State
 from tracegen.systems.amberio.model.steps import Document, Step
 
@@ -174,3 +173,8 @@ def read_back(state: State) -> Iterator[Step]:
     """All attachments."""
     if "origins" in state.features:
         yield read("admin:ListOrigins")
+
+
+def is_offered(key: str) -> bool:
+    """An origin might resolve the segments `.` and `..`."""
+    return {".", ".."}.isdisjoint(key.split("/"))

@@ -17,7 +17,7 @@ from tracegen.systems.amberio.model.patterns import ANY, OneOf
 from tracegen.systems.amberio.model.principals import DENIED
 from tracegen.systems.amberio.model.request import INVALID, Request, is_read, read, rule
 from tracegen.systems.amberio.model.rules.objects import customer_key
-from tracegen.systems.amberio.model.rules.origins import check_may_be_shared
+from tracegen.systems.amberio.model.rules.origins import check_may_be_shared, is_offered
 from tracegen.systems.amberio.model.state import Attachment, Bucket, State
 from tracegen.systems.amberio.model.steps import ROOT, Document, Step
 
@@ -30,11 +30,6 @@ def with_origins(state: State) -> State:
     views = {name: (each, state.cloud[each.origin.url]) for name, each in state.buckets.items() if each.origin}
     shared = {name: replace(each, objects=at.objects, uploads=at.uploads) for name, (each, at) in views.items()}
     return replace(state, buckets=state.buckets | shared)
-
-
-def is_offered(key: str) -> bool:
-    """An origin might resolve the segments `.` and `..`."""
-    return {".", ".."}.isdisjoint(key.split("/"))
 
 
 @rule("cloud:PutObject", "cloud:DeleteObject", "cloud:PutObjectTagging", "cloud:GetObject", "cloud:GetObjectTagging")

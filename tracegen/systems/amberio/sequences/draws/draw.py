@@ -8,8 +8,8 @@ import random
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, NamedTuple, TypeVar
 
+from tracegen.systems.amberio.model.rules.origins import is_offered
 from tracegen.systems.amberio.model.rules.select import FORMATS, PLAIN_LINES, Records
-from tracegen.systems.amberio.model.rules.shared import is_offered
 from tracegen.systems.amberio.model.state import INLINE_BYTES_MAX, Bucket, State, Version
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Content, Document, Moment, Step
 

@@ -5,8 +5,8 @@ from functools import partial
 from itertools import repeat
 from typing import Any, Final
 
-from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY, SHORT_TTL_S
-from tracegen.systems.amberio.model.rules.shared import NO_CACHE, is_offered, with_origins
+from tracegen.systems.amberio.model.rules.origins import ORIGIN_KEY, SHORT_TTL_S, is_offered
+from tracegen.systems.amberio.model.rules.shared import NO_CACHE, with_origins
 from tracegen.systems.amberio.model.state import LOCATIONS, Bucket
 from tracegen.systems.amberio.model.steps import ACCOUNTS, Document
 from tracegen.systems.amberio.sequences.draws import objects
