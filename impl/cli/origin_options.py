@@ -111,6 +111,8 @@ def settings_of(origin: Origin) -> str:
         **{f"{rule.prefix}={rule.mode}": True for rule in origin.rules},
         "unsafe: the origin ignores conditions": bool(origin.unsafe_conditions),
         "conditions not tested": not origin.is_tested and not origin.location.directory,
+        f"encrypted there with {origin.location.sse}": origin.location.sse != "none",
+        "requester pays": origin.location.requester_pays,
         "read-only": origin.is_read_only,
         f"TTL {duration(origin.ttl_s)}": origin.is_shared,
         "stale reads in outages": origin.is_shared and origin.serves_stale,

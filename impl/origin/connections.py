@@ -167,10 +167,9 @@ def without_links(location: Location) -> Location:
 
 
 async def _probe_store(client: OriginClient) -> None:
-    """List a prefix with few keys. If the cluster may not do that, read an object that it was allowed to use."""
-    query = {"list-type": "2", "max-keys": "1", "prefix": client.origin.location.prefix + SITE_START}
+    """Read a key that has no object. If the cluster may not do that, read an object that it was allowed to use."""
     try:
-        await client.send(OriginRequest("GET", None, query, operation=PROBE))
+        (await client.send(OriginRequest("GET", SITE_START + "absent", operation=PROBE), is_streamed=True)).close()
     except OriginRefused:
         if (allowed := client.link.last_allowed) is None or allowed[0].id != client.origin.id:
             raise

@@ -8,8 +8,9 @@ is served without it. ACLs must also be signed (bucket/signatures.py).
 import re
 from collections.abc import Iterable
 from typing import Final
+from urllib.parse import unquote
 
-from impl.base.model import ORIGIN_ENCRYPTION, PART_SIZES, STATE_START, Attributes
+from impl.base.model import ORIGIN_ENCRYPTION, PART_SIZES, STATE_START, Attributes, attribute, with_attribute
 
 USER: Final = "x-amz-meta-"
 """The prefix of attributes that are user metadata, as in S3's headers."""
@@ -27,6 +28,9 @@ USER_METADATA_BYTES_MAX: Final = 2048
 CONTENT_TYPE_CHARS_MAX: Final = 1024
 CONTENT_TYPE_DEFAULT: Final = "binary/octet-stream"
 STORAGE_CLASS_FORM: Final = "[A-Z0-9_-]{1,64}"
+TAGS_LOST: Final = f"{STATE_START}tags-lost"
+"""The attribute of an object whose tags are unknown. Policies then assume the worst case."""
+_TAGS: Final = "x-amz-tagging"
 _PARTS_MAX: Final = 10_000
 
 _NAME: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")
@@ -39,7 +43,7 @@ _FORMS: Final = {
     "x-amz-checksum-type": "FULL_OBJECT|COMPOSITE",
     "x-amz-storage-class": STORAGE_CLASS_FORM,
     ORIGIN_ENCRYPTION: "[ -~]{1,2100}",
-    "x-amz-tagging": "[!-~]{1,49152}",
+    _TAGS: "[!-~]{1,49152}",
     "x-amz-acl": ".*",
     PART_SIZES: f"{_RUN}(,{_RUN})*",
     **dict.fromkeys((":stored-bytes", ":highest-id"), "[0-9]{1,18}"),
@@ -70,7 +74,9 @@ def valid_attributes(attributes: Attributes) -> Attributes:
     """Return those attributes of an imported object or version that the cluster could have stored itself."""
     unique = dict(attributes).items()
     headers = dict(valid_headers(pair for pair in unique if pair[0] in STORED_HEADERS or pair[0].startswith(USER)))
-    return tuple((name, value) for name, value in unique if name in headers or _is_well_formed(name, value))
+    valid = tuple((name, value) for name, value in unique if name in headers or _is_well_formed(name, value))
+    has_lost_tags = attribute(attributes, _TAGS) and not attribute(valid, _TAGS)
+    return with_attribute(valid, TAGS_LOST, "true") if has_lost_tags else valid
 
 
 def valid_content_type(content_type: str) -> str:
@@ -98,4 +104,6 @@ def _is_well_formed(name: str, value: str) -> bool:
     form = _FORMS.get(name, _OTHER_STATE if name.startswith(STATE_START) else None)
     if form is None or not re.fullmatch(form, value):
         return False
+    if name == _TAGS:
+        return not re.search("[\x00-\x1f\ufffe\uffff]", unquote(value))  # XML could not carry them.
     return name != PART_SIZES or sum(int(run.partition("*")[2]) for run in value.split(",")) <= _PARTS_MAX

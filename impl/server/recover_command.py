@@ -119,6 +119,7 @@ def recover(
     if root := quickstart.root_key(trial.settings):
         caution = "That is the administrator's key, which can use your cloud credentials. Do not give it to clients."
         shell = [*quickstart.shell_setup(trial, root.identity.access_key_id, root.secret), "", caution]
+        shell.append("The keys that clients had at the lost site still work.")
     text = summary if as_json else "\n".join([summary, *quickstart.whereabouts(trial), *shell])
     raise typer.Exit(quickstart.run_nodes(trial, lambda: text))
 
@@ -190,7 +191,7 @@ def _begin(place: Location, draft: _Draft, accepts_problems: bool) -> _Found:
 def _resume(place: Location, draft: _Draft, disk: Path) -> _Found | None:
     """What an unfinished recovery will restore. A finished one starts without its origin."""
     if not (epoch := draft.settings.site.epoch):
-        raise ConfigError(f"{disk} has the data of a cluster; recover onto empty disks")
+        raise ConfigError(f"{disk} has the data of a cluster; recover onto empty disks, such as a new --data")
     try:
         found = _examine(place, draft.settings, reads_all=False)
     except Unrecoverable as error:

@@ -60,7 +60,9 @@ class TieredView(RoutedView):
         return self._tiering.lag() if self._tiering.resolver.tiers() else None
 
     def origin_trouble(self) -> OriginTrouble | None:
-        return self._tiering.resolver.trouble()
+        resolver, limit = self._tiering.resolver, self._tiering.limit
+        throttled = next(filter(None, (limit.why_throttled(tier.id) for tier in resolver.tiers())), None)
+        return resolver.trouble() or (OriginTrouble(throttled, is_fenced=False) if throttled else None)
 
     def is_importing(self) -> bool:
         return not self._tiering.discovery.is_done

@@ -102,6 +102,7 @@ def test_dirty_bytes_slow_down_only_the_writers_of_their_origin(node: Nodes, mot
     assert [put(other, key, b"1") for key in "ab"] == [200, 200]
     wait_until(lambda: dirty_bytes() >= len(body))
     assert put(full, "small", b"1") == 503
+    assert node.request("GET /_/api/v1/healthz").json["status"] == "degraded"
     status = amberio(node.ports["n1"], "origin", "status", full.name)
     assert status.code == 1 and f"MiB {reason}" in status.out
     full.clients[0].delete_object(Key="large")

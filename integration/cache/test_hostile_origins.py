@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from impl.config.schema import MIB
+from impl.origin.bucket.labels import ENCRYPTED
 from integration.support.attached import attached, refusal
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto, stalled
@@ -118,6 +119,28 @@ def test_a_key_with_a_dot_segment_never_reaches_the_origin(nodes: Nodes, moto: M
     bucket = attached(nodes, moto, mode=mode)
     assert refusal(bucket.clients[0].put, "public/../secret") == (400, "InvalidArgument")
     assert not [line for line in moto.seen if "secret" in line]
+
+
+def test_a_shared_bucket_does_not_serve_the_ciphertext_of_a_site(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto)
+    bucket.origin.put("site/k", b"ciphertext", Metadata={ENCRYPTED: "1 1 etag"})
+    for client in bucket.clients:
+        assert refusal(client.get, "site/k")[0] == refusal(client.get, "site/k", PartNumber=1)[0] == 409
+
+
+def test_a_new_version_does_not_strip_the_encryption_of_a_foreign_object(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", b"body", ServerSideEncryption="AES256")
+    bucket.clients[0].put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+    assert refusal(bucket.clients[0].delete_object, Key="k") == (409, "ForeignObject")
+
+
+def test_a_label_with_an_endless_number_is_ignored(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.clients[0].put("own", b"body")
+    label = bucket.origin.head_object(Key="own")["Metadata"]
+    bucket.origin.put("forged", b"body", Metadata=label | {"amberio-generation": "1" * 4400})
+    assert bucket.clients[0].get("forged") == b"body"
 
 
 def test_an_object_with_as_much_metadata_as_s3_allows_is_read(nodes: Nodes, moto: Moto) -> None:

@@ -150,7 +150,8 @@ def test_an_origin_can_be_attached_only_once_its_owner_has_detached_it(old: Atta
     with running(Nodes(tmp_path / "rival", 1, preset=RECOVERABLE)) as nodes:
         rival, settings = Attached(nodes, "rival", old.origin), old.settings("site/") | {"mode": "write_through"}
         shared = old.settings("site/")
-        for wanted in (settings, settings | {"is_read_only": True}, shared, old.settings("site/folder/")):
+        below = old.settings("site/folder/")
+        for wanted in (settings, settings | {"is_read_only": True}, shared, below, below | {"mode": "write_back"}):
             refused = rival.ask("PUT origin", **wanted)
             assert refused.status == 409 and b"amberio recover" in refused.body
         rival.admin("PUT origin", **shared, is_read_only=True, accepts_other_site=True)

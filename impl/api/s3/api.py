@@ -182,7 +182,8 @@ class S3Api:
             call = await self._with_lock_document(call, row)
         call = await admit(call, row.action)
         request.bucket = call.authorizer.bucket if call.authorizer else None
-        claim_share(request.bucket.origin_id if request.bucket else "")
+        buckets = (call.source.bucket if call.source else None, request.bucket)  # A copy waits for its source first.
+        claim_share(next((each.origin_id for each in buckets if each and each.origin), ""))
         row.inputs.check(given, arguments, request.method not in ("GET", "HEAD"))
         if lock_headers.are_in(call.headers):
             locks.check_requested(call, self._node.quorum_time().earliest_ms)

@@ -24,8 +24,8 @@ from impl.base.errors import (
     NotAtOrigin,
     OriginChanged,
     OriginCorrupted,
-    OriginDenied,
     OriginError,
+    OriginRefused,
     OriginThrottled,
     OriginUnavailable,
 )
@@ -90,8 +90,12 @@ async def find_owner(origin_bucket: OriginBucket, prefix: str) -> tuple[str, Sit
     """
     above = ["", *(prefix[: at + 1] for at, character in enumerate(prefix) if character == "/")]
     for each in reversed(above[-FOLDERS_MAX:]):
-        with suppress(OriginDenied):
+        try:
             found, _ = await read_fence(origin_bucket, each)
+        except OriginRefused as error:
+            if error.reply.status not in (401, 403):
+                raise
+        else:
             if found is not None and found.state != "released":
                 return each, found.owner
     return None
@@ -300,5 +304,6 @@ class OriginFence:
             return "the origin was detached; detach it with --objects abandon, and attach it again"
         return (
             "the origin belongs to another cluster; use that one, detach it there, or use another prefix. If it is "
-            f"lost, run `amberio recover`, or give up its state by deleting {self._prefix}{SITE_START} at the origin"
+            "lost, run `amberio recover` with the origin's URL, that cluster's --key and a new --data, or give up its "
+            f"state by deleting {self._prefix}{SITE_START} at the origin"
         )

@@ -52,13 +52,14 @@ from impl.origin.bucket.interface import (
 )
 from impl.origin.bucket.signatures import SIGNATURE_CHARS, has_acl
 from impl.origin.definition import UNPACKING
-from impl.origin.validation import USER
+from impl.origin.validation import TAGS_LOST, USER
 from impl.protocol.tiering import EVICT_AFTER, Seen, write_of
 from impl.protocol.versions import ENTRY, has_history, is_register
 
 ENCRYPTED: Final = "amberio-encrypted"
 """The name of the metadata with the sizes of the plaintext and the ciphertext, and the etag that clients see."""
 ENVELOPE_BYTES_MAX: Final = 512 * 1024
+_NUMBER: Final = re.compile("[0-9]{1,18}")
 _LABEL: Final = re.compile(r"(?P<size>[0-9]{1,18}) (?P<stored>[0-9]{1,18}) (?P<etag>[0-9a-f-]{1,64})")
 
 
@@ -183,8 +184,6 @@ KEPT: Final = {f"amberio-{name}": name for name in (*HEADERS, "x-amz-website-red
 """Metadata names for headers that S3's own fields do not take as they are, such as `Expires: 0`; percent-encoded."""
 _TAG: Final = "(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})+=(?:[A-Za-z0-9_.~-]|%[0-9A-F]{2})*"
 TAGS: Final = "x-amz-tagging"
-TAGS_LOST: Final = f"{STATE_START}tags-lost"
-"""The attribute of an imported object whose tags did not fit into the metadata. A policy may have depended on them."""
 _DESCRIPTIVE: Final = (_IMPLIED - {FOREIGN, ENTRY}) | {PART_CHECKSUMS, TAGS_LOST, EVICT_AFTER}
 RIGHTS: Final = {
     "amberio-acl": ("x-amz-acl", re.compile("public-read")),
@@ -301,13 +300,13 @@ def _version_in(about: OriginObject) -> tuple[str, int]:
     """The name and the id of the version in an ordinary object."""
     text = about.metadata.get(VERSION, "")
     position = text.partition("-")[0]
-    has_id = position.isascii() and position.isdigit() and not text.endswith(_NULL)
+    has_id = _NUMBER.fullmatch(position) and not text.endswith(_NULL)
     return text.removesuffix(_NULL), int(position) if has_id else NULL_VERSION
 
 
 def _epoch(site: str) -> int:
     text = site.partition("@")[2]
-    return int(text) if text.isascii() and text.isdigit() else 0
+    return int(text) if _NUMBER.fullmatch(text) else 0
 
 
 def body_id_in(about: OriginObject) -> str:
@@ -327,7 +326,7 @@ def seen(about: OriginObject, site: str) -> Seen:
     generation = metadata.get(GENERATION, "")
     write, _, size = metadata.get(WRITE, "").partition("-")
     is_intact = CLUSTER in metadata and size in (str(about.size_bytes), _ANY_SIZE)
-    if not is_intact or not (generation.isascii() and generation.isdigit()):
+    if not is_intact or not _NUMBER.fullmatch(generation):
         return Seen(True, 0, about.etag, modified_at_ms=about.modified_at_ms)
     is_in_place = metadata.get(KEY) in (None, _checksum(about.key))  # earlier releases wrote none
     record = f"{generation}-{write}" if is_in_place and write.isalnum() and metadata.get(EXACT) == _IN_RECORD else ""

@@ -40,7 +40,7 @@ from impl.origin.bucket.signatures import has_acl
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginTier
-from impl.origin.validation import is_etag, is_time, valid_attributes, valid_content_type
+from impl.origin.validation import TAGS_LOST, is_etag, is_time, valid_attributes, valid_content_type
 from impl.protocol import versions
 from impl.protocol.operations import Condition, Import, Mark, Put, Restored, Write, with_terms
 from impl.protocol.origin_fields import OriginTerms
@@ -254,7 +254,7 @@ async def described(tier: OriginTier, path: str, about: OriginObject, site: str)
     if is_edited or (record and record.size_bytes != found.size_bytes) or labels.has_state(shipped.attributes):
         return found
     attributes = shipped.attributes
-    if about.has_tags and not attribute(found.attributes, labels.TAGS_LOST):
+    if about.has_tags and not attribute(found.attributes, TAGS_LOST):
         attributes = with_attribute(attributes, labels.TAGS, attribute(found.attributes, labels.TAGS))
     return replace(shipped, attributes=attributes, updated_at_ms=found.updated_at_ms)
 

@@ -37,6 +37,7 @@ from impl.node.context import NodeContext
 from impl.node.interface import BodySource
 from impl.node.parts.uploads import Uploads, unless_replaced
 from impl.origin.bucket import labels
+from impl.origin.bucket.fence import FENCE_KEY
 from impl.origin.bucket.interface import OriginObject
 from impl.origin.exclusive.fetcher import Fetcher
 from impl.origin.exclusive.lookup import Lookup
@@ -44,6 +45,7 @@ from impl.origin.exclusive.missing_bodies import replaced_meanwhile
 from impl.origin.exclusive.paged import Pieces
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.writer import OriginWriter
+from impl.origin.validation import TAGS_LOST
 from impl.protocol.change import adds_version, holds, is_overwrite, recorded
 from impl.protocol.operations import Amend, Condition, Rewrite, Write
 from impl.protocol.origin_fields import OriginTerms
@@ -123,7 +125,7 @@ class Restorer:
         head = await self._lookup.head(path)
         if head is None or not holds(change, head) or recorded(head, change.write_id):
             return
-        names = labels.TAGS, labels.TAGS_LOST
+        names = labels.TAGS, TAGS_LOST
         if all(attribute(change.attributes, name) == attribute(head.attributes, name) for name in names):
             return
         if about := await self._foreign(path, head):
@@ -222,16 +224,22 @@ class Restorer:
         return None if seen.labelled or seen.is_inherited else about
 
     async def _require_same_key(self, path: str, head: Head) -> None:
-        """Raise ForeignObject if the record that is to keep this body at the origin would lack its KMS key."""
-        mode, _, key_id = attribute(head.attributes, ORIGIN_ENCRYPTION).partition(" ")
-        if not mode.startswith(KMS) or (tier := (await self._resolver.route(path)).target) is None:
+        """Raise ForeignObject if the record that is to keep this body at the origin would lack its encryption."""
+        if not (encryption := attribute(head.attributes, ORIGIN_ENCRYPTION)):
             return
-        location = tier.origin.location
-        is_same_key = location.sse_kms_key_id in (key_id, re.split("[:/]", key_id)[-1])
-        if tier.id == head.origin and tier.ships_imports(path) and not (location.sse == mode and is_same_key):
+        tier = (await self._resolver.route(path)).target
+        if tier is None or tier.id != head.origin or not tier.ships_imports(path):
+            return
+        mode, _, key_id = encryption.partition(" ")
+        own_mode, own_key_id = str(tier.origin.location.sse), tier.origin.location.sse_kms_key_id
+        if own_mode == "none":  # The fence shows the bucket's default encryption.
+            fence = await tier.find(tier.prefix + FENCE_KEY)
+            own_mode, _, own_key_id = (fence.encryption if fence else "").partition(" ")
+        is_same_key = own_mode == mode and own_key_id in (key_id, re.split("[:/]", key_id)[-1])
+        if not (is_same_key if mode.startswith(KMS) else own_mode):
             raise ForeignObject(
-                f"{path!r} would become an older version without the KMS key that it has at the origin; give the "
-                "origin that key with --sse and --sse-kms-key-id, or suspend versioning to replace the object"
+                f"{path!r} would become an older version without the encryption that it has at the origin; give the "
+                "origin the same --sse and --sse-kms-key-id, or suspend versioning to replace the object"
             )
 
     async def _with_body(self, path: str, head: Head) -> Head:

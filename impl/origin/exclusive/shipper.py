@@ -441,7 +441,9 @@ class Shipper:
     async def _seen(self, path: str, head: Head, *, is_new: bool = False) -> Seen:
         tier = await self._resolver.holding(path, head)
         if not tier.can_hold(path):
-            return NOTHING  # and it never will hold anything, so a deletion needs no request
+            if head.deleted and await tier.lists_unaddressable(path):
+                raise ObjectRefused("the origin has this key, which it could take for another; delete it there")
+            return NOTHING
         about = await (tier.find_unexpected if is_new else tier.find)(tier.key_of(path))
         return NOTHING if about is None else labels.seen(about, self._site)
 

@@ -11,6 +11,7 @@ from typing import Final
 from impl.base.errors import (
     Fenced,
     NotAtOrigin,
+    ObjectRefused,
     OriginChanged,
     OriginError,
     OriginRefused,
@@ -233,6 +234,15 @@ class OriginTier:
     def escapes(self, path: str) -> bool:
         """Return whether an S3 store, or a gateway in front of it, could take this path's key for another."""
         return (not self.is_directory and self.origin.may_mistake(path.partition("/")[2])) or not self.key_of(path)
+
+    async def lists_unaddressable(self, path: str) -> bool:
+        """Return whether the origin has an object whose key `escapes`. Only a list can ask for such a key safely."""
+        if is_version(path) or not self.escapes(path) or self.excess_bytes(path) > 0:
+            return False
+        with suppress(ObjectRefused):
+            page = await self.origin_bucket.list(key := self.key_of(path), None, 1)
+            return any(entry.key == key for entry in page.objects)
+        return False
 
     async def exclusive_since_ms(self, reader: Reader) -> int:
         """The time after which only this cluster should have written there; 0 until then. Raises NoQuorum.

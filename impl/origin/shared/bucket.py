@@ -18,7 +18,7 @@ from impl.origin.connections import Origins
 from impl.origin.definition import Origin
 from impl.origin.pages.calls import Found, Key, Lookup, Publish, TakeNote, Wanted
 from impl.origin.pages.pages import Pages
-from impl.origin.shared.misses import body_of
+from impl.origin.shared.misses import body_of, refuse_ciphertext
 from impl.origin.shared.owners import Owners
 from impl.origin.shared.trace import CacheTrace
 from impl.protocol.cache import Description, Note
@@ -65,6 +65,7 @@ class SharedBucket:
             if is_current and refusal.reply.status in _ABOUT_OBJECT:
                 await self.observed({request.key: None})
             raise
+        refuse_ciphertext(self.origin, response)
         with ExitStack() as on_failure:
             on_failure.callback(response.close)
             if is_current:

@@ -3,15 +3,17 @@
 from collections.abc import Mapping
 from typing import Final
 
-from impl.base.errors import NegativeResponse, OriginUnavailable, Overloaded
+from impl.base.errors import AttachmentConflict, NegativeResponse, OriginUnavailable, Overloaded
 from impl.base.shares import Holder, Shares
+from impl.origin.bucket.labels import ENCRYPTED
 from impl.origin.client.client import OriginClient
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.responses import OriginResponse
+from impl.origin.definition import Origin
 from impl.origin.pages.blocks import Blocks
 from impl.origin.pages.calls import Body, Found, Key, Wanted
 from impl.origin.pages.pages import Pages
-from impl.origin.validation import valid_headers
+from impl.origin.validation import USER, valid_headers
 from impl.protocol.cache import Description
 
 CHECKSUM_START: Final = "x-amz-checksum-"
@@ -31,6 +33,15 @@ _WITH_CHECKSUM: Final = {"x-amz-checksum-mode": "ENABLED"}
 def object_headers(headers: Mapping[str, str]) -> tuple[tuple[str, str], ...]:
     """Return the valid headers that describe an object, other than its ETag and size."""
     return valid_headers(pair for pair in headers.items() if pair[0].startswith(_OF_OBJECTS))
+
+
+def refuse_ciphertext(origin: Origin, response: OriginResponse) -> None:
+    """Close a response and raise AttachmentConflict if an Amberio site has encrypted its object."""
+    if USER + ENCRYPTED in response.headers and not origin.accepts_other_site:
+        response.close()
+        raise AttachmentConflict(
+            "an Amberio site has encrypted this object; read it there, or run `amberio recover` if that site is lost"
+        )
 
 
 def body_of(key: Key, description: Description) -> Body:
@@ -75,6 +86,7 @@ class Misses:
             if refusal.reply.status == 416 and span:
                 return await self._ask(client, key, None, None)
             raise
+        refuse_ciphertext(client.origin, response)
         description = _described(response)
         if span is None:
             response.close()

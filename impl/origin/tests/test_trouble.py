@@ -50,16 +50,16 @@ class Store:
 def test_an_origin_that_refuses_everything_is_in_trouble_until_it_answers(refusal: tuple[int, str]) -> None:
     store = Store(lambda _: OK)
     store.read("k")
-    store.policy = lambda _: refusal
+    store.policy = lambda url: OK if "list-type" in url else refusal
     with patch("impl.origin.client.link.log") as log:
         store.read("k")
         assert store.trouble() and store.trouble()
     log.warning.assert_called_once()
-    store.policy = lambda url: DENIED if "list-type" in url else OK
+    store.policy = lambda url: DENIED if "absent" in url else OK
     assert store.trouble() is None
 
 
-@pytest.mark.parametrize("allowed", ["public", "list-type"])
+@pytest.mark.parametrize("allowed", ["public", "absent"])
 def test_neither_a_denied_prefix_nor_a_denied_probe_is_trouble(allowed: str) -> None:
     store = Store(lambda url: OK if allowed in url else DENIED)
     assert store.trouble() is store.trouble() is None

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from impl.origin.bucket.labels import Imported
 from impl.origin.bucket.signatures import ACL, is_signed, signature_of
 from impl.origin.shared.misses import object_headers
-from impl.origin.validation import valid_attributes
+from impl.origin.validation import TAGS_LOST, valid_attributes
 
 VALID = (
     ("expires", "0"),
@@ -55,3 +55,7 @@ def test_a_signature_is_valid_for_one_site_path_body_and_acl() -> None:
     assert not is_signed(b"", "b/k", version, signature_of(b"", "b/k", version))
     for change in ({"etag": "other"}, {"size_bytes": 6}, {"attributes": ((ACL, "public-read-write"),)}):
         assert not is_signed(b"key", "b/k", replace(version, **change), signature)
+
+
+def test_tags_that_no_response_could_carry_count_as_lost() -> None:
+    assert valid_attributes((("x-amz-tagging", "a=%00"),)) == ((TAGS_LOST, "true"),)

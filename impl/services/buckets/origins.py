@@ -295,12 +295,12 @@ class Attachments:
                 raise AttachmentConflict(f"{origin.location.url} cannot be attached: {error}") from error
 
     async def _require_no_other_site(self, origin: Origin) -> None:
-        """Refuse a shared or read-only origin within another site's, whose objects may be encrypted or out of date.
+        """Refuse an origin within another site's, whose objects may be encrypted or out of date.
 
-        For other origins, `claim` decides. Raises AttachmentConflict, OriginError.
+        `claim` decides about the fence of a writable exclusive origin itself. Raises AttachmentConflict, OriginError.
         """
         is_claimed = not (origin.is_shared or origin.is_read_only)
-        if is_claimed or (origin.is_read_only and origin.accepts_other_site):
+        if (is_claimed and not origin.location.prefix) or (origin.is_read_only and origin.accepts_other_site):
             return
         origins = self._caches.cache.origins
         origin_bucket = origins.connector.open(origin, await origins.key_of(origin))
@@ -308,14 +308,15 @@ class Attachments:
             found = await find_owner(origin_bucket, origin.location.prefix)
         finally:
             await origin_bucket.close()
-        if found is None:
+        if found is None or (is_claimed and found[0] == origin.location.prefix):
             return
         (prefix, owner), own = found, await self._transferrer.resolver.site.read()
         if own is None or not (own.identity == owner or own.identity.replaces(owner)):
             url = replace(origin.location, prefix=prefix).url
             raise AttachmentConflict(
                 f"{url} belongs to another Amberio site, which may have encrypted its objects. If that site is lost, "
-                f"run `amberio recover {url}`. To read the objects as they are stored, give --read-only --allow-owned"
+                f"run `amberio recover {url} --key MASTER_KEY_FILE --data NEW_DIRECTORY`, with the same endpoint. "
+                "To read the objects as they are stored, give --read-only --allow-owned"
             )
 
     async def _release(self, name: str, origin: Origin) -> None:

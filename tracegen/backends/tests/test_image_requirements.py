@@ -14,7 +14,8 @@ def test_the_node_requires_what_the_server_imports() -> None:
     owners = metadata.packages_distributions()
     modules = grimp.build_graph("impl", include_external_packages=True, cache_dir=None).modules - {"impl"}
     used = {canonicalize_name(owner) for module in modules for owner in owners.get(module, ())}
-    assert {each.name for each in of_node()} - used == {"async-timeout"}, "add it to HARNESS_ONLY"
+    # The server imports botocore, which boto3 installs.
+    assert {each.name for each in of_node()} - used == {"async-timeout", "boto3"}, "add it to HARNESS_ONLY"
     of_other_extras = {"fastavro", "pyarrow", "pyiceberg", "pyparsing", "sqlglot"}
     assert used - installed_versions(of_node()).keys() == of_other_extras
     assert not HARNESS_ONLY & used

@@ -24,12 +24,13 @@ from impl.base.s3_errors import (
     MetadataTooLarge,
 )
 from impl.base.summary import CHECKSUM_TYPE, STORAGE_CLASS
-from impl.origin.bucket.labels import TAGS_LOST, encoded_word
+from impl.origin.bucket.labels import encoded_word
 from impl.origin.validation import (
     CONTENT_TYPE_CHARS_MAX,
     CONTENT_TYPE_DEFAULT,
     HEADERS_BYTES_MAX,
     STORED_HEADERS,
+    TAGS_LOST,
     USER_METADATA_BYTES_MAX,
 )
 from impl.services.rules.bucket import Tag

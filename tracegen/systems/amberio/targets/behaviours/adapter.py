@@ -14,6 +14,7 @@ from impl.node.interface import BodySource, Listing, ObjectWriter, Written, inli
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Write
 from impl.protocol.retention import QuorumTime
+from impl.protocol.upgrade import Feature
 from impl.server.tiered_node import TieredView
 from tracegen.systems.amberio.scripting import BrokenPromise
 from tracegen.systems.amberio.sim.environment import EPOCH_MS, SimRandom
@@ -135,6 +136,9 @@ class SteppedNode(TieredView):
         self._clock, self._random = adapter.clock, adapter.random
         self._log, self._view, self.log_name = None, "routed", None
         self._locate = lambda path: (0, REPLICAS)
+
+    def has(self, feature: Feature) -> bool:
+        return True
 
     def lag(self) -> None:
         return None

@@ -178,7 +178,7 @@ async def disks_are_over_their_limit(site: IncidentSite) -> None:
         {kept[node] for node in site.cluster.nodes} <= {3, 4, 5, 6},
         True,
     )
-    expect("the parts that were fetched", site.origin.requests["get_object"], 0)
+    expect("the parts that were fetched", site.metric("fetched_parts_total"), 0)
 
 
 async def imports_are_restored(site: IncidentSite) -> None:
