@@ -11,6 +11,9 @@ from typing import Any
 from urllib.parse import quote
 
 import pytest
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -120,7 +123,11 @@ def test_the_right_to_restore_is_checked_for_the_exact_key(shared: Site) -> None
     for path in ("rights", "rights/a/b", "rights/a//b"):
         shared.request(f"PUT /{path}")
     user = shared.user("restorer", ["s3:RestoreObject"], ["arn:aws:s3:::rights/a/b"])
-    assert [shared.amberio("origin", "restore", path, **user).code for path in ("rights/a/b", "rights/a//b")] == [0, 1]
+    for path, status in (("rights/a/b", 200), ("rights/a//b", 403)):
+        target = f"/_/api/v1/archive/restore/{path}"
+        request = AWSRequest("POST", f"http://127.0.0.1:{shared.ports['n1']}{target}")
+        S3SigV4Auth(Credentials(user["key"], user["secret"]), "s3", "us-east-1").add_auth(request)
+        assert shared.ask("n1", "POST", target, None, dict(request.headers)).status == status
     assert shared.request("GET /_/api/v1/blobs?exact=true&prefix=/c/").status == 400
 
 
