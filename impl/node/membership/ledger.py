@@ -233,10 +233,12 @@ class Ledger:
         """Return the entries of these paths, whose rows are in `responses`.
 
         A full pass may reach an object long after it has read the row. By then, a newer body may have been shipped and
-        evicted. So an object that seems to have no copy anywhere is checked once more, with rows that are read again.
+        evicted. So an object that has intact rows, but seems to have no body anywhere, is checked once more with rows
+        that are read again.
         """
         entries = await self._checked(paths, responses, is_full=is_full, repairs=repairs)
-        slots = {each.path: self._locate(each.path)[0] for each in entries if not each.verified and not each.origin}
+        lost = (each.path for each in entries if not each.verified and not each.origin)
+        slots = {path: self._locate(path)[0] for path in lost if self._copies(path, responses)}
         if not is_full or not slots:
             return entries
         responses = await self._ask(CheckRows(only=tuple(slots)), set(slots.values()))
