@@ -440,6 +440,7 @@ def test_an_origin_is_administered_through_a_node_with_a_failed_disk(moto: Moto,
             assert nodes.request(f"GET /{bucket.name}/{key}").status == 409
             nodes.json("origin", "take-theirs", f"{bucket.name}/{key}")
             assert nodes.request(f"GET /{bucket.name}/{key}").body == b"theirs"
+            bucket.clients[0].put(key, b"ours" * 25_000)  # A foreign object cannot be restored.
         nodes.json("origin", "restore", f"{bucket.name}/")
 
 
