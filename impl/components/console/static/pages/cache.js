@@ -40,9 +40,11 @@ async function refresh() {
     each.status = await statusOf(each.bucket).catch(ifRefused([404, 409], null)); // it has just been detached
   });
   if (own !== refreshes) return;
-  const cards = attachments.flatMap(({ status }) => (status ? card(status) : []));
-  const none = h("p.card.hint", "No bucket has an origin. Attach one to serve a cloud bucket through this cluster.");
-  patch($("origins"), cards.length ? cards : none);
+  const statuses = attachments.flatMap(({ status }) => status ?? []);
+  const cards = statuses.filter(({ origin }) => !isDefault(origin)).map(card);
+  const defaults = statuses.filter(({ origin }) => isDefault(origin)).map(card);
+  const none = h("p.card.hint", "No bucket has an origin of its own. Attach one to serve a cloud bucket through this cluster.");
+  patch($("origins"), [...(cards.length ? cards : [none]), ...defaults]);
   patch($("outdated"));
 }
 
