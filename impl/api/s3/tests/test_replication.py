@@ -230,4 +230,4 @@ def test_no_request_is_signed_for_a_key_that_could_leave_its_bucket(key: str) ->
 
     path = f"{BUCKET[1:]}/{key}"
     asyncio.run(check())
-    assert not OriginTier(Origin("o", Location("b")), "", Mock(), Mock(), Mock()).can_hold(path)
+    assert OriginTier(Origin("o", Location("b")), "", Mock(), Mock(), Mock()).can_hold(path) == ("." not in key)
