@@ -147,7 +147,7 @@ class ExistingObject(msgspec.Struct, frozen=True):
     body: bytes
     content_type: str
     headers: dict[str, str] = {}
-    """Further headers of its PUT, with names in lower case. Only a simulated S3 origin keeps them."""
+    """Further headers of its PUT, with names in lower case. An origin in a directory does not keep them."""
 
 
 class OriginChange(msgspec.Struct, frozen=True):

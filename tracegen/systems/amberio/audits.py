@@ -131,6 +131,7 @@ class ReplicaHeads:
             (each.path, each.generation): each.sha256
             for each in operations
             if each.kind == "put" and each.outcome == "ok" and not each.parts
+            if each.node  # An object that the origin had from the start is imported without its body.
             if IN_HEAD_BYTES_MAX < (each.size_bytes or 0) <= PIECE_BYTES_MAX
         }
         found = []

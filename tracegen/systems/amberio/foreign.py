@@ -30,9 +30,14 @@ def draw_headers(rng: random.Random, *, has_versions: bool) -> dict[str, str]:
     return rng.choice(({}, FORGED, {} if has_versions else PROTECTED))
 
 
+def is_protected(metadata: Mapping[str, str]) -> bool:
+    """Return whether an object with this user metadata is a PROTECTED one, or a copy of one."""
+    return metadata.get(MARK) == "protected"
+
+
 def is_rewrite(old: Mapping[str, str], new: Mapping[str, str]) -> bool:
     """Return whether a write with the user metadata `new` replaces a PROTECTED object with a copy of itself."""
-    return old.get(MARK) == new.get(MARK) == "protected"
+    return is_protected(old) and is_protected(new)
 
 
 def believed(attributes: Mapping[str, str]) -> list[str]:

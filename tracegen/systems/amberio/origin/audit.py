@@ -20,6 +20,7 @@ from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.origin import OriginEvent, OriginKeys
 from tracegen.core.cluster import Connection, ControlledOrigin, OriginChange, OriginEntry, Response
 from tracegen.core.errors import Lost, NotSent
+from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.origin.records import is_reserved
 from tracegen.systems.amberio.scenario import KEY_PREFIX, AmberioScenario, OriginShape
 from tracegen.systems.amberio.workload.client import Shared
@@ -212,6 +213,8 @@ def compare(
 
 def _difference(head: Current, held: OriginEntry | None, mode: str, *, may_be_older: bool) -> str:
     """What is wrong with an object; "" if nothing. `may_be_older`: it may have been there before the cluster."""
+    if held is not None and held.generation is not None and foreign.is_protected(held.metadata):
+        return "is a foreign object, and was rewritten without its properties"
     is_older = may_be_older and held is not None and held.generation is None
     if mode == "none":
         return (

@@ -69,7 +69,7 @@ async def request(address: Address, target: str, deadline_s: float, put: Existin
     try:
         if put is None:
             return await connection.request("GET", target, SOMEBODY, None, deadline_s)
-        headers = (*SOMEBODY, ("content-type", put.content_type))
+        headers = (*SOMEBODY, ("content-type", put.content_type), *put.headers.items())
         return await connection.request("PUT", target, headers, put.body, deadline_s)
     finally:
         connection.close()
