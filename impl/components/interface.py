@@ -154,6 +154,6 @@ class Listening:
     http2: Http2Server | None = None
     """Takes over the HTTP/2 connections that arrive at the ports for clients."""
     calls: Sized = ()
-    """The calls in progress, for which a drain of the node waits."""
+    """The calls that are in progress. A node that is draining waits until they have ended."""
     certificates: Mapping[str, TlsContext] = field(default_factory=dict)
     """The certificates in use, by their keys in the configuration. The node reports when they expire."""

@@ -157,7 +157,7 @@ class Settings(Section, frozen=True):
 
     @property
     def is_recoverable(self) -> bool:
-        """Does it keep a checkpoint and fences? A cluster of followers only reads the origin of another."""
+        """Whether this cluster writes a checkpoint and fences. Followers only read another cluster's origin."""
         return self.recovery.enabled and not all(self.is_follower(node.node_id) for node in self.nodes)
 
     @property

@@ -185,7 +185,7 @@ def compare(
     keys: OriginKeys,
     imported: Collection[str] = (),
 ) -> list[str]:
-    """One line per difference between what clients can read and what the origin holds, once all is shipped.
+    """Return a line for each difference between what clients read and what the origin holds after shipping.
 
     The paths in `imported` may have an object from before the cluster at any generation: a lookup continues above
     those that are forgotten, and new tags of an imported object are not shipped.
