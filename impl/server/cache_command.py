@@ -5,11 +5,11 @@ renewed. A later start sends only the settings that differ, and needs the origin
 """
 
 import os
-import shlex
 import shutil
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from threading import Event
 from typing import Annotated
 
 import botocore.session
@@ -19,10 +19,9 @@ from botocore.exceptions import BotoCoreError
 
 from impl.access.credentials import Credential
 from impl.api.admin.origins import Attachment
-from impl.base.errors import ConfigError
+from impl.base.errors import AmberioError, ConfigError
 from impl.cli import origin_options as options
 from impl.cli.declarations import group, parse_size
-from impl.cli.iam_client import Iam
 from impl.cli.output import size
 from impl.cli.program import NODE_EXIT_CODES, Host, HttpWorkers, NodeCount, Port, epilog, unwrapped, warn
 from impl.cli.session import Session
@@ -31,7 +30,7 @@ from impl.host.progress import progress
 from impl.origin.definition import Location, Origin
 from impl.origin.options import OriginOptions, edited
 from impl.server import quickstart
-from impl.server.cache_keys import ClientKey, ensure_client_key, export_admin_key, stored_client_key
+from impl.server.cache_keys import admin_key_lines, admin_session, client_key_lines, stored_client_key
 from impl.server.quickstart import QuickstartOptions, TrialDirectory
 from impl.services.rules.bucket import check_bucket_name
 
@@ -80,28 +79,29 @@ def cache(
         Origin("", Location(), mode="write_back"), fields
     ).location  # a later start may leave out the mode
     bucket = check_bucket_name(name or location.bucket or Path(location.directory).name)
-    trial = quickstart.prepare(data, QuickstartOptions(nodes, host, port, cache_bytes=size_bytes))
-    if (key := quickstart.root_key(trial.settings)) is None:
-        raise ConfigError(f"{trial.configuration} names no root key; add one, or give another --data")
-    printed = stored_client_key(trial.directory, bucket)
-    own_key_ids = {key.identity.access_key_id, *([printed.access_key_id] if printed else [])}
-    if location.endpoint_url in trial.urls or os.environ.get("AWS_ACCESS_KEY_ID") in own_key_ids:
-        raise ConfigError("the AWS key or endpoint is the cache's own; start it in a shell that has the origin's")
-    shortage = _shortage_of_space(trial, trial.settings.cache.directory or data)  # before the nodes change any file
 
     def attach_and_greet() -> str:
         with progress(f"attaching {url}"):
-            origin = _attach(_session(trial, key), bucket, fields, default_region)
+            session = admin_session(trial, key)
+            may_be_attached.set()
+            try:
+                origin = _attach(session, bucket, fields, default_region)
+            except AmberioError:
+                if _has_no_origin(session):
+                    may_be_attached.clear()
+                raise
         options.warn_of_ignored_conditions(origin)
         if not (origin.is_shared or origin.is_read_only):
             warn(f"note: keep a copy of {_export_master_key(trial)} on another machine; `amberio recover` needs it")
         if shortage:
             warn(shortage)
-        iam = Iam(_session(trial, key))
-        client_key = ensure_client_key(iam, trial.directory, bucket, is_read_only=origin.is_read_only)
-        return _greeting(trial, client_key, export_admin_key(trial.directory, key), bucket, origin)
+        return _greeting(trial, key, bucket, origin)
 
-    raise typer.Exit(quickstart.run_nodes(trial, attach_and_greet, workers))
+    with _removed_if_refused(data) as may_be_attached:
+        trial = quickstart.prepare(data, QuickstartOptions(nodes, host, port, cache_bytes=size_bytes))
+        key = _admin_key(trial, bucket, location)
+        shortage = _shortage_of_space(trial, trial.settings.cache.directory or data)  # before the nodes change any file
+        raise typer.Exit(quickstart.run_nodes(trial, attach_and_greet, workers))
 
 
 app = group()
@@ -120,6 +120,41 @@ def select_profile(profile: str | None) -> tuple[str | None, str | None]:
         return options.configured_endpoint(aws, os.environ), region or None
     except BotoCoreError as error:
         raise ConfigError(f"{error}; see aws configure list-profiles") from None
+
+
+@contextmanager
+def _removed_if_refused(directory: Path) -> Iterator[Event]:
+    """Create a missing directory, and remove it again if the block raises an AmberioError.
+
+    The block sets the event while an origin may be attached. The directory then stays, as it has the master key.
+    """
+    is_new, may_be_attached = False, Event()
+    with suppress(OSError):  # The directory exists, or `quickstart.prepare` reports why it cannot.
+        directory.mkdir(parents=True)
+        is_new = True
+    try:
+        yield may_be_attached
+    except AmberioError:
+        if is_new and not may_be_attached.is_set():
+            shutil.rmtree(directory, ignore_errors=True)
+        raise
+
+
+def _admin_key(trial: TrialDirectory, bucket: str, location: Location) -> Credential:
+    """Return the root key. Raises ConfigError if there is none, or if the cache would be its own origin."""
+    if (key := quickstart.root_key(trial.settings)) is None:
+        raise ConfigError(f"{trial.configuration} names no root key; add one, or give another --data")
+    printed = stored_client_key(trial.directory, bucket)
+    own_key_ids = {key.identity.access_key_id, *([printed.access_key_id] if printed else [])}
+    if location.endpoint_url in trial.urls or os.environ.get("AWS_ACCESS_KEY_ID") in own_key_ids:
+        raise ConfigError("the AWS key or endpoint is the cache's own; start it in a shell that has the origin's")
+    return key
+
+
+def _has_no_origin(session: Session) -> bool:
+    with suppress(AmberioError):
+        return not session.admin("GET", "/origins")
+    return False
 
 
 def _export_master_key(trial: TrialDirectory) -> Path:
@@ -159,13 +194,6 @@ def _edited(origin: Origin, fields: Mapping[str, object]) -> Origin:
         raise ConfigError(f"an option is invalid: {error}") from None
 
 
-def _session(trial: TrialDirectory, key: Credential) -> Session:
-    aws = botocore.session.Session()
-    aws.set_credentials(key.identity.access_key_id, key.secret)
-    aws.set_config_variable("region", trial.settings.s3.region)
-    return Session(trial.urls[0], aws, as_json=False)
-
-
 def _attach(session: Session, bucket: str, fields: dict[str, object], default_region: str | None) -> Origin:
     """Attach the bucket, or change what differs. Raises AmberioError."""
     attachments = msgspec.convert(session.admin("GET", "/origins"), list[Attachment])
@@ -200,20 +228,14 @@ def _changes(bucket: str, before: Origin, fields: dict[str, object]) -> dict[str
     return fields | {"credentials": fields["credentials"] or kept}
 
 
-def _greeting(trial: TrialDirectory, key: ClientKey, admin_file: Path, bucket: str, origin: Origin) -> str:
+def _greeting(trial: TrialDirectory, key: Credential, bucket: str, origin: Origin) -> str:
     """Its indented lines can be pasted into a shell."""
     limit = size(trial.settings.cache.size_bytes * len(trial.settings.nodes))
     return "\n".join(
         [
             f"The bucket {bucket} caches up to {limit} of {options.place_of(origin)} ({options.settings_of(origin)})",
             *quickstart.whereabouts(trial),
-            *quickstart.shell_setup(trial, key.access_key_id, key.secret_access_key),
-            f"  aws s3 ls s3://{bucket}",
-            "",
-            f"That key can only {'read' if origin.is_read_only else 'read and write'} the objects of {bucket}.",
-            "The administrator's key can use your cloud credentials, so it is in a private file:",
-            "",
-            f"  (. {shlex.quote(str(admin_file))} && amberio origin status {bucket})",
-            "",
+            *client_key_lines(trial, key, bucket, origin),
+            *admin_key_lines(trial, key, f"origin status {bucket}"),
         ]
     )

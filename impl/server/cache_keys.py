@@ -1,4 +1,4 @@
-"""The two keys of `amberio cache`: one that it prints for clients, and the administrator's, which it never prints.
+"""The two keys of `amberio cache` and `amberio recover`: the clients', which is printed, and the administrator's.
 
 A root key can attach any bucket that the nodes' cloud credentials reach. So clients get the key of an IAM user, whose
 policy covers only the objects of one bucket. IAM shows a secret only once, so a private file keeps it for later starts.
@@ -11,12 +11,15 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import unquote
 
+import botocore.session
 import msgspec
 
 from impl.access.credentials import Credential
 from impl.base.errors import ConfigError
 from impl.cli.iam_client import Iam, exports
-from impl.server.quickstart import write_private
+from impl.cli.session import Session
+from impl.origin.definition import ALL_BUCKETS, Origin
+from impl.server.quickstart import TrialDirectory, shell_setup, write_private
 
 _POLICY_NAME: Final = "cached-bucket"
 _READS: Final = (
@@ -39,6 +42,43 @@ class ClientKey(msgspec.Struct, frozen=True, rename="pascal"):
     secret_access_key: str
 
 
+def admin_session(trial: TrialDirectory, key: Credential) -> Session:
+    """Return a session with the first node that signs with this key."""
+    aws = botocore.session.Session()
+    aws.set_credentials(key.identity.access_key_id, key.secret)
+    aws.set_config_variable("region", trial.settings.s3.region)
+    return Session(trial.urls[0], aws, as_json=False)
+
+
+def client_key_lines(trial: TrialDirectory, admin_key: Credential, bucket: str, origin: Origin) -> list[str]:
+    """Return the lines of a greeting with the clients' key, which is created if need be. Raises AmberioError.
+
+    For the default origin, `bucket` is ALL_BUCKETS, and the key covers all buckets of the administrator's account.
+    """
+    iam = Iam(admin_session(trial, admin_key))
+    key = _ensure_client_key(iam, trial.directory, bucket, is_read_only=origin.is_read_only)
+    is_for_all = bucket == ALL_BUCKETS
+    scope = "the administrator's buckets" if is_for_all else bucket
+    return [
+        *shell_setup(trial, key.access_key_id, key.secret_access_key),
+        *([] if is_for_all else [f"  aws s3 ls s3://{bucket}"]),
+        "",
+        f"That key can only {'read' if origin.is_read_only else 'read and write'} the objects of {scope}.",
+    ]
+
+
+def admin_key_lines(trial: TrialDirectory, key: Credential, command: str) -> list[str]:
+    """Write a root key into a private file, and return lines that show its use with a command. Raises ConfigError."""
+    file = trial.directory / "admin.env"
+    _save(file, exports({"AccessKeyId": key.identity.access_key_id, "SecretAccessKey": shlex.quote(key.secret)}))
+    return [
+        "The administrator's key can use your cloud credentials, so it is in a private file:",
+        "",
+        f"  (. {shlex.quote(str(file))} && amberio {command})",
+        "",
+    ]
+
+
 def stored_client_key(directory: Path, bucket: str) -> ClientKey | None:
     """Return the key that an earlier start printed for a bucket, or None if its file is missing or unreadable."""
     try:
@@ -47,7 +87,7 @@ def stored_client_key(directory: Path, bucket: str) -> ClientKey | None:
         return None
 
 
-def ensure_client_key(iam: Iam, directory: Path, bucket: str, *, is_read_only: bool) -> ClientKey:
+def _ensure_client_key(iam: Iam, directory: Path, bucket: str, *, is_read_only: bool) -> ClientKey:
     """Return the clients' key for a bucket, and bring its policy up to date. Raises AmberioError.
 
     A new user and key are created at the first start, and after the key was revoked. Nothing is written unless it
@@ -55,7 +95,7 @@ def ensure_client_key(iam: Iam, directory: Path, bucket: str, *, is_read_only: b
     """
     key = stored_client_key(directory, bucket)
     if key is None or not _is_active(iam, key):
-        user = f"cache-{bucket[:40]}-{secrets.token_hex(4)}"  # a recovered site still has the user of the lost one
+        user = f"cache-{_label(bucket)[:40]}-{secrets.token_hex(4)}"  # a recovered site has the lost one's user, too
         iam.call("CreateUser", UserName=user)
         key = msgspec.convert(iam.call("CreateAccessKey", UserName=user)["AccessKey"], ClientKey)
         _save(_client_file(directory, bucket), msgspec.json.encode(key).decode())
@@ -64,15 +104,12 @@ def ensure_client_key(iam: Iam, directory: Path, bucket: str, *, is_read_only: b
     return key
 
 
-def export_admin_key(directory: Path, key: Credential) -> Path:
-    """Write a root key into a private file that a shell can source, and return the file. Raises ConfigError."""
-    file = directory / "admin.env"
-    _save(file, exports({"AccessKeyId": key.identity.access_key_id, "SecretAccessKey": shlex.quote(key.secret)}))
-    return file
+def _label(bucket: str) -> str:
+    return "ALL" if bucket == ALL_BUCKETS else bucket
 
 
 def _client_file(directory: Path, bucket: str) -> Path:
-    return directory / f"client-{bucket}.json"
+    return directory / f"client-{_label(bucket)}.json"
 
 
 def _save(file: Path, text: str) -> None:

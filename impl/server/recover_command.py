@@ -18,7 +18,8 @@ import structlog
 import typer
 from msgspec.structs import asdict, replace
 
-from impl.base.errors import CheckpointDamaged, ConfigError, OriginError, Unrecoverable
+from impl.api.admin.origins import Attachment
+from impl.base.errors import AmberioError, CheckpointDamaged, ConfigError, OriginError, Unrecoverable
 from impl.cli import origin_options as options
 from impl.cli.declarations import AsJson, group
 from impl.cli.program import Host, LocalNode, NodeCount, Port, epilog, unwrapped, warn
@@ -38,10 +39,11 @@ from impl.origin.definition import SITE_START, Location, Origin
 from impl.origin.options import OPTIONS, OriginOptions, edited
 from impl.server import quickstart, recover_config
 from impl.server.cache_command import Size, select_profile
+from impl.server.cache_keys import admin_key_lines, admin_session, client_key_lines
 from impl.server.config_file import load, settings_of
 from impl.server.configuration import from_file
 from impl.server.main import node_environment, serve
-from impl.server.quickstart import QuickstartOptions
+from impl.server.quickstart import QuickstartOptions, TrialDirectory
 from impl.server.recover_config import Sections
 from impl.server.services import master_keys
 from impl.services.recovery.checkpoint import Checkpoint, read_checkpoint
@@ -115,13 +117,7 @@ def recover(
     if config:
         raise typer.Exit(run(serve(from_file(config, node), greeting=lambda: summary)))
     trial = quickstart.prepare(data, wanted)
-    shell = []
-    if root := quickstart.root_key(trial.settings):
-        caution = "That is the administrator's key, which can use your cloud credentials. Do not give it to clients."
-        shell = [*quickstart.shell_setup(trial, root.identity.access_key_id, root.secret), "", caution]
-        shell.append("The keys that clients had at the lost site still work.")
-    text = summary if as_json else "\n".join([summary, *quickstart.whereabouts(trial), *shell])
-    raise typer.Exit(quickstart.run_nodes(trial, lambda: text))
+    raise typer.Exit(quickstart.run_nodes(trial, lambda: summary if as_json else _greeting(trial, place, summary)))
 
 
 app = group()
@@ -146,6 +142,23 @@ class _Found:
     checkpoint: Checkpoint
     check: RecoveryCheck
     epoch: int
+
+
+def _greeting(trial: TrialDirectory, place: Location, summary: str) -> str:
+    """Return the text for a site that serves, with a key for the clients of the origin at `place`."""
+    lines = [summary, *quickstart.whereabouts(trial), "The keys that clients had at the lost site still work."]
+    if (root := quickstart.root_key(trial.settings)) is None:
+        return "\n".join(lines)
+    for_admin: list[str] = []
+    try:
+        for_admin = admin_key_lines(trial, root, "cluster status")
+        url = without_links(place).url.rstrip("/")
+        attached = msgspec.convert(admin_session(trial, root).admin("GET", "/origins"), list[Attachment])
+        if home := next((it for it in attached if without_links(it.origin.location).url.rstrip("/") == url), None):
+            lines += client_key_lines(trial, root, home.bucket, home.origin)
+    except AmberioError as error:  # The site must go on serving the clients that it had.
+        warn(f"warning: there is no new key for clients: {error}")
+    return "\n".join([*lines, *for_admin])
 
 
 def _place(url: str, endpoint_url: str | None, region: str | None) -> Location:

@@ -61,9 +61,11 @@ def cache(directory: Path, cloud: BucketClient, options: str = "") -> Iterator[t
 
 def mistake(directory: Path, line: str) -> str:
     """The one line with which the command fails, after any progress and the node's log."""
+    had_data = (directory / "data").exists()
     ended = subprocess.run([*PROGRAM, *command(directory, line)], capture_output=True, text=True, timeout=120)
     lines = [line for line in ended.stderr.splitlines() if not re.search(r"\(\d+ s\)$|Z \[warning", line)]
     assert (ended.returncode, ended.stdout, len(lines)) == (2, "", 1), ended.stderr
+    assert (directory / "data").exists() == had_data
     return lines[0]
 
 

@@ -1,6 +1,7 @@
 """`amberio recover` on real nodes. The generator's action `LoseSite` checks in depth what comes back."""
 
 import json
+import re
 import shutil
 import time
 from collections.abc import Iterator
@@ -181,6 +182,12 @@ def test_the_key_alone_brings_back_configuration_users_and_a_lost_log(tmp_path: 
         assert [old.request(f"GET /{bucket}/k").body for bucket in ("logged", "plain")] == [b"kept", b"kept"]
         assert [old.request(f"PUT /{bucket}/k", b"").status for bucket in ("logged", "plain")] == [200, 200]
         assert old.amberio("cluster", "status", **user).code == 0
+        new.wait_until_printed("admin.env")
+        admin_file = tmp_path / "new/admin.env"
+        printed, admin = (dict(re.findall(r"AWS_(\w+)=(\S+)", text)) for text in (new.printed, admin_file.read_text()))
+        assert admin["SECRET_ACCESS_KEY"] not in new.printed and admin_file.stat().st_mode & 0o777 == 0o600
+        client = BucketClient(Nodes.client(old, "n1", printed["ACCESS_KEY_ID"], printed["SECRET_ACCESS_KEY"]), "plain")
+        assert client.get("k") == b"" and refusal(client.delete_bucket_policy)[0] == 403
         assert new.interrupt() == 0
 
 
