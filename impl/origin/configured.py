@@ -1,10 +1,11 @@
 """Parses the sections `archive` and `init_scan` of the configuration into the record of the default origin."""
 
 import os
+from collections.abc import Callable
 from zlib import crc32
 
 from impl.config.settings import Settings
-from impl.config.tiers import DEFAULT_START, S3ArchiveSettings
+from impl.config.tiers import DEFAULT_START, S3ArchiveSettings, mode_by_rules
 from impl.origin.definition import AccessKey, Location, Origin
 
 
@@ -53,3 +54,21 @@ def configured_key(settings: Settings) -> AccessKey | None:
     if s3 is None or not s3.access_key_id or not s3.secret_access_key:
         return None
     return AccessKey(s3.access_key_id, s3.secret_access_key, s3.session_token)
+
+
+def default_origin_ids(settings: Settings) -> Callable[[str], str]:
+    """Return a function that gives the default origin's id for a path which depends on it, and "" for other paths.
+
+    A path depends on the origin if it is looked up there, or is shipped there by its mode or with the log.
+    """
+    origin, log = default_origin(settings), settings.external_log
+
+    def id_for(path: str) -> str:
+        if origin is None:
+            return ""
+        is_shipped = mode_by_rules(origin.rules, path, settings.archive.mode) != "none" or (
+            log is not None and log.decides(path)
+        )
+        return origin.id if is_shipped or origin.lookups != "none" else ""
+
+    return id_for

@@ -35,6 +35,7 @@ class OriginTrouble(msgspec.Struct, frozen=True):
 
     reason: str
     is_fenced: bool
+    is_fence_unreadable: bool = False
 
 
 class OriginRecord(msgspec.Struct, frozen=True):
@@ -115,6 +116,9 @@ class TieredNode(RoutedNode, Protocol):
 
     def origin_trouble(self) -> OriginTrouble | None:
         """Return why one of this node's origins, in any mode, cannot be used. Return None if all can."""
+
+    def latest_origin_id(self, path: str) -> str:
+        """Return the id of the exclusive origin to which a path's bucket was last seen attached, or "" if none."""
 
     def is_importing(self) -> bool:
         """Return whether the default origin may have buckets that the cluster has not found yet."""

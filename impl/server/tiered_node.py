@@ -64,6 +64,10 @@ class TieredView(RoutedView):
         throttled = next(filter(None, (limit.why_throttled(tier.id) for tier in resolver.tiers())), None)
         return resolver.trouble() or (OriginTrouble(throttled, is_fenced=False) if throttled else None)
 
+    def latest_origin_id(self, path: str) -> str:
+        tier = self._tiering.resolver.latest(path)
+        return tier.id if tier and tier.bucket else ""
+
     def is_importing(self) -> bool:
         return not self._tiering.discovery.is_done
 

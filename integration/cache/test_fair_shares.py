@@ -1,5 +1,6 @@
 """One origin or one account cannot use up what the others need (docs/reference/overload.md)."""
 
+import json
 import random
 import socket
 from collections.abc import Iterator
@@ -11,7 +12,7 @@ import pytest
 
 from impl.config.schema import MIB
 from integration.support.amberio_command import amberio
-from integration.support.attached import Attached, attached
+from integration.support.attached import Attached, BucketClient, attached, refusal
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Moto, stalled
 from integration.support.presets import ADMINISTERED
@@ -72,6 +73,43 @@ def test_reads_at_a_stalled_origin_stay_in_its_share_and_end_with_their_clients(
         assert node.request("GET /", by="alice").status == 200
         until_all_have_ended(readers)
         assert node.request(f"GET /{bucket.name}/warm").status == 200
+
+
+def test_all_that_may_wait_for_a_stalled_default_origin_stays_in_its_share(tmp_path: Path, moto: Moto) -> None:
+    moto.reset()
+    (origin := BucketClient(moto.client, "stalled-default")).create_bucket()
+    s3 = {"bucket": origin.bucket, "credentials": {"access_key_id": "key", "secret_access_key": "secret"}}
+    preset = ADMINISTERED.plus(
+        archive={"archive_type": "s3", "s3": s3, "mode": "write_back"},
+        init_scan={"enabled": True},
+        native=None,
+        monitoring=None,
+    )
+    limits, environment = {"requests_max": 2 * REQUESTS_MAX}, {"AWS_ENDPOINT_URL_S3": moto.url}
+    with (
+        running(Nodes(tmp_path, 1, preset=preset, limits=limits, environment=environment)) as own,
+        ExitStack() as stack,
+    ):
+        plain, other = Attached(own, "plain", origin), attached(own, moto, mode="write_back")
+        plain.clients[0].create_bucket()
+        if_tagged = {"StringEquals": {"s3:ExistingObjectTag/is": "public"}}
+        allow = {"Effect": "Allow", "Action": "s3:GetObjectTagging", "Resource": "*", "Condition": if_tagged}
+        user = own.user("reader", ["s3:ListBucket"], ["*"])
+        policy = json.dumps({"Version": "2012-10-17", "Statement": [allow]})
+        own.iam("PutUserPolicy", "root", UserName="reader", PolicyName="tags", PolicyDocument=policy)
+        for bucket in (plain, other):
+            bucket.clients[0].put("warm", b"1")
+        stack.enter_context(stalled(moto))
+        share = 13  # Seven eighths of the account's 14 requests, rounded up.
+        for number in range(share):
+            stack.enter_context(begin_read(plain, "get_object", Key=f"cold-{number}"))
+        wait_until(lambda: sum("cold-" in line for line in moto.seen) >= share)
+        for api in ("", "/_/api/v1/blobs"):
+            assert [own.request(f"GET {api}/{each.name}/warm").status for each in (plain, other)] == [503, 200], api
+        assert refusal(other.clients[0].copy_object, Key="copy", CopySource="plain/warm") == (503, "SlowDown")
+        reader = BucketClient(own.client("n1", user["key"], user["secret"]), plain.name)
+        assert refusal(reader.get_object_tagging, Key="deferred") == (503, "SlowDown")
+        assert not any("deferred" in line for line in moto.seen)
 
 
 def test_reads_end_with_the_clients_of_http_workers(tmp_path: Path, moto: Moto) -> None:

@@ -20,7 +20,7 @@ from impl.api.http.exchange import Handler, Operation, Request, Response, Right,
 from impl.api.http.late_documents import check_again_at_end
 from impl.api.http.routes import Route
 from impl.api.native.inputs import BLOBS, OWNER_EXPECTED
-from impl.base.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown
+from impl.base.errors import AmberioError, Deleted, NeverWritten, OutcomeUnknown, Overloaded
 from impl.base.request_scope import claim_share
 from impl.base.s3_errors import AccessDenied, InvalidRequest
 from impl.config.apis import NativeSettings
@@ -55,6 +55,8 @@ class AccessGuard:
         name = operation.name
         handle = self._write_in_bucket(operation.handle) if name in _WRITES else operation.handle
         handle = self._for_expected_owner(handle, operation.right)
+        if name not in (HEALTH, METRICS) and not name.startswith(ADMIN):  # Operators need those in an overload.
+            handle = self._within_share(handle, operation.right)
         is_open = name in self._monitoring.anonymous if name in (HEALTH, METRICS) else self._native.anonymous
         is_open = is_open and not name.startswith(ADMIN)
         return Operation(name, handle if is_open else self._checked(name, handle, operation.right))
@@ -75,8 +77,6 @@ class AccessGuard:
                 head = request.method, request.path, request.query, request.headers
                 check_again_at_end(request, partial(self.verifier.verify, *head, now_s), self._buckets.node)
             if verified.identity.root:
-                if name not in (HEALTH, METRICS) and not name.startswith(ADMIN):  # operators need those in an overload
-                    claim_share()
                 check_body(request, verified.payload)
                 return await handle(request)
             right = needs(request)
@@ -97,10 +97,38 @@ class AccessGuard:
                     raise authorizer.refusal(verdict, str(refusal))
             check_body(request, verified.payload)
             request.bucket = authorizer.bucket
-            claim_share(request.bucket.origin_id if request.bucket else "")
+            claim_share(self._buckets.origin_id_of(authorizer.bucket, right.key))
             return await (handle(request) if name == "put" else _hiding_absence(handle, request, authorizer, right.key))
 
         return checked
+
+    def _within_share(self, handle: Handler, needs: RightOf) -> Handler:
+        """Wrap an operation so that a request claims a share even if no bucket has authorised it, as for a root key."""
+
+        async def within_share(request: Request) -> Response:
+            if request.bucket is None:
+                await self._claim_share(request, needs(request))
+            return await handle(request)
+
+        return within_share
+
+    async def _claim_share(self, request: Request, right: Right | None) -> None:
+        """Claim a share of the origin that this node last knew for a path. Raises Overloaded.
+
+        The bucket is read only before a refusal, so that an ordinary read does not need the quorum of its register.
+        """
+        buckets = self._buckets
+        if right is None or not right.bucket:
+            is_for_objects = f"{request.path}/".startswith(BLOBS)
+            claim_share(buckets.default_origin_id(request.path[len(BLOBS) :]) if is_for_objects else "")
+            return
+        path = f"{right.bucket}/{right.key or ''}"
+        try:
+            claim_share(buckets.node.latest_origin_id(path) or buckets.default_origin_id(path))
+        except Overloaded:
+            if (bucket := await buckets.find(right.bucket)) is None:
+                raise
+            claim_share(buckets.origin_id_of(bucket, right.key))
 
     def _admit_to_cluster(self, request: Request, verified: Verified, right: Right) -> None:
         """Raises AccessDenied unless a key that is not root may do this to the cluster."""

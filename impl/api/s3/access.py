@@ -23,6 +23,7 @@ from impl.api.s3.wire.metadata import BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, check_ta
 from impl.api.s3.wire.names import CopySource, copy_source
 from impl.api.s3.wire.requests import SMALL_BYTES_MAX, CreateBucketConfiguration, Tagging, TagResourceRequest
 from impl.base.errors import AmberioError
+from impl.base.request_scope import claim_share
 from impl.base.s3_errors import (
     AccessDenied,
     InvalidArgument,
@@ -103,8 +104,27 @@ async def admit(call: S3Call, action: str) -> S3Call:
     """The authorised request for an operation that needs `action`, with its bucket.
 
     Raises AccessDenied, NoSuchBucket, InvalidArgument for a bad source or ACL, and InvalidRequest if an anonymous
-    read overrides response headers.
+    read overrides response headers. Raises Overloaded if its account or origin has used up its share of requests.
     """
+    call = await _authorize(call, action)
+    claim_share(_origin_id(call))  # A deferred check may already wait for the origin.
+    deferred = () if call.source else call.deferred  # A copy checks its source when it reads it.
+    for each in () if action == _READ else deferred:  # other operations may act, or refuse, before they read
+        each.check(await find_version(call.node, each.path, each.version))
+    return call
+
+
+def _origin_id(call: S3Call) -> str:
+    """Return the id of the origin that a request may wait for first, which for a copy is that of its source."""
+    if call.source is not None:
+        key = copy_source(call.headers["x-amz-copy-source"]).key
+        if origin_id := call.buckets.origin_id_of(call.source.bucket, key):
+            return origin_id
+    return call.buckets.origin_id_of(call.found, call.target.key) if call.authorizer else ""
+
+
+async def _authorize(call: S3Call, action: str) -> S3Call:
+    """Check the permissions that depend on no object, and return the call with the others as `deferred`."""
     if action == OF_ANY_KEY:
         return await _admit_to_account(call)
     if not _may_all(call) and call.verified.identity.anonymous and _overrides_headers(call):
@@ -123,8 +143,6 @@ async def admit(call: S3Call, action: str) -> S3Call:
     deferred: tuple[Deferred, ...] = ()
     for needed, version in _needs(call, action):
         deferred += _check_or_defer(authorizer, needed, call.target.key, version)
-    for each in () if action == _READ else deferred:  # other operations may act, or refuse, before they read
-        each.check(await find_version(call.node, each.path, each.version))
     return msgspec.structs.replace(call, deferred=deferred) if deferred else call
 
 

@@ -31,7 +31,7 @@ from impl.api.s3.wire import control, forms, lock_headers
 from impl.api.s3.wire.error_responses import describe, error_xml
 from impl.api.s3.wire.names import S3Resource, bucket_of_host, check_key, decode_path, target
 from impl.base.errors import AmberioError, DiskFailed, OriginError
-from impl.base.request_scope import LISTING_BYTES, claim_share, reserve
+from impl.base.request_scope import LISTING_BYTES, reserve
 from impl.base.s3_errors import AccessDenied, S3Error
 from impl.config.apis import S3Settings
 from impl.origin.cache import Cache
@@ -182,8 +182,6 @@ class S3Api:
             call = await self._with_lock_document(call, row)
         call = await admit(call, row.action)
         request.bucket = call.authorizer.bucket if call.authorizer else None
-        buckets = (call.source.bucket if call.source else None, request.bucket)  # A copy waits for its source first.
-        claim_share(next((each.origin_id for each in buckets if each and each.origin), ""))
         row.inputs.check(given, arguments, request.method not in ("GET", "HEAD"))
         if lock_headers.are_in(call.headers):
             locks.check_requested(call, self._node.quorum_time().earliest_ms)

@@ -76,6 +76,9 @@ class NodeDouble:
     def stores(self) -> Sequence[Self]:
         return (self,)
 
+    def latest_origin_id(self, path: str) -> str:
+        return ""
+
     def is_importing(self) -> bool:
         return False
 

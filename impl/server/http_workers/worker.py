@@ -45,6 +45,7 @@ from impl.host.freed_memory import FreedMemory
 from impl.keys.cluster_keys import ClusterKeys
 from impl.keys.vault import Vault
 from impl.origin.client.link import Traffic
+from impl.origin.configured import default_origin_ids
 from impl.server import logging as logs
 from impl.server.http_workers import messages, remote
 from impl.server.http_workers.bodies import Bodies
@@ -152,6 +153,7 @@ class HttpWorker:
             writers=Writers(node, s3.rules),
             quotas=Quotas(node, clock),
             guard=BucketGuard(node, _in_node),
+            default_origin_id=default_origin_ids(settings),
         )
         return S3Api(
             buckets,

@@ -10,6 +10,7 @@ from impl.access.iam.directory import Directory
 from impl.base.environment import Clock, Random
 from impl.base.errors import AttachmentConflict, NeverWritten, Overloaded
 from impl.base.model import INLINE_BODY_BYTES_MAX, Stored, WholeBody
+from impl.base.request_scope import claim_share
 from impl.base.s3_errors import (
     InvalidBucketName,
     InvalidBucketState,
@@ -50,6 +51,7 @@ class Buckets:
         writers: Writers,
         quotas: Quotas,
         guard: BucketGuard,
+        default_origin_id: Callable[[str], str],
     ) -> None:
         self.node = node
         self.clock = clock
@@ -60,8 +62,13 @@ class Buckets:
         self.writers = writers
         self.quotas = quotas
         self.guard = guard
+        self.default_origin_id = default_origin_id
         self.uploads = UploadRegisters(node)
         self.changes = PathQueues()
+
+    def origin_id_of(self, bucket: Bucket, key: str | None) -> str:
+        """Return the id of the origin that a request for a key or for the bucket may wait for, or "" if none."""
+        return bucket.origin_id or self.default_origin_id(f"{bucket.name}/{key or ''}")
 
     async def find(self, name: str) -> Bucket | None:
         """The current bucket of this name, or None."""
@@ -78,6 +85,7 @@ class Buckets:
         """The same during an import, which may not have reached the bucket's objects yet. Raises OriginError, too."""
         if (bucket := await self.find(name)) is not None:
             return bucket
+        claim_share(self.default_origin_id(f"{name}/"))
         if len(name) <= registers.NAME_CHARS_MAX and await self.node.awaits_import(f"{name}/"):
             await self.adopt(name)
         return await self.require(name)
