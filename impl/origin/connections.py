@@ -19,6 +19,7 @@ from impl.node.interface import ObjectWriter
 from impl.origin.bucket.remote import RemoteBucket
 from impl.origin.client.client import OriginClient
 from impl.origin.client.link import PROBE, OriginLink, link_metrics
+from impl.origin.client.probe import write_denial
 from impl.origin.client.requests import OriginRequest
 from impl.origin.configured import configured_key, default_origin
 from impl.origin.connector import Connector
@@ -126,7 +127,9 @@ class Origins(Job):
                 if origin.location.directory:
                     await self._list_once(bucket, origin)
                 else:
-                    await _probe_store(await self.client(bucket, origin))
+                    client = await self.client(bucket, origin)
+                    await _probe_writes(client)
+                    await _probe_store(client)
         except OriginRefused:
             link.note_probes_denied()
         except NegativeResponse:
@@ -164,6 +167,13 @@ class Origins(Job):
 def without_links(location: Location) -> Location:
     """Return a location whose directory, if it has one, is named without symbolic links."""
     return replace(location, directory=os.path.realpath(location.directory)) if location.directory else location
+
+
+async def _probe_writes(client: OriginClient) -> None:
+    """After a client's write was denied, find out whether the origin denies all writes or only that key."""
+    if client.link.is_write_denied:
+        is_written = client.origin.is_shared and not client.origin.is_read_only
+        client.link.note_writes(await write_denial(client) if is_written else None)
 
 
 async def _probe_store(client: OriginClient) -> None:

@@ -168,6 +168,11 @@ def test_the_lag_of_write_back_is_shown_and_flushed(console: Console, nodes: Nod
     moto.reset()
     console.submit("Flush")
     assert bucket.origin.get("k") == b"dirty"
+    moto.trouble = lambda _: "fail"
+    nodes.kill(nodes.names[-1])
+    nodes.start(nodes.names[-1])
+    console.sees("unchecked, so this site may have been replaced")
+    moto.reset()
     console.submit("Detach")
     console.sees("No bucket has an origin")
 

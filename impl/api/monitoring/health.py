@@ -97,6 +97,8 @@ def checks_of(node: TieredNode) -> Checks:
     def origin() -> str:
         if (trouble := node.origin_trouble()) and trouble.is_fenced:
             return "the origin belongs to another site; if that site is lost, run `amberio recover`"
+        if trouble and trouble.is_fence_unreadable:
+            return "the origin's fence cannot be read, so writes are refused; see `amberio origin status`"
         return "" if trouble is None else "the origin cannot be used"
 
     return {

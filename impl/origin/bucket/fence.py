@@ -28,6 +28,7 @@ from impl.base.errors import (
     OriginRefused,
     OriginThrottled,
     OriginUnavailable,
+    OriginUnusable,
 )
 from impl.origin.bucket.interface import OriginBucket
 from impl.origin.bucket.retries import InDoubt
@@ -158,6 +159,8 @@ class OriginFence:
         self._is_recorded: bool | None = None
         self.is_unchecked = identify is not None
         """Whether this node has yet to read the fence since its start."""
+        self.read_failure = ""
+        """Why the fence is unchecked although the origin is reachable, or "". No write is acknowledged meanwhile."""
 
     def inspect(self) -> asyncio.Task[None] | None:
         """Read the fence in the background if it is unchecked or has refused, and return the task."""
@@ -173,6 +176,7 @@ class OriginFence:
         """Return once the fence has been read since the start, or has proved unreachable. Call this before a write.
 
         Raises OriginThrottled if this site's own identity cannot be read, which is no outage of the origin.
+        Raises OriginUnusable if the origin refuses the read or the fence is damaged, which are no outages either.
         """
         if not self.is_unchecked or self._is_unreachable or self.refusal or (task := self.inspect()) is None:
             return
@@ -181,6 +185,8 @@ class OriginFence:
         except OriginThrottled:  # the task may have begun before the cluster had a quorum
             if task := self.inspect():
                 await asyncio.shield(task)
+        if self.read_failure and not self.refusal:
+            raise OriginUnusable("the origin's fence cannot be read; nothing was written; try again")
         self._is_unreachable = self.is_unchecked
 
     async def hold(self) -> None:
@@ -255,9 +261,8 @@ class OriginFence:
         try:
             async with asyncio.timeout(inspection.timeout_s()):
                 found, _ = await read_fence(self.origin_bucket, self._prefix)
-        except (OriginError, TimeoutError):
-            # after a quick failure, the first write can afford another attempt
-            self._is_unreachable |= self._clock.monotonic_s() - began_s > SILENT_AFTER_S
+        except (OriginError, TimeoutError) as error:
+            self._note_failure(error, self._clock.monotonic_s() - began_s)
             return
         try:
             refusal = "" if found is None else self._refusal_by(found, await identify())
@@ -267,6 +272,18 @@ class OriginFence:
             if self.refusal and not refusal:
                 self._until_s = min(until_s, began_s)  # only a renewal may turn a refusal into a lease
             await self._note(refusal)
+
+    def _note_failure(self, error: OriginError | TimeoutError, waited_s: float) -> None:
+        """Record whether a failed read of the fence was an outage, in which write-back may go on."""
+        has_responded = isinstance(error, OriginCorrupted) or (isinstance(error, OriginRefused) and error.reply.status)
+        if has_responded and self.is_unchecked:
+            if not self.read_failure:
+                log.warning("writes are refused until the origin's fence can be read", reason=str(error))
+            self.read_failure, self._is_unreachable = f"the fence cannot be read: {error}", False
+        else:
+            self.read_failure = ""
+            # After a quick failure, the first write can afford another attempt.
+            self._is_unreachable |= waited_s > SILENT_AFTER_S
 
     def _refusal_by(self, found: FenceRecord, site: SiteIdentity) -> str:
         may_hold = next_record(found, FenceRecord(site, "held", self._lease_s), self._may_claim)
@@ -280,6 +297,7 @@ class OriginFence:
     async def _note(self, refusal: str) -> None:
         """Take over the result of a read at once, and then record it on the disks."""
         self._set_refusal(refusal)
+        self.read_failure = ""
         self.is_unchecked, is_refused = False, bool(refusal)
         if (inspection := self._inspection) is None or self._is_recorded == is_refused:
             return

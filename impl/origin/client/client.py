@@ -19,6 +19,7 @@ from impl.origin.definition import SITE_START, AccessKey, Origin
 
 RETRY_DELAYS_S: Final = (0.0, 0.1)
 HEADS_MAX: Final = 3
+DENIALS: Final = (401, 403)
 PIECE_BYTES: Final = 64 * 1024
 
 
@@ -72,7 +73,7 @@ class OriginClient:
             raise self._not_sent(request)
         if not request.is_read and self.link.breaker.is_open:
             await self._require_answer(request)
-        with self.link.request(request.operation or request.method):
+        with self.link.request(request.operation or request.method, shows_absence=request.method != "HEAD"):
             response = OriginResponse(
                 request, await self._exchange(request), self.link, self.origin.download_bytes_per_s
             )
@@ -81,6 +82,8 @@ class OriginClient:
                 self.link.last_allowed = self.origin, request.key
             if response.status < 300 and request.creates_etag:
                 self.link.note_writes(None)
+            elif response.status in DENIALS and request.creates_etag and self.origin.is_shared:
+                self.link.is_write_denied = True
             return await receive(request, response, is_streamed=is_streamed)
 
     async def open(self, request: OriginRequest, *, is_streamed: bool = True) -> OriginResponse:

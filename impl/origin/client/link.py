@@ -14,7 +14,7 @@ from prometheus_client.registry import Collector
 
 from impl.base import metrics
 from impl.base.environment import Clock
-from impl.base.errors import ObjectRefused, OriginError, OriginRefused, OriginUnavailable
+from impl.base.errors import NotAtOrigin, ObjectRefused, OriginError, OriginRefused, OriginUnavailable
 from impl.base.metrics import Distribution
 from impl.base.requester import if_missed
 from impl.origin.definition import Origin
@@ -149,7 +149,7 @@ class OriginLink(Collector):
     - An outage: the last request got no usable response. Any other response ends the outage.
     - The origin refuses all requests, until it answers one. An error code may show that at once. A mere denial may
       concern only one object, so it counts only if the probes that follow are denied as well (`Origins.probe`).
-    - The origin takes no writes, as a failed shipment and a test write have shown. Only a write ends that.
+    - The origin takes no writes, as a failed write and then a test write have shown. Only a write ends that.
     """
 
     def __init__(self, clock: Clock, name: str = "") -> None:
@@ -164,6 +164,8 @@ class OriginLink(Collector):
         self.retries = self.in_flight = self.waiting = self.corrupted = self.uploads_left = 0
         self.outage: str | None = None
         self.write_failure: str | None = None
+        self.is_write_denied = False
+        """Whether a shared origin has denied a write, and has taken none since."""
         self.last_allowed: tuple[Origin, str] | None = None
         """The origin and the key of the object that was last read or written, which a probe may therefore read."""
         self._refusal: str | None = None
@@ -173,12 +175,15 @@ class OriginLink(Collector):
 
     @property
     def needs_probe(self) -> bool:
-        """Whether a request has failed or was denied, and none has been answered since."""
-        return bool(self.outage or self._refusal or self._denial)
+        """Whether a request has failed or was denied, and no request of its kind has been answered since."""
+        return bool(self.outage or self._refusal or self._denial or self.is_write_denied)
 
     @contextmanager
-    def request(self, operation: str) -> Iterator[None]:
-        """Surround one request until its response is classified. This counts it, and updates `Traffic.trouble`."""
+    def request(self, operation: str, *, shows_absence: bool = True) -> Iterator[None]:
+        """Surround one request until its response is classified. This counts it, and updates `Traffic.trouble`.
+
+        If `shows_absence` is false, as for a HEAD, a 404 may come from a gateway and says nothing about the health.
+        """
         began_s, outcome = self._clock.monotonic_s(), "abandoned"
         self.traffic.requests += 1
         self.in_flight += 1
@@ -188,7 +193,8 @@ class OriginLink(Collector):
             self._note_answer()
         except OriginError as error:
             outcome = error.classification
-            self.note_error(error, is_probe=operation == PROBE)
+            if shows_absence or not isinstance(error, NotAtOrigin):
+                self.note_error(error, is_probe=operation == PROBE)
             raise
         finally:
             self.in_flight -= 1
@@ -223,6 +229,7 @@ class OriginLink(Collector):
 
     def note_writes(self, error: OriginError | None) -> None:
         """Record why the origin takes no writes at all, or with None that it takes them."""
+        self.is_write_denied &= error is not None
         self.write_failure = None if error is None else f"it takes no writes: {_reason(error)}"
         self._report()
 

@@ -15,12 +15,15 @@ from xml.sax.saxutils import escape
 from msgspec.structs import replace
 
 from impl.base.errors import AmberioError, NegativeResponse, NotAtOrigin, OriginError, OriginThrottled
-from impl.origin.client.client import OriginClient
+from impl.origin.client.client import DENIALS, OriginClient
+from impl.origin.client.link import PROBE
 from impl.origin.client.requests import OriginRequest, check_host, content_md5, parse, text_of
 from impl.origin.client.responses import OriginResponse
 from impl.origin.definition import RESERVED, Origin
 
 KEY_START: Final = RESERVED + "probes/"
+PROBE_KEY: Final = KEY_START + "condition"
+"""The key of the write that tests whether an origin still takes writes."""
 _BODY: Final = b"probe"
 _OTHER_ETAG: Final = '"00000000000000000000000000000000"'
 
@@ -36,6 +39,22 @@ async def region_of(client: OriginClient) -> str:
     except NegativeResponse as refusal:
         headers = dict(refusal.reply.headers)
     return headers.get("x-amz-bucket-region") or client.origin.location.region
+
+
+async def write_denial(client: OriginClient) -> OriginError | None:
+    """Send a write whose condition never holds. Return the error if the origin denies it, and otherwise None.
+
+    Raises OriginUnavailable or OriginThrottled if the response shows neither.
+    """
+    try:
+        await client.send(OriginRequest("PUT", PROBE_KEY, headers={"if-match": _OTHER_ETAG}, operation=PROBE))
+    except OriginThrottled:
+        raise
+    except NegativeResponse as error:
+        return error if error.reply.status in DENIALS else None
+    with suppress(OriginError):  # The origin has ignored the condition.
+        await client.send(OriginRequest("DELETE", PROBE_KEY, operation=PROBE))
+    return None
 
 
 async def probe(client: OriginClient, token: str) -> Origin:

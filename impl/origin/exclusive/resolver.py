@@ -228,6 +228,8 @@ class Resolver:
         """Return why one of this node's origins, in any mode, cannot be used. Return None if all can."""
         if refusal := next(filter(None, (tier.fence.refusal for tier in self.tiers())), None):
             return OriginTrouble(refusal, is_fenced=True)
+        if failure := next(filter(None, (tier.fence.read_failure for tier in self._written())), None):
+            return OriginTrouble(failure, is_fenced=False, is_fence_unreadable=True)
         return OriginTrouble(reason, is_fenced=False) if (reason := self._origins.trouble()) else None
 
     def is_any_silent(self) -> bool:

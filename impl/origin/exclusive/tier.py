@@ -37,8 +37,8 @@ from impl.origin.bucket import labels, records
 from impl.origin.bucket.fence import OriginFence
 from impl.origin.bucket.interface import Fetched, OriginBucket, OriginEntry, OriginObject
 from impl.origin.bucket.native import NO_FEATURES, NativeFeatures, read_features
-from impl.origin.client import probe
 from impl.origin.client.link import OriginLink
+from impl.origin.client.probe import PROBE_KEY
 from impl.origin.definition import RESERVED, Origin, is_reserved
 from impl.protocol.lineage import PUT, is_md5
 from impl.storage.records import NodeRecords
@@ -51,7 +51,6 @@ PROBE_EVERY_S: Final = 5.0
 FEATURES_PASSES: Final = 12
 WATCH_PASSES: Final = 600
 LINKED_KEY: Final = RESERVED + "linked"
-PROBE_KEY: Final = probe.KEY_START + "condition"
 _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
 
 
@@ -89,7 +88,7 @@ class OriginTier:
     @property
     def trouble(self) -> str | None:
         """Why nothing can be shipped there; None if all is well."""
-        return self.fence.refusal or self.monitor.link.traffic.trouble
+        return self.fence.refusal or self.fence.read_failure or self.monitor.link.traffic.trouble
 
     async def refuse_if_fenced(self, *, renews: bool = False) -> None:
         """Call this before a write. See `OriginFence.await_inspection` and `OriginFence.check`."""

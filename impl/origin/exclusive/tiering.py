@@ -445,7 +445,8 @@ class Tiering(Job):
         lag = OriginLag(*self._lanes.pending(prefix), self._lanes.scheduler_of(prefix).oldest_s, quarantined)
         if tier is None:
             return lag
-        lag = replace(lag, dirty_bytes=self.limit.dirty_bytes(tier.id), throttled=self.limit.why_throttled(tier.id))
+        throttled = tier.fence.read_failure or self.limit.why_throttled(tier.id)
+        lag = replace(lag, dirty_bytes=self.limit.dirty_bytes(tier.id), throttled=throttled)
         tier.fence.inspect()
         with suppress(Fenced):
             await tier.fence.check(renews=not tier.monitor.has_failed)

@@ -8,6 +8,7 @@ import pytest
 
 from impl.base.environment import RealClock
 from impl.base.errors import OriginError
+from impl.origin.client.probe import PROBE_KEY
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.transport import HttpRequest
 from impl.origin.connections import Origins
@@ -34,7 +35,7 @@ class Store:
             read=AsyncMock(side_effect=[body.encode(), b""]),
         )
 
-    def read(self, key: str, method: str = "GET") -> OriginError | None:
+    def request(self, key: str, method: str = "GET") -> OriginError | None:
         try:
             asyncio.run(asyncio.run(self.origins.client("edge", ORIGIN)).call(OriginRequest(method, key)))
         except OriginError as error:
@@ -49,10 +50,10 @@ class Store:
 @pytest.mark.parametrize("refusal", [(403, "InvalidAccessKeyId"), (400, "ExpiredToken"), (400, ""), DENIED])
 def test_an_origin_that_refuses_everything_is_in_trouble_until_it_answers(refusal: tuple[int, str]) -> None:
     store = Store(lambda _: OK)
-    store.read("k")
+    store.request("k")
     store.policy = lambda url: OK if "list-type" in url else refusal
     with patch("impl.origin.client.link.log") as log:
-        store.read("k")
+        store.request("k")
         assert store.trouble() and store.trouble()
     log.warning.assert_called_once()
     store.policy = lambda url: DENIED if "absent" in url else OK
@@ -64,7 +65,7 @@ def test_neither_a_denied_prefix_nor_a_denied_probe_is_trouble(allowed: str) -> 
     store = Store(lambda url: OK if allowed in url else DENIED)
     assert store.trouble() is store.trouble() is None
     for key in ("public", *(f"private/{number}" for number in range(5))):
-        store.read(key)
+        store.request(key)
     assert store.trouble() is None
 
 
@@ -72,5 +73,27 @@ def test_neither_a_denied_prefix_nor_a_denied_probe_is_trouble(allowed: str) -> 
     ("refusal", "status"), [((400, "ExpiredToken"), 503), ((403, "InvalidAccessKeyId"), 503), (DENIED, 403)]
 )
 def test_a_refused_head_has_the_error_of_a_get(refusal: tuple[int, str], status: int) -> None:
-    error = Store(lambda _: refusal).read("k", "HEAD")
+    error = Store(lambda _: refusal).request("k", "HEAD")
     assert error is not None and (error.status, error.reply.code) == (status, refusal[1])
+
+
+@pytest.mark.parametrize("answer", [OK, (412, "PreconditionFailed"), (404, "NoSuchKey")])
+def test_denied_writes_are_trouble_only_while_a_test_write_is_denied_too(answer: tuple[int, str]) -> None:
+    store = Store(lambda url: DENIED if "written" in url or PROBE_KEY in url else OK)
+    assert store.trouble() is None
+    store.request("written", "PUT")
+    store.request("k")
+    assert store.origins.link("edge").needs_probe
+    assert store.trouble() == "it takes no writes: it answers 403 AccessDenied"
+    store.policy = lambda url: DENIED if "written" in url else answer
+    store.request("written", "PUT")
+    assert store.trouble() is None and not store.origins.link("edge").needs_probe
+
+
+@pytest.mark.parametrize("code", ["", "NoSuchBucket"])
+def test_the_unconfirmed_404_of_a_head_does_not_end_trouble(code: str) -> None:
+    store = Store(lambda _: (404, code))
+    store.request("k")
+    with patch("impl.origin.client.link.log") as log:
+        store.request("k", "HEAD")
+    log.info.assert_not_called()

@@ -123,13 +123,15 @@ function figures(status) {
   ];
 }
 
+const fenceTrouble = (lag) => lag?.fenced || (lag?.is_fence_unchecked && "unchecked, so this site may have been replaced");
+
 function nodeTable({ bucket, origin, nodes, silent }) {
   const rows = Object.entries(nodes).map(([node, its]) => [
     node,
     isDefault(origin) ? "–" : size(its.usage.cached_bytes),
     `${size(its.used_bytes)} of ${size(its.limit_bytes)}`,
     isDefault(origin) ? "–" : number(its.traffic.reads),
-    state({ origin: its.traffic.trouble, disk: its.disk_trouble, writes: its.lag?.throttled }),
+    state({ origin: its.traffic.trouble, disk: its.disk_trouble, writes: its.lag?.throttled, fence: fenceTrouble(its.lag) }),
   ]);
   rows.push(...Object.entries(silent).map(([node, reason]) => [node, "–", "–", "–", state({ "no answer": reason })]));
   const classes = Object.values(COLUMNS);

@@ -73,7 +73,14 @@ async def replaced_site_restarts(site: IncidentSite) -> None:
         await site.put("in-an-outage", size_bytes=1)
         lag = await site.at("n1", site.inside("n1").server.tiering.lag_of(ALL_BUCKETS))
         expect("whether the status calls the fence unchecked", lag and lag.is_fence_unchecked, True)
-    await restart(RouteFaults())
+    await restart(RouteFaults(deny=1.0))
+    await asyncio.sleep(A_WHILE_S)
+    refused = await site.ask("PUT", "while-denied", b"x", at="n1")
+    expect("the status of a write while the origin refuses to show the fence", refused.status, 503)
+    trouble = site.inside("n1").server.tiering.resolver.trouble()
+    expect("whether the health names the fence", trouble and trouble.is_fence_unreadable, True)
+    origin.route("n1").faults = RouteFaults()
+    await site.put("while-denied", size_bytes=1)
     await site.until_shipped()
     await asyncio.sleep(4 * A_WHILE_S)  # until the checkpoint is saved, and the site is idle
     fence = origin.objects()[KEY_PREFIX + FENCE_KEY]

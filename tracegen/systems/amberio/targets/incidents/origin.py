@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 from impl.config.tiers import KEY_BYTES_MAX
 from impl.origin.bucket.interface import OriginObject
-from impl.origin.exclusive.tier import PROBE_KEY
+from impl.origin.client.probe import PROBE_KEY
 from tracegen.core.cluster import ExistingObject
 from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.scenario import KEY_PREFIX, ClusterShape, OriginShape
