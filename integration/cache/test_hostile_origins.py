@@ -128,11 +128,38 @@ def test_a_shared_bucket_does_not_serve_the_ciphertext_of_a_site(nodes: Nodes, m
         assert refusal(client.get, "site/k")[0] == refusal(client.get, "site/k", PartNumber=1)[0] == 409
 
 
-def test_a_new_version_does_not_strip_the_encryption_of_a_foreign_object(nodes: Nodes, moto: Moto) -> None:
+@pytest.mark.parametrize(
+    ("name", "given"),
+    [
+        ("encryption", {"ServerSideEncryption": "AES256"}),
+        ("storage class", {"StorageClass": "STANDARD_IA"}),
+        ("user metadata", {"Metadata": {"large": "v" * 3000}}),
+        ("website redirect", {"WebsiteRedirectLocation": "/other"}),
+    ],
+)
+def test_a_new_version_strips_no_property_of_a_foreign_object(
+    nodes: Nodes, moto: Moto, name: str, given: dict[str, object]
+) -> None:
     bucket = attached(nodes, moto, mode="write_through")
-    bucket.origin.put("k", b"body", ServerSideEncryption="AES256")
-    bucket.clients[0].put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
-    assert refusal(bucket.clients[0].delete_object, Key="k") == (409, "ForeignObject")
+    bucket.origin.put("k", b"theirs", **given)
+    client = bucket.clients[0]
+    client.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+    assert refusal(client.delete_object, Key="k") == (409, "ForeignObject")
+    assert name.encode() in nodes.request(f"PUT /{bucket.name}/k", b"ours").body
+    assert bucket.origin.get("k") == b"theirs"
+    client.put_bucket_versioning(VersioningConfiguration={"Status": "Suspended"})
+    client.put("k", b"ours")
+    assert bucket.origin.get("k") == b"ours"
+
+
+def test_a_refused_restore_names_the_command_that_caches_a_foreign_object(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("k", bytes(2 * MIB))
+    assert "amberio origin warm" in " ".join(nodes.amberio("origin", "restore", f"{bucket.name}/k").err.split())
+    nodes.json("origin", "warm", f"{bucket.name}/k")
+    moto.reset()
+    assert bucket.clients[0].get("k") == bytes(2 * MIB)
+    assert not [line for line in moto.seen if "/k?" in line]
 
 
 def test_a_label_with_an_endless_number_is_ignored(nodes: Nodes, moto: Moto) -> None:

@@ -94,6 +94,8 @@ class OriginObject(msgspec.Struct, frozen=True):
     """The origin's storage class, or "" for STANDARD."""
     encryption: str = ""
     """The origin's own encryption, as in the attribute ORIGIN_ENCRYPTION."""
+    unread: tuple[str, ...] = ()
+    """The names, for messages, of properties that the origin reports and that no other field holds."""
 
 
 @dataclass(frozen=True)

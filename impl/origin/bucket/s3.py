@@ -69,6 +69,7 @@ _FIELDS: Final = {
     "cache-control": "CacheControl",
 }
 """boto3's names for the headers that are text. `expires` is sent as a date, but may be any text in a response."""
+_UNREAD: Final = {"WebsiteRedirectLocation": "website redirect", "MissingMeta": "unreadable metadata"}
 
 _LISTS: Final = frozenset({"Contents", "Versions", "DeleteMarkers", "TagSet"})
 
@@ -411,6 +412,7 @@ def _object_in(key: str, response: Response) -> OriginObject:
         lock=_lock(response),
         storage_class=_class(response),
         encryption=f"{response.get('ServerSideEncryption', '')} {response.get('SSEKMSKeyId', '')}".strip(),
+        unread=tuple(name for field, name in _UNREAD.items() if response.get(field)),
     )
 
 

@@ -30,7 +30,6 @@ from impl.base.model import (
     attribute,
     is_version,
     version_path,
-    with_attribute,
 )
 from impl.config.tiers import KMS
 from impl.node.context import NodeContext
@@ -44,6 +43,7 @@ from impl.origin.exclusive.lookup import Lookup
 from impl.origin.exclusive.missing_bodies import replaced_meanwhile
 from impl.origin.exclusive.paged import Pieces
 from impl.origin.exclusive.resolver import Resolver
+from impl.origin.exclusive.tier import OriginTier
 from impl.origin.exclusive.writer import OriginWriter
 from impl.origin.validation import TAGS_LOST
 from impl.protocol.change import adds_version, holds, is_overwrite, recorded
@@ -52,6 +52,7 @@ from impl.protocol.origin_fields import OriginTerms
 from impl.protocol.versions import position_in, position_of
 
 BRING_BACK_ATTEMPTS: Final = 10
+_OF_ORIGINS_COPY: Final = (ORIGIN_ENCRYPTION, labels.ONLY_AT_ORIGIN)
 
 
 class BodyReader(Protocol):
@@ -106,6 +107,7 @@ class Restorer:
                 raise ForeignObject(
                     f"someone else wrote {path!r} to the origin, where this request would rewrite it without its "
                     "encryption and other properties; only its tags can change, unless you replace it by a PUT or copy"
+                    "; to cache it without changing the origin, read it or run `amberio origin warm`"
                 )
             try:
                 await self._restore_body(path, head)
@@ -150,7 +152,7 @@ class Restorer:
                 return change
             if not holds(change, head):  # or the next generation might be the one that it expects
                 return change
-            await self._require_same_key(path, head)
+            await self._require_no_loss(path, head)
             generation = await self.write_again(path, head, is_blind=is_overwrite(change) and head.is_unread)
             if generation is None:
                 continue
@@ -180,7 +182,7 @@ class Restorer:
             updated_at_ms=head.updated_at_ms,
             body=stored.body,
             parts=stored.parts,
-            attributes=with_attribute(head.attributes, ORIGIN_ENCRYPTION, ""),
+            attributes=tuple(pair for pair in head.attributes if pair[0] not in _OF_ORIGINS_COPY),
             terms=OriginTerms(is_blind=is_blind),
         )
         chosen = await self._writer.run(path, change)
@@ -223,13 +225,23 @@ class Restorer:
         seen = labels.seen(about, self._context.site_name)
         return None if seen.labelled or seen.is_inherited else about
 
-    async def _require_same_key(self, path: str, head: Head) -> None:
-        """Raise ForeignObject if the record that is to keep this body at the origin would lack its encryption."""
-        if not (encryption := attribute(head.attributes, ORIGIN_ENCRYPTION)):
+    async def _require_no_loss(self, path: str, head: Head) -> None:
+        """Raise ForeignObject if this object would lose a property at the origin by becoming an older version."""
+        encryption, losses = (attribute(head.attributes, name) for name in _OF_ORIGINS_COPY)
+        if not (encryption or losses):
             return
         tier = (await self._resolver.route(path)).target
         if tier is None or tier.id != head.origin or not tier.ships_imports(path):
             return
+        if losses:
+            raise ForeignObject(
+                f"{path!r} would become an older version without properties that it has at the origin ({losses}); "
+                "suspend versioning to replace or delete the object"
+            )
+        await self._require_same_key(tier, path, encryption)
+
+    async def _require_same_key(self, tier: OriginTier, path: str, encryption: str) -> None:
+        """Raise ForeignObject unless the objects that are shipped to this origin get the same encryption."""
         mode, _, key_id = encryption.partition(" ")
         own_mode, own_key_id = str(tier.origin.location.sse), tier.origin.location.sse_kms_key_id
         if own_mode == "none":  # The fence shows the bucket's default encryption.
