@@ -2,7 +2,7 @@
 
 Whoever can write to an origin chooses the headers, labels and records there. Attributes become response headers, and
 the server parses some of them. So an attribute with an unknown name or a malformed value is left out, and the object
-is served without it. ACLs must also be signed (bucket/signatures.py).
+is served without it. ACLs and locks must also be signed (bucket/signatures.py).
 """
 
 import re

@@ -50,7 +50,7 @@ from impl.origin.bucket.interface import (
     check_headers,
     check_metadata,
 )
-from impl.origin.bucket.signatures import SIGNATURE_CHARS, has_acl
+from impl.origin.bucket.signatures import SIGNATURE_CHARS, has_rights
 from impl.origin.definition import UNPACKING
 from impl.origin.validation import TAGS_LOST, USER, valid_attributes, valid_content_type
 from impl.protocol.tiering import EVICT_AFTER, Seen, write_of
@@ -218,7 +218,7 @@ _CHECKSUM: Final = re.compile(
 _CHECKSUM_START: Final = "x-amz-checksum-"
 _OF_WHOLE_BODY: Final = ("x-amz-checksum-type", "FULL_OBJECT")
 SIGNATURE: Final = "amberio-signature"
-"""The signature of the object's ACL, if it has one (signatures.py)."""
+"""The signature of the label, if the object has an ACL or a lock (signatures.py)."""
 SHIP_CHARS_MAX: Final = 128
 OURS: Final = frozenset(
     (CHECKSUM, CLUSTER, GENERATION, SHIP, ETAG, WRITE, KEY, VERSION, LINK, EXACT, ENCRYPTED, SIGNATURE, *KEPT, *RIGHTS)
@@ -253,7 +253,7 @@ def needs_record(head: Head, site: str, with_checksum: bool) -> bool:
     """May the label of this head's object refer to a record? That must then be written first."""
     if head.deleted or is_register(head):
         return False
-    signature = "0" * SIGNATURE_CHARS if has_acl(head) else ""
+    signature = "0" * SIGNATURE_CHARS if has_rights(head) else ""
     return label(head, site, "0" * SHIP_CHARS_MAX, with_checksum, signature=signature).metadata.get(EXACT) == _IN_RECORD
 
 

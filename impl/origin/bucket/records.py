@@ -66,7 +66,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     """The id of a native version of the ordinary object that begins with this body. There is no other copy of a
     large body then."""
     signature: str = ""
-    """The signature of the version's ACL, if it has one (signatures.py)."""
+    """The signature of this record, if the version has an ACL or a lock (signatures.py)."""
 
     @property
     def parts(self) -> tuple[PartRef, ...]:
@@ -121,9 +121,12 @@ def decode(key: str, content: bytes) -> tuple[Record, bytes]:
         raise OriginCorrupted(f"the record {key} is damaged; restore it at the origin, or delete it to give it up")
     body, _, text = checked.rpartition(b"\n")
     try:
-        return msgspec.json.decode(text, type=Record), body
+        record = msgspec.json.decode(text, type=Record)
     except msgspec.DecodeError as error:
         raise OriginCorrupted(f"the record {key} has an unknown format ({error}); use a newer release") from None
+    if record.signature and body and not _has_digests(body, record.parts):
+        raise OriginCorrupted(f"the record {key} has another body than was signed; restore it, or delete it")
+    return record, body
 
 
 def folder(name: Folder, attachment: str) -> str:
@@ -147,6 +150,14 @@ def id_in(key: str) -> int | None:
     if suffix == _NULL:
         return NULL_VERSION
     return VERSION_ID_MAX - int(suffix) if len(suffix) == 18 and suffix.isascii() and suffix.isdigit() else None
+
+
+def _has_digests(body: bytes, parts: tuple[PartRef, ...]) -> bool:
+    for part in parts:
+        piece, body = body[: part.size_bytes], body[part.size_bytes :]
+        if hashlib.sha256(piece).hexdigest() != part.digest:
+            return False
+    return not body
 
 
 def _position(head: Head) -> int:

@@ -1,7 +1,8 @@
-"""Signs the ACLs that a site keeps at its origins, so that nobody who can write there can grant access here. Pure.
+"""Signs the rights that a site keeps at its origins, so that nobody who can write there can invent any. Pure.
 
-An object's ACL includes its owner. The signature is an HMAC under the site's label key (exclusive/site.py). It also
-covers the object's path, ETag and size, so a label that is copied to another key grants nothing.
+The *rights* of a version are its ACL, which includes its owner, and its lock. They are imported only with a signature,
+which is an HMAC under the site's label key (exclusive/site.py). The signature of a record covers the whole record. That
+of a label covers the path, ETag, size and rights, since the rest of an ordinary object may be imported inexactly.
 """
 
 import hmac
@@ -9,9 +10,11 @@ from typing import Final, Protocol
 
 import msgspec
 
-from impl.base.model import Attributes, attribute, object_of
+from impl.base.model import STATE_START, Attributes, attribute, object_of
+from impl.origin.bucket.records import Record
 
 ACL: Final = "x-amz-acl"
+_RIGHTS: Final = (ACL, STATE_START + "lock")
 SIGNATURE_CHARS: Final = 32
 
 
@@ -26,17 +29,27 @@ class Signable(Protocol):
     def attributes(self) -> Attributes: ...
 
 
-def has_acl(version: Signable) -> bool:
-    """Return whether a version needs a signature. One that is private to the bucket's owner does not."""
-    return any(name == ACL for name, _ in version.attributes)
+def has_rights(version: Signable) -> bool:
+    """Return whether a version needs a signature. One without a lock that is private to the bucket's owner does not."""
+    return any(name in _RIGHTS for name, _ in version.attributes)
+
+
+def without_rights(attributes: Attributes) -> Attributes:
+    """Return the attributes that are imported without a signature."""
+    return tuple(pair for pair in attributes if pair[0] not in _RIGHTS)
 
 
 def signature_of(key: bytes, path: str, version: Signable) -> str:
-    """Return the signature of a version's ACL."""
-    signed = object_of(path), version.etag or "", str(version.size_bytes), attribute(version.attributes, ACL)
+    """Return the signature of a record, or of the label of an ordinary object."""
+    signed: object
+    if isinstance(version, Record):  # The link is chosen later, and the digests identify the body.
+        signed = msgspec.structs.replace(version, link="", signature="")
+    else:
+        rights = (attribute(version.attributes, name) for name in _RIGHTS)
+        signed = object_of(path), version.etag or "", str(version.size_bytes), *rights
     return hmac.digest(key, msgspec.json.encode(signed), "sha256").hex()[:SIGNATURE_CHARS]
 
 
 def is_signed(key: bytes, path: str, version: Signable, signature: str) -> bool:
-    """Return whether this is the signature of a version's ACL. Nothing is signed by the empty key."""
+    """Return whether this is the signature of a record or label. Nothing is signed by the empty key."""
     return bool(key) and signature.isascii() and hmac.compare_digest(signature_of(key, path, version), signature)

@@ -103,7 +103,7 @@ class Conflicts:
         about = await tier.origin_bucket.head(tier.key_of(path))
         theirs = await labels.imported(tier.origin_bucket, about.key, about)
         theirs = theirs if has_history(head) else labels.as_foreign(theirs, about)
-        theirs = await checked(self._resolver.site, path, about, theirs)
+        theirs = await checked(self._resolver.site, tier, path, about, theirs)
         change = (Put if has_history(head) else Import)(
             etag=theirs.etag,
             size_bytes=theirs.size_bytes,

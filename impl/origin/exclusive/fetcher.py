@@ -25,13 +25,13 @@ from impl.base.errors import (
     RangeNotSatisfiable,
     ReplacedMeanwhile,
 )
-from impl.base.model import ORIGIN_ETAG, Head, PartRef, is_version, object_of, version_path, with_attribute
+from impl.base.model import ORIGIN_ETAG, Head, PartRef, is_version, object_of, version_path
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
 from impl.node.interface import Source
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import Fetched
-from impl.origin.bucket.signatures import ACL, has_acl
+from impl.origin.bucket.signatures import has_rights, without_rights
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
 from impl.origin.pages.calls import Body
@@ -201,8 +201,8 @@ async def _open(tier: OriginTier, body: Body, start: int, stop: int) -> Fetched:
 
 async def _verify_version(tier: OriginTier, path: str, head: Head) -> None:
     about, record, _ = await tier.read_record(tier.key_of(path))
-    if not record.signature and not has_acl(head):  # An import has ignored the unsigned ACL of an earlier release.
-        record = replace(record, attributes=with_attribute(record.attributes, ACL, ""))
+    if not record.signature and not has_rights(head):  # An import has ignored the unsigned rights.
+        record = replace(record, attributes=without_rights(record.attributes))
     if replace(record, digests=(), link="", signature="") != replace(records.record_of(path, head), digests=()):
         raise OriginCorrupted(f"{about.key} is not the record of this version")
     if records.is_separate(head.stored_bytes):

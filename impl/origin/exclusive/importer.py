@@ -29,6 +29,7 @@ from impl.base.model import (
     version_path,
     with_attribute,
 )
+from impl.config.tiers import KMS
 from impl.node.context import NodeContext
 from impl.node.coordinator.coordinator import Coordinator
 from impl.node.coordinator.reader import Reader
@@ -36,7 +37,7 @@ from impl.node.parts.uploads import Uploads
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import PAGE_MAX, OriginObject
 from impl.origin.bucket.records import Record
-from impl.origin.bucket.signatures import has_acl
+from impl.origin.bucket.signatures import has_rights
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.site import SiteRegister
 from impl.origin.exclusive.tier import OriginTier
@@ -155,10 +156,8 @@ class Importer:
                 return ""
         if not is_time(record.updated_at_ms) or (record.etag and not is_etag(record.etag)):
             raise OriginCorrupted(f"the record {key} has an invalid time or ETag; delete it at the origin")
-        record = replace(
-            record, content_type=valid_content_type(record.content_type), attributes=valid_attributes(record.attributes)
-        )
-        record = replace(record, attributes=await self._resolver.site.authenticated(name, record, record.signature))
+        attributes = valid_attributes(await self._resolver.site.authenticated(name, record, record.signature))
+        record = replace(record, content_type=valid_content_type(record.content_type), attributes=attributes)
         change = _import_of(record, body if (with_body and body) or not record.digests else None)
         try:
             await self._coordinator.run(name, with_terms(change, origin=tier.id, origin_etag=about.etag), until_s)
@@ -219,7 +218,9 @@ class Importer:
         return found
 
 
-async def checked(site: SiteRegister, path: str, about: OriginObject, found: labels.Imported) -> labels.Imported:
+async def checked(
+    site: SiteRegister, tier: OriginTier, path: str, about: OriginObject, found: labels.Imported
+) -> labels.Imported:
     """Return the description of an ordinary object without what is invalid or not signed. Raises NoQuorum."""
     valid = replace(
         found,
@@ -228,9 +229,11 @@ async def checked(site: SiteRegister, path: str, about: OriginObject, found: lab
         updated_at_ms=found.updated_at_ms if is_time(found.updated_at_ms) else about.modified_at_ms,
         attributes=valid_attributes(found.attributes),
     )
-    if not has_acl(valid):
+    if not has_rights(valid):
         return valid
-    return replace(valid, attributes=await site.authenticated(path, valid, about.metadata.get(labels.SIGNATURE, "")))
+    is_edited = not about.encryption.startswith(KMS) and tier.has_other_bytes(about.etag, valid.etag, valid.attributes)
+    signature = "" if is_edited else about.metadata.get(labels.SIGNATURE, "")
+    return replace(valid, attributes=await site.authenticated(path, valid, signature))
 
 
 async def described(tier: OriginTier, path: str, about: OriginObject, site: str) -> labels.Imported:

@@ -254,7 +254,7 @@ class Lookup:
             about = None
         plain = None if about is None else await described(tier, path, about, self._site)
         if about is not None and plain is not None:
-            plain = await checked(self._resolver.site, path, about, plain)
+            plain = await checked(self._resolver.site, tier, path, about, plain)
         is_theirs = about is not None and await self._is_foreign(tier, path, about)
         change = await self.importer.head_from_records(tier, path, about, plain, is_theirs) if has_records else None
         if change is None and about is not None and plain is not None:

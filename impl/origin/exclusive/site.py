@@ -7,12 +7,13 @@ from typing import Final
 import msgspec
 
 from impl.base.errors import AmberioError, Fenced, NotReady, OriginThrottled
-from impl.base.model import CONTROL_START, Attributes, Head, with_attribute
+from impl.base.model import CONTROL_START, Attributes, Head, is_version
 from impl.node.context import NodeContext
 from impl.node.interface import ObjectNode
 from impl.origin.bucket.fence import Inspection, OriginFence, SiteIdentity
 from impl.origin.bucket.interface import OriginBucket
-from impl.origin.bucket.signatures import ACL, Signable, has_acl, is_signed, signature_of
+from impl.origin.bucket.records import record_of
+from impl.origin.bucket.signatures import Signable, has_rights, is_signed, signature_of, without_rights
 from impl.origin.definition import Origin
 from impl.protocol.operations import Condition
 
@@ -116,14 +117,16 @@ class SiteRegister:
         return chosen
 
     async def sign(self, path: str, head: Head) -> str:
-        """Return the signature for a head's label or record, or "" if it has no ACL. Raises as `create_label_key`."""
-        return signature_of(await self.create_label_key(), path, head) if has_acl(head) else ""
+        """Return the signature for a head's label or record, or "" without rights. Raises as `create_label_key`."""
+        if not has_rights(head):
+            return ""
+        return signature_of(await self.create_label_key(), path, record_of(path, head) if is_version(path) else head)
 
     async def authenticated(self, path: str, version: Signable, signature: str) -> Attributes:
-        """Return a version's attributes, with its ACL only if this site or a predecessor signed it. Raises NoQuorum."""
+        """Return a version's attributes, with rights only if this site or a predecessor signed it. Raises NoQuorum."""
         if signature and is_signed(await self._read_label_key(), path, version, signature):
             return version.attributes
-        return with_attribute(version.attributes, ACL, "")
+        return without_rights(version.attributes)
 
     async def _read_label_key(self) -> bytes:
         if self._epoch:  # the predecessor's key is restored first

@@ -1,10 +1,21 @@
-"""An origin's labels give an object nothing that a PUT could not, and no ACL that the site has not signed."""
+"""An origin's labels give an object nothing that a PUT could not, and no rights that the site has not signed."""
+
+import asyncio
+from functools import partial
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
 
-from impl.origin.bucket.labels import Imported
+from impl.base.errors import OriginCorrupted
+from impl.base.model import Head
+from impl.origin.bucket import records
+from impl.origin.bucket.interface import OriginObject
+from impl.origin.bucket.labels import SIGNATURE, Imported
 from impl.origin.bucket.signatures import ACL, is_signed, signature_of
+from impl.origin.exclusive.importer import checked
+from impl.origin.exclusive.site import SiteRegister
+from impl.origin.exclusive.tier import OriginTier
 from impl.origin.shared.misses import object_headers
 from impl.origin.validation import TAGS_LOST, valid_attributes
 
@@ -59,3 +70,31 @@ def test_a_signature_is_valid_for_one_site_path_body_and_acl() -> None:
 
 def test_tags_that_no_response_could_carry_count_as_lost() -> None:
     assert valid_attributes((("x-amz-tagging", "a=%00"),)) == ((TAGS_LOST, "true"),)
+
+
+@pytest.mark.parametrize("right", [(ACL, "public-read"), (":lock", ",0,ON")])
+def test_a_label_gives_a_right_only_if_it_is_signed_and_on_the_same_bytes(right: tuple[str, str]) -> None:
+    def is_imported(signed: Imported, origin_etag: str, encryption: str = "") -> bool:
+        metadata = {SIGNATURE: signature_of(b"key", "b/k", signed)}
+        about = OriginObject("k", 5, origin_etag, 0, "", metadata, None, encryption=encryption)
+        return right in asyncio.run(checked(site, tier, "b/k", about, labelled)).attributes
+
+    site = Mock(_read_label_key=AsyncMock(return_value=b"key"))
+    site.authenticated = partial(SiteRegister.authenticated, site)
+    tier = OriginTier(Mock(may_have_md5_etags=True), "b", Mock(), Mock(), Mock())
+    labelled = Imported("a" * 32, 5, (right,))
+    assert is_imported(labelled, labelled.etag)
+    assert not is_imported(replace(labelled, attributes=()), labelled.etag)
+    assert not is_imported(labelled, "b" * 32)
+    assert is_imported(labelled, "b" * 32, "aws:kms")
+
+
+def test_the_signature_of_a_record_covers_all_of_it_and_its_body() -> None:
+    record = records.record_of("b/k", Head(1, False, "etag", 4, "", 0, b"body", (), (), ((ACL, "public-read"),)))
+    record = replace(record, signature=signature_of(b"key", "b/k", record), link="native")
+    assert is_signed(b"key", "b/k", records.decode("k", records.encode(record, b"body"))[0], record.signature)
+    tagged = (*record.attributes, ("x-amz-tagging", "a=b"))
+    for forged in (replace(record, attributes=tagged), replace(record, digests=()), replace(record, id=7)):
+        assert not is_signed(b"key", "b/k", forged, record.signature)
+    with pytest.raises(OriginCorrupted, match="another body"):
+        records.decode("k", records.encode(record, b"evil"))
