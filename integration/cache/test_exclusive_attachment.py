@@ -291,3 +291,19 @@ def test_a_list_is_refused_and_reported_before_its_client_gives_up_on_a_silent_o
     finally:
         is_back.set()
     assert client.listed() == []
+
+
+@pytest.mark.parametrize("kind", ["fetch", "move"])
+def test_a_transfer_names_a_key_that_it_cannot_fetch_and_waits(nodes: Nodes, moto: Moto, kind: str) -> None:
+    bucket = attached(nodes, moto, "old/", mode="write_through")
+    for key in ("old/a/../b", "old/plain"):
+        bucket.origin.put(key, b"theirs")
+    if kind == "move":
+        bucket.admin("POST origin", url=bucket.settings("new/")["url"])
+    else:
+        bucket.admin("DELETE origin")
+    wait_until(lambda: transfer(bucket)["failed"])
+    assert list(transfer(bucket)["failed"]) == [f"{bucket.name}/a/../b"]
+    bucket.origin.delete_object(Key="old/a/../b")
+    wait_until(lambda: not bucket.ask("GET cache").json.get("transfer"))
+    assert contents(bucket.clients[0]) == {"plain": b"theirs"}

@@ -121,6 +121,15 @@ def test_a_key_with_a_dot_segment_never_reaches_the_origin(nodes: Nodes, moto: M
     assert not [line for line in moto.seen if "secret" in line]
 
 
+def test_a_delete_that_cannot_be_sent_fails_only_if_the_origin_has_the_key(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.origin.put("a/../kept", b"theirs")
+    assert nodes.request(f"DELETE /{bucket.name}/a/../k").status == 204
+    reply = nodes.request(f"DELETE /{bucket.name}/a/../kept")
+    assert reply.status >= 400 and b"delete it there" in reply.body
+    assert bucket.origin.listed() == ["a/../kept"]
+
+
 def test_a_shared_bucket_does_not_serve_the_ciphertext_of_a_site(nodes: Nodes, moto: Moto) -> None:
     bucket = attached(nodes, moto)
     bucket.origin.put("site/k", b"ciphertext", Metadata={ENCRYPTED: "1 1 etag"})

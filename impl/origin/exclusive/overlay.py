@@ -175,6 +175,18 @@ class Overlay:
         return heads
 
 
+async def unaddressable_paths(tier: OriginTier, after: str | None, until: str | None) -> list[str]:
+    """Return the first paths in (after, until] that lists omit because their keys cannot be sent to this origin.
+
+    The result is empty only if the origin has no such key in that range. Raises OriginError.
+    """
+    while True:
+        found, after = await _list(tier, "", PAGE_MAX, after)
+        paths = [path for path in found if tier.escapes(path) and (until is None or path <= until)]
+        if paths or after is None or (until is not None and after >= until):
+            return paths
+
+
 async def _list(
     tier: OriginTier, prefix: str, rows: int, after: str | None
 ) -> tuple[dict[str, OriginEntry], str | None]:

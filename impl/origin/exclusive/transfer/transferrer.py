@@ -34,6 +34,7 @@ from impl.node.coordinator.lister import Lister
 from impl.node.coordinator.reader import Reader
 from impl.node.replica.records import OriginRecords
 from impl.node.versions.reading import versions_of
+from impl.origin.exclusive.overlay import unaddressable_paths
 from impl.origin.exclusive.resolver import Route
 from impl.origin.exclusive.tiering import Tiering
 from impl.origin.exclusive.transfer.stale_copies import StaleCopies, remove_placeholder
@@ -46,6 +47,10 @@ ATTEMPTS_MAX: Final = 10
 STALE_OBJECTS: Final = "/stale/objects "
 STALE_RECORDS: Final = "/stale/records "
 """Followed by a token of the default origin's list: the positions of `stale_step`."""
+_UNADDRESSABLE: Final = (
+    "it cannot be fetched, because the origin could take a key with '.', '..', '//' or '\\' for another; rename or "
+    "delete it there, or run `amberio origin detach --objects abandon` to leave behind all that is not fetched"
+)
 _OF_ALL: Final = (NoQuorum, OriginUnavailable, OriginThrottled)
 
 
@@ -107,6 +112,8 @@ class Transferrer:
         failed = await self._for_each([path for path, _ in items], self._flush if is_flush else self._transfer)
         if is_version(prefix):
             return Step(0, 0, {object_of(path): why for path, why in failed.items()}, page.next_after)
+        if not is_flush:
+            failed |= await self._left_behind(prefix, after, page.next_after)
         sizes = [head.size_bytes for path, head in items if not head.deleted and path not in failed]
         return Step(len(sizes), sum(sizes), failed, page.next_after or await self._first_version(prefix))
 
@@ -132,6 +139,13 @@ class Transferrer:
                 elif error is not None:
                     raise error
         return failed
+
+    async def _left_behind(self, prefix: str, after: str | None, until: str | None) -> dict[str, str]:
+        """Return paths in (after, until] that a move or fetch cannot take from a bucket's origin, with the reason."""
+        route = await self.resolver.route(prefix)
+        if route.transfer not in ("move", "fetch") or route.former is None or not route.former.bucket:
+            return {}
+        return dict.fromkeys(await unaddressable_paths(route.former, after, until), _UNADDRESSABLE)
 
     async def _first_version(self, prefix: str) -> str | None:
         """Where the registers of versions begin, if there are any."""
