@@ -22,7 +22,7 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from impl.base.errors import AmberioError, ChecksumMismatch, NoQuorum
+from impl.base.errors import AmberioError, ChecksumMismatch, NoQuorum, Overloaded
 from impl.base.model import PartRef, ReplicaSet, replicated, slot_of
 from impl.bodies.shard import code_of
 from impl.node.context import NodeContext
@@ -50,6 +50,9 @@ from impl.protocol.upgrade import Feature
 IN_FLIGHT_S: Final = 0.2
 """How long a write may take to reach its last replica before that copy counts as missing."""
 EXAMPLES_MAX: Final = 20
+CHECKS_MAX: Final = 5
+"""How often a full pass checks an object that seems damaged, but has changed during each check."""
+_CHANGING: Final = "it changes faster than its copies can be verified; try again"
 
 
 class Survives(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -193,16 +196,22 @@ class Ledger:
             totals.add(is_unchecked=True, note=f"the objects that are only at an origin: {error}")
 
     async def of_path(self, path: str) -> LedgerEntry | None:
-        """The entry of one object; None if there is no such object. Raises NoQuorum."""
+        """The entry of one object; None if there is no such object. Raises NoQuorum, Overloaded."""
         # Single rows may come from memory, but a page is read from the disks, and its corrupt rows are handled.
         await self._calls.ask_all(self._locate(path)[1].nodes, CheckRows(_just_before(path)), RowCopies)
         responses = await self._ask(CheckRows(only=(path,)), [self._locate(path)[0]])
-        return next(iter(await self._entries([path], responses, is_full=True, repairs=False)), None)
+        entries, changing = await self._entries([path], responses, is_full=True, repairs=False)
+        if changing:
+            raise Overloaded(f"{path}: {_CHANGING}")
+        return next(iter(entries), None)
 
     async def pages(
         self, slots: Collection[int], after: str | None = "", *, is_full: bool = False, repairs: bool
     ) -> AsyncIterator[tuple[list[LedgerEntry], str]]:
-        """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum."""
+        """The entries of these slots in pages, each with the path after which it began. Raises NoQuorum.
+
+        In a full pass, an object that changes too often to be verified has no entry, and is unchecked in `latest`.
+        """
         while after is not None:
             async with self._throttle.batch():
                 responses = await self._ask(CheckRows(after), slots)
@@ -210,7 +219,10 @@ class Ledger:
             known = (path for each in responses.values() for path in (*each.copies, *each.corrupt))
             listed = {path for path in known if until is None or path <= until}
             paths = sorted(path for path in listed if self._locate(path)[0] in slots)
-            yield await self._entries(paths, responses, is_full=is_full, repairs=repairs), after
+            entries, changing = await self._entries(paths, responses, is_full=is_full, repairs=repairs)
+            for path in changing:
+                self.latest.kinds[kind_of(path)].add(is_unchecked=True, note=f"{path}: {_CHANGING}")
+            yield entries, after
             after = until
 
     def _locate(self, path: str) -> tuple[int, ReplicaSet]:
@@ -229,22 +241,41 @@ class Ledger:
 
     async def _entries(
         self, paths: list[str], responses: Mapping[str, RowCopies], *, is_full: bool, repairs: bool
-    ) -> list[LedgerEntry]:
-        """Return the entries of these paths, whose rows are in `responses`.
+    ) -> tuple[list[LedgerEntry], list[str]]:
+        """Return the entries of these paths, whose rows are in `responses`, and the paths that change too often.
 
-        A full pass may reach an object long after it has read the row. By then, a newer body may have been shipped and
-        evicted. So an object that has intact rows, but seems to have no body anywhere, is checked once more with rows
-        that are read again.
+        A full pass may reach an object long after it has read the row, when the body has been replaced or evicted.
+        It therefore reports damage only if the row is still the same afterwards, and otherwise checks the new row.
         """
-        entries = await self._checked(paths, responses, is_full=is_full, repairs=repairs)
-        lost = (each.path for each in entries if not each.verified and not each.origin)
-        slots = {path: self._locate(path)[0] for path in lost if self._copies(path, responses)}
-        if not is_full or not slots:
-            return entries
-        responses = await self._ask(CheckRows(only=tuple(slots)), set(slots.values()))
-        again = [path for path in slots if self._copies(path, responses)]
-        others = [each for each in entries if each.path not in again]
-        return others + await self._checked(again, responses, is_full=True, repairs=False)
+        if not is_full:
+            return await self._checked(paths, responses, is_full=False, repairs=repairs), []
+        confirmed: list[LedgerEntry] = []
+        for attempt in range(CHECKS_MAX):
+            # A repair changes the row itself, so only the first check repairs.
+            entries = await self._checked(paths, responses, is_full=True, repairs=repairs and not attempt)
+            paths, responses = await self._outdated(entries, responses)
+            confirmed += (entry for entry in entries if entry.path not in paths)
+            if not paths:
+                break
+        return confirmed, paths
+
+    async def _outdated(
+        self, entries: list[LedgerEntry], before: Mapping[str, RowCopies]
+    ) -> tuple[list[str], Mapping[str, RowCopies]]:
+        """Return the paths of damaged entries whose rows have changed since `before`, and the rows as they are now.
+
+        A silent replica, or the corruption of all rows, is damage that no write can have feigned.
+        """
+        damaged = (each.path for each in entries if tally({}, each, lacks_replicas=bool(before.keys() & each.missing)))
+        slots = {path: self._locate(path)[0] for path in damaged if self._copies(path, before)}
+        now = await self._ask(CheckRows(only=tuple(slots)), set(slots.values())) if slots else {}
+        return [path for path in slots if self._newest(path, now) != self._newest(path, before)], now
+
+    def _newest(self, path: str, responses: Mapping[str, RowCopies]) -> dict[str, RowCopy]:
+        """Return the rows of a path that have the highest ballot, by node."""
+        copies = self._copies(path, responses)
+        highest = max((copy.accepted for copy in copies.values()), default=None)
+        return {node: copy for node, copy in copies.items() if copy.accepted == highest}
 
     async def _checked(
         self, paths: list[str], responses: Mapping[str, RowCopies], *, is_full: bool, repairs: bool

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from impl.node.membership.calls import DiskCopies
-from impl.node.membership.ledger import LedgerEntry, OriginCopy, StripeHealth, Survives, combined
+from impl.node.membership.ledger import CHECKS_MAX, LedgerEntry, OriginCopy, StripeHealth, Survives, combined
 from impl.origin.exclusive.restorer import Restorer
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.scripting import until
@@ -17,14 +17,18 @@ from tracegen.systems.amberio.targets.incidents.origin import ONE
 from tracegen.systems.amberio.targets.incidents.site import Incident, IncidentSite
 
 
+@pytest.mark.parametrize("overwrites", [2, CHECKS_MAX])
 def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, overwrites: int
 ) -> None:
-    has_read_rows, is_replaced, verify = asyncio.Event(), asyncio.Event(), Restorer.verify
+    races = [(asyncio.Event(), asyncio.Event()) for _ in range(overwrites)]
+    remaining, verify = iter(races), Restorer.verify
 
     async def verify_late(restorer: Restorer, path: str, generation: int) -> bool:
-        has_read_rows.set()
-        await is_replaced.wait()
+        if race := next(remaining, None):
+            has_read_rows, is_replaced = race
+            has_read_rows.set()
+            await is_replaced.wait()
         return await verify(restorer, path, generation)
 
     async def put_and_evict(site: IncidentSite) -> None:
@@ -34,11 +38,14 @@ def test_an_object_that_is_replaced_and_evicted_during_a_count_is_not_lost(
     async def script(site: IncidentSite) -> None:
         await put_and_evict(site)
         counting = asyncio.create_task(site.durability("n1"))
-        await has_read_rows.wait()
-        await put_and_evict(site)
-        is_replaced.set()
+        for has_read_rows, is_replaced in races:
+            await has_read_rows.wait()
+            await put_and_evict(site)
+            is_replaced.set()
         totals = await counting
-        assert (totals.lost, totals.short, totals.kinds["origin"].total) == (0, 0, 1)
+        assert (totals.lost, totals.short) == (0, 0)
+        unchecked = sum(kind.unchecked for kind in totals.kinds.values())
+        assert (totals.kinds["origin"].total, unchecked) == ((1, 0) if overwrites < CHECKS_MAX else (0, 1))
 
     monkeypatch.setattr(Restorer, "verify", verify_late)
     monkeypatch.setattr(run, "INCIDENTS", {"replaced": Incident(script, ONE, EVICTING)})
