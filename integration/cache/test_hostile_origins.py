@@ -155,10 +155,20 @@ def test_a_new_version_strips_no_property_of_a_foreign_object(
     client.put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
     assert refusal(client.delete_object, Key="k") == (409, "ForeignObject")
     assert name.encode() in nodes.request(f"PUT /{bucket.name}/k", b"ours").body
-    assert bucket.origin.get("k") == b"theirs"
+    assert bucket.origin.get("k") == client.get("k") == b"theirs"
     client.put_bucket_versioning(VersioningConfiguration={"Status": "Suspended"})
     client.put("k", b"ours")
     assert bucket.origin.get("k") == b"ours"
+
+
+def test_taking_a_foreign_object_as_a_version_does_not_strip_it(nodes: Nodes, moto: Moto) -> None:
+    bucket = attached(nodes, moto, mode="write_through")
+    bucket.clients[0].put_bucket_versioning(VersioningConfiguration={"Status": "Enabled"})
+    bucket.clients[0].put("k", b"first")
+    bucket.origin.put("k", b"theirs", StorageClass="STANDARD_IA")
+    assert refusal(bucket.clients[0].put, "k", b"second")[1] == "OriginConflict"
+    assert "storage class" in " ".join(nodes.amberio("origin", "take-theirs", f"{bucket.name}/k").err.split())
+    assert bucket.origin.head_object(Key="k")["StorageClass"] == "STANDARD_IA"
 
 
 def test_a_refused_restore_names_the_command_that_caches_a_foreign_object(nodes: Nodes, moto: Moto) -> None:

@@ -12,6 +12,7 @@ from impl.base.errors import (
     AmberioError,
     ChecksumMismatch,
     Conflict,
+    ForeignObject,
     NeverWritten,
     NotAtOrigin,
     OriginConflict,
@@ -22,6 +23,7 @@ from impl.base.model import (
     WHOLE_OBJECT,
     Head,
     StreamedBody,
+    attribute,
     is_version,
     with_attribute,
 )
@@ -92,7 +94,8 @@ class Conflicts:
     async def take_theirs(self, path: str) -> int:
         """Make the origin's object, or its absence, the current version; returns the new generation.
 
-        A version of ours that has an id is kept. Raises NeverWritten if there is no conflict, Locked, OriginError.
+        A version of ours that has an id is kept. Raises NeverWritten if there is no conflict, Locked, OriginError,
+        and ForeignObject if the other object cannot become a version with all its properties.
         """
         head, seen = await self._in_conflict(path)
         is_versioned = head.version != NULL_VERSION
@@ -101,7 +104,12 @@ class Conflicts:
             return await self._run(path, head, deletion)
         tier = await self._resolver.holding(path, head)
         about = await tier.origin_bucket.head(tier.key_of(path))
-        theirs = await labels.imported(tier.origin_bucket, about.key, about)
+        theirs = labels.with_losses(await labels.imported(tier.origin_bucket, about.key, about), about)
+        if has_history(head) and (losses := attribute(theirs.attributes, labels.ONLY_AT_ORIGIN)):
+            raise ForeignObject(
+                f"{path!r} would become a version without properties that it has at the origin ({losses}); "
+                "remove them there, or copy the object to another key there and keep ours"
+            )
         theirs = theirs if has_history(head) else labels.as_foreign(theirs, about)
         theirs = await checked(self._resolver.site, tier, path, about, theirs)
         change = (Put if has_history(head) else Import)(
