@@ -11,7 +11,7 @@ import pytest
 
 from impl.config.schema import MIB
 from impl.origin.bucket.labels import ENCRYPTED
-from integration.support.attached import attached, refusal
+from integration.support.attached import attached, refusal, unattached
 from integration.support.cluster import Nodes, running, wait_until
 from integration.support.moto_server import Fault, Moto, stalled
 from integration.support.presets import ADMINISTERED
@@ -121,9 +121,15 @@ def test_a_key_with_a_dot_segment_never_reaches_the_origin(nodes: Nodes, moto: M
     assert not [line for line in moto.seen if "secret" in line]
 
 
+@pytest.mark.gate
 def test_a_delete_that_cannot_be_sent_fails_only_if_the_origin_has_the_key(nodes: Nodes, moto: Moto) -> None:
-    bucket = attached(nodes, moto, mode="write_through")
+    bucket = unattached(nodes, moto)
+    bucket.clients[0].create_bucket()
+    for key in ("a/../k", "a/../kept"):
+        bucket.clients[0].put(key, b"ours")
     bucket.origin.put("a/../kept", b"theirs")
+    bucket.admin("PUT origin", **bucket.settings(), mode="write_through")
+    wait_until(lambda: bucket.admin("GET cache")["transfer"]["failed"])
     assert nodes.request(f"DELETE /{bucket.name}/a/../k").status == 204
     reply = nodes.request(f"DELETE /{bucket.name}/a/../kept")
     assert reply.status >= 400 and b"delete it there" in reply.body

@@ -40,3 +40,23 @@ def test_a_bucket_gets_neither_a_former_owners_objects_nor_foreign_ones(tmp_path
             new.request("PUT /foreign/written", b"his", by="bob")
             wait_until(lambda: not new.request("GET /_/api/v1/archive").json["pending"], every_s=0.2)
             assert origin.get("foreign/written") == b"secret"
+
+
+def test_each_version_comes_back_with_its_signed_lock(tmp_path: Path) -> None:
+    with moto_server.running() as moto:
+        moto.client.create_bucket(Bucket="with-locks")
+        s3 = {"bucket": "with-locks", "region": "us-east-1", "endpoint": moto.url, "allow_http": True}
+        preset = RECOVERABLE.plus(archive={"archive_type": "s3", "s3": s3, "mode": "write_through"})
+        with running(Nodes(tmp_path / "old", 1, preset=preset, environment=ORIGIN_KEY)) as old:
+            client = BucketClient(old.client(key="AKIABOB"), "locked")
+            client.create_bucket(ObjectLockEnabledForBucket=True)
+            bodies = b"", bytes(100_000), b"small"
+            ids = [client.put_object(Key="k", Body=body)["VersionId"] for body in bodies]
+            for version in ids:
+                client.put_object_legal_hold(Key="k", VersionId=version, LegalHold={"Status": "ON"})
+            wait_until(lambda: old.amberio("cluster", "checkpoint").code == 0)
+        with running(Successor(tmp_path / "new", 1, origin="s3://with-locks", endpoint=moto.url)) as new:
+            client = BucketClient(new.client(key="AKIABOB"), "locked")
+            for version, body in zip(ids, bodies, strict=True):
+                found = client.get_object(Key="k", VersionId=version)
+                assert (found["Body"].read(), found["ObjectLockLegalHoldStatus"]) == (body, "ON")
