@@ -30,7 +30,9 @@ from impl.base.errors import (
     ObjectRefused,
     OriginChanged,
     OriginError,
+    OriginOutcomeUnknown,
     OriginRefused,
+    OriginReply,
     OriginUnavailable,
     OtherBytesStored,
     RangeNotSatisfiable,
@@ -58,6 +60,7 @@ from impl.origin.client.requests import PAYLOAD_HASH, OriginRequest, content_md5
 from impl.origin.client.responses import OBJECT_BYTES_MAX, OriginResponse, not_from_s3
 from impl.origin.definition import REGION, Location, Origin
 from impl.origin.validation import STORAGE_CLASS_FORM
+from impl.protocol.lineage import is_md5
 from impl.protocol.retention import ObjectLock
 
 log = structlog.get_logger(__name__)
@@ -85,6 +88,8 @@ class S3Bucket:
         self._connect = connect
         self._location = replace(origin.location, prefix="")
         self._has_md5_etags = origin.has_md5_etags
+        self._knows_etags = origin.is_tested
+        """Whether the origin has shown if its ETags are MD5s. Until then, the client does not compare them."""
 
     async def put_object(
         self, key: str, body: bytes, sha256: str, label: ObjectLabel, condition: OriginCondition
@@ -95,9 +100,12 @@ class S3Bucket:
             label = replace(label, metadata={**label.metadata, MD5_NAME: md5[:MD5_CHARS]})
         # The shipper repeats a shipment itself, since each attempt is a step of Tiering.tla.
         for _ in range(1 if WRITE in label.metadata else PUTS_MAX):
+            knew_etags = self._knows_etags
             try:
                 sent = given | _described(label) | _conditions(condition)
                 etag = _etag(await self._call_with_tags("put_object", sent, label.tags))
+                if not knew_etags and is_md5(etag) and etag != md5:
+                    await self._read_back(key, etag, body)
             except OtherBytesStored as error:
                 # The previous object is gone, so the condition now is that the wrong bytes are still there.
                 condition, reply = OriginCondition(error.reply.etag), error.reply
@@ -261,10 +269,26 @@ class S3Bucket:
         self._learn_etags(about.etag, body)
         return about, body
 
+    async def _read_back(self, key: str, etag: str, body: bytes) -> None:
+        """Check a write whose ETag is not the MD5 of `body`. Either the origin's ETags are opaque, or the bytes differ.
+
+        Raises OtherBytesStored, or OriginOutcomeUnknown if the object with this ETag cannot be read.
+        """
+        try:
+            _, stored = await self.get_object(key, 0, len(body) + 1, etag)
+        except OriginError as error:
+            raise OriginOutcomeUnknown(f"{key} has an unexpected ETag, and cannot be read back: {error}") from error
+        if stored != body:
+            raise OtherBytesStored(
+                f"the origin has stored other bytes for {key}", OriginReply(headers=(("etag", etag),))
+            )
+        self._knows_etags = True
+
     def _learn_etags(self, etag: str, body: bytes) -> None:
-        """Note if an untested origin has MD5s as ETags. Its fence shows that, and is read before any shipment."""
+        """Note if an untested origin has MD5s as ETags."""
         if not self._origin.is_tested and not self._has_md5_etags and 0 < len(body) <= INLINE_HASH_BYTES_MAX:
             self._has_md5_etags = etag == _md5(body)
+            self._knows_etags |= self._has_md5_etags
 
     async def _call(
         self,
