@@ -51,6 +51,8 @@ PROBE_EVERY_S: Final = 5.0
 FEATURES_PASSES: Final = 12
 WATCH_PASSES: Final = 600
 LINKED_KEY: Final = RESERVED + "linked"
+_NO_ETAG: Final = "0" * 32
+"""An ETag that no object has. It is well formed, since a strict store refuses any other with 400."""
 _EMPTY_MD5: Final = "d41d8cd98f00b204e9800998ecf8427e"
 
 
@@ -395,7 +397,7 @@ class OriginMonitor:
         """Write with a condition that never holds. Raises OriginError unless the origin takes writes."""
         key = self._prefix + PROBE_KEY
         try:
-            await self._origin_bucket.put(key, b"", if_match="no object has this etag")
+            await self._origin_bucket.put(key, b"", if_match=_NO_ETAG)
         except OriginChanged:
             self.checks_puts = True
             return
