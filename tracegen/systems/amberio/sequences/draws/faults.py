@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from tracegen.faults.registry import NEMESES
+from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
 from tracegen.systems.amberio.model.steps import Document
 from tracegen.systems.amberio.sequences.draws.draw import Draw, draws
 
@@ -19,14 +19,8 @@ _OF_ANY_CLUSTER: Final = (
     "mangle",
     "slow_disk",
 )
-_OF_ORIGINS: Final = (
-    "origin_down",
-    "origin_slow",
-    "origin_throttle",
-    "origin_lost_response",
-    "origin_cut",
-    "origin_late",
-)
+_OF_ORIGINS: Final = tuple(name for name in ORIGIN_NEMESES if name != "origin_refuse")
+"""The faults that clients see as an outage. The model does not predict which keys `origin_refuse` denies."""
 
 
 def nemesis_of(name: str) -> str:
@@ -59,5 +53,4 @@ for _name in _OF_ANY_CLUSTER:
 _declare("disk_full", 3, "full_disks")
 for _name in _OF_ORIGINS:
     _declare(f"default_{_name}", 0.3, "archive_faults")
-    if _name.startswith("origin_"):
-        _declare(_name, 2, "origin_faults")
+    _declare(_name, 2, "origin_faults")
