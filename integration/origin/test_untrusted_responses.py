@@ -26,6 +26,7 @@ from impl.origin.client.requests import OriginRequest
 from impl.origin.client.transport import HttpRequest, Transport
 from impl.origin.definition import Location, Origin
 from impl.services.recovery.store import SiteStore
+from tracegen.backends.origin_flaws import FLAWS
 from tracegen.backends.origin_responses import GATEWAY_PAGES, MALFORMED_LISTS, MALFORMED_OBJECTS, s3_error
 from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import Response
@@ -55,10 +56,11 @@ class Arriving:
 
 
 class Store:
-    """A correct S3, except that `deviate` may replace each request with another, or with a response."""
+    """A correct S3, except for its `flaw`. `deviate` may replace each request with another, or with a response."""
 
     def __init__(self, deviate: Callable[[HttpRequest], HttpRequest | Response] = lambda it: it, **known: Any) -> None:
         self.deviate, self.requests, self.s_per_byte = deviate, 0, 0.0
+        self.flaw = "none"
         self._loop = SimLoop()
         self.content = FakeBucket(self._loop.time)
         clock, origin = SimClock(self._loop), Origin("id", Location("bucket", "site/", "http://store"), **known)
@@ -73,7 +75,7 @@ class Store:
         self.requests += 1
         assert self.requests < 100, "the client does not give up"
         if isinstance(result := self.deviate(request), HttpRequest):
-            result = respond(self.content, result, cast(bytes, result.body))
+            result = respond(self.content, result, cast(bytes, result.body), self.flaw)
         headers = {name.decode(): value.decode() for name, value in result.headers.items()}
         return Arriving(result.status, headers, b"" if request.method == "HEAD" else result.body, self.s_per_byte)
 
@@ -89,18 +91,23 @@ def test_a_correct_store_passes_the_test_and_keeps_nothing_of_it() -> None:
     assert not store.content.objects and not store.content.uploads
 
 
-@pytest.mark.parametrize("operation", ["GET", "PUT", "DELETE", "copy", "batch", "refused"])
-def test_the_test_finds_slashes_that_only_one_operation_merges(operation: str) -> None:
-    def merge(request: HttpRequest) -> HttpRequest | Response:
-        if operation == "refused" and "s//" in request.url:
-            return s3_error(400, "XMinioInvalidObjectName")
-        if operation == "batch":
-            return replace(request, body=cast(bytes, request.body).replace(b"//", b"/"))
-        if operation == "copy":
-            return replace(request, headers={name: value.replace("//", "/") for name, value in request.headers.items()})
-        return replace(request, url=request.url.replace("s//", "s/")) if request.method == operation else request
+def test_a_store_that_refuses_empty_segments_is_not_trusted_with_them() -> None:
+    store = Store(lambda request: s3_error(400, "XMinioInvalidObjectName") if "s//" in request.url else request)
+    assert store.run(probe(store.client, "token")).may_mistake("/secret")
 
-    store = Store(merge)
+
+@pytest.mark.parametrize("flaw", [name for name in FLAWS if "ignores" in name])
+def test_the_test_finds_each_ignored_condition(flaw: str) -> None:
+    store = Store(mode="write_through")
+    store.flaw = flaw
+    found = store.run(probe(store.client, "token"))
+    assert found.ignored_conditions and bool(found.unsafe_conditions) == FLAWS[flaw].endangers_shipments
+
+
+@pytest.mark.parametrize("flaw", [name for name in FLAWS if "merges" in name])
+def test_the_test_finds_slashes_that_only_one_operation_merges(flaw: str) -> None:
+    store = Store()
+    store.flaw = flaw
     found = store.run(probe(store.client, "token"))
     assert found.may_mistake("/secret") and not found.ignored_conditions and not store.content.objects
 
@@ -110,11 +117,8 @@ def test_an_untested_store_is_not_trusted_with_empty_segments() -> None:
 
 
 def test_the_test_finds_that_if_match_is_ignored_on_a_missing_key() -> None:
-    def check_only_objects(request: HttpRequest) -> HttpRequest:
-        is_there = request.url.partition("?")[0].endswith(tuple(store.content.objects))
-        return request if is_there else without(request, "if-match")
-
-    store = Store(check_only_objects)
+    store = Store()
+    store.flaw = "write_ignores_missing_key"
     ignored = store.run(probe(store.client, "token")).ignored_conditions
     assert ignored == ("CompleteMultipartUpload If-Match", "CopyObject If-Match", "PutObject If-Match")
     assert not store.content.objects
@@ -168,13 +172,25 @@ def test_a_response_that_arrives_a_byte_at_a_time_is_given_up() -> None:
     assert "4 bytes in 80 s" in raised.value.detail
 
 
-def test_a_document_that_an_untested_store_has_altered_is_written_again() -> None:
+def test_an_untested_store_with_opaque_etags_is_read_back_only_once() -> None:
+    def hide_md5(request: HttpRequest) -> Response:
+        response = respond(store.content, without(request, "if-match"), cast(bytes, request.body))
+        return Response(response.status, response.headers | {b"etag": b"1" * 32}, response.body)
+
+    store = Store(hide_md5, is_tested=False)
+    for key in "abc":
+        store.run(store.bucket.put(key, b"body"))
+    assert store.requests == 4
+
+
+@pytest.mark.parametrize("is_first_write", [False, True])
+def test_a_document_that_an_untested_store_has_altered_is_written_again(is_first_write: bool) -> None:
     def alter_once(request: HttpRequest) -> HttpRequest:
         unchecked = without(request, "x-amz-checksum-sha256", "x-amz-meta-amberio-sha256")
         return request if next(numbers) else replace(unchecked, body=b"wrong")
 
     store, numbers = Store(is_tested=False), count()
-    etag = store.run(store.bucket.put("manifest", b"first"))
+    etag = None if is_first_write else store.run(store.bucket.put("manifest", b"first"))
     store.deviate = alter_once
     store.run(store.bucket.put("manifest", b"right", if_match=etag))
     assert store.content.objects["manifest"][1] == b"right"

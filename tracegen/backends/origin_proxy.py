@@ -7,7 +7,7 @@ the node that sent it, and a delayed one may arrive when nobody waits for it any
 import asyncio
 import random
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Final, Literal, cast
@@ -15,7 +15,8 @@ from urllib.parse import unquote
 
 import httptools
 
-from tracegen.backends.origin_responses import draw_response, s3_error
+from tracegen.backends.origin_flaws import FLAWS, StoreRequest
+from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding, s3_error
 from tracegen.backends.proxy import HOST, reset
 from tracegen.core.cluster import OriginRoute, Response
 
@@ -25,7 +26,7 @@ RESPONSE_S: Final = 60.0
 FASTEST_LATE: Final = 0.3
 """A late request is delayed by at least this share of `late_s`."""
 WRITES: Final = ("PUT", "POST", "DELETE")
-_OF_A_HOP: Final = (b"connection", b"keep-alive", b"expect", b"transfer-encoding", b"content-length")
+_OF_A_HOP: Final = ("connection", "keep-alive", "expect", "transfer-encoding", "content-length")
 
 Fate = Literal["cut request", "cut response", "throttle", "lose", "late"]
 
@@ -68,12 +69,11 @@ class Request:
         except ValueError:
             return None
 
-    def forwarded(self) -> bytes:
-        """The request's bytes, for a connection that closes after the response."""
-        lines = [self.method.encode() + b" " + self.target + b" HTTP/1.1\r\n"]
-        lines += [name + b": " + value + b"\r\n" for name, value in self.headers if name.lower() not in _OF_A_HOP]
-        lines.append(b"connection: close\r\ncontent-length: %d\r\n\r\n" % len(self.body))
-        return b"".join(lines) + self.body
+    def forwarded(self) -> StoreRequest:
+        """Return the request without the headers that concern only the node's connection."""
+        headers = {name.decode().lower(): value.decode("latin-1") for name, value in self.headers}
+        kept = {name: value for name, value in headers.items() if name not in _OF_A_HOP}
+        return StoreRequest(self.method, self.target.decode("latin-1"), kept, bytes(self.body))
 
 
 class OriginProxy:
@@ -157,6 +157,8 @@ class OriginProxy:
             return
         if (drawn := draw_response(self.way, self._draw, request.method, request.key, request.stored)) is not None:
             client.respond(_encode(request, drawn))
+            if isinstance(drawn, EndlessResponse) and request.method != "HEAD":
+                await client.stream(padding(self.way))
             return
         if fate is not None:
             self.way.done[fate.partition(" ")[0]] += 1
@@ -226,19 +228,29 @@ class OriginProxy:
             self.way.done["refused as old"] += 1
             return _failure(request, 403, "RequestTimeTooSkewed", "the request is too old")
         try:
-            async with asyncio.timeout(RESPONSE_S):
-                reader, writer = await asyncio.open_connection(*self._origin)
-                try:
-                    writer.write(request.forwarded())
-                    response = await reader.read(-1)
-                finally:
-                    writer.close()
+            for attempt in FLAWS[self.way.flaw].attempts(request.forwarded()):
+                response = await _exchange(self._origin, attempt)
+                if not response.startswith(b"404", len(b"HTTP/1.1 ")):
+                    break
         except (OSError, TimeoutError) as error:
             return _failure(request, 500, "InternalError", f"the origin does not answer: {error}")
         head, _, body = response.partition(b"\r\n\r\n")
         status, *lines = head.split(b"\r\n")
         kept = [line for line in lines if line.partition(b":")[0].lower() != b"connection"]
         return b"\r\n".join([status, *kept]) + b"\r\n\r\n" + body
+
+
+async def _exchange(address: tuple[str, int], request: StoreRequest) -> bytes:
+    """Send a request on a new connection, and return the response's bytes. Raises OSError and TimeoutError."""
+    headers = {**request.headers, "connection": "close", "content-length": len(request.body)}
+    lines = [f"{request.method} {request.target} HTTP/1.1", *(f"{name}: {value}" for name, value in headers.items())]
+    async with asyncio.timeout(RESPONSE_S):
+        reader, writer = await asyncio.open_connection(*address)
+        try:
+            writer.write("\r\n".join(lines).encode("latin-1") + b"\r\n\r\n" + request.body)
+            return await reader.read(-1)
+        finally:
+            writer.close()
 
 
 def _failure(request: Request, status: int, code: str, why: str) -> bytes:
@@ -260,6 +272,8 @@ class _Client(asyncio.Protocol):
         self._parser = httptools.HttpRequestParser(self)
         self._request = Request()
         self._transport: asyncio.Transport | None = None
+        self._may_write = asyncio.Event()
+        self._may_write.set()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
@@ -267,7 +281,14 @@ class _Client(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
+        self._may_write.set()
         self._proxy.left(self)
+
+    def pause_writing(self) -> None:
+        self._may_write.clear()
+
+    def resume_writing(self) -> None:
+        self._may_write.set()
 
     def data_received(self, data: bytes) -> None:
         try:
@@ -303,6 +324,15 @@ class _Client(asyncio.Protocol):
         """Send the response, if the connection is still open."""
         if self._transport is not None:
             self._transport.write(response)
+
+    async def stream(self, pieces: Iterable[bytes]) -> None:
+        """Send pieces as fast as the node reads them, until it disconnects. After the last, reset the connection."""
+        for piece in pieces:
+            await self._may_write.wait()
+            if self._transport is None or self._transport.is_closing():
+                return
+            self._transport.write(piece)
+        self.end()
 
     def end(self) -> None:
         """Reset the connection."""

@@ -6,10 +6,27 @@ statement about an object.
 
 import hashlib
 import random
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from tracegen.core.cluster import OriginRoute, Response
+
+READ_BYTES_MAX: Final = 32 * 1024 * 1024
+"""More than the largest document that a node accepts, together with what the buffers of a connection hold."""
+OVERREAD: Final = "overread"
+"""The counter in `OriginRoute.done` of the endless responses of which the node has read READ_BYTES_MAX."""
+_PADDING: Final = b" " * (256 * 1024)
+
+
+class EndlessResponse(Response):
+    """A response whose `body` is followed by `padding` for as long as the node reads."""
+
+
+def padding(route: OriginRoute) -> Iterator[bytes]:
+    """Yield the rest of an endless response. After READ_BYTES_MAX, count an OVERREAD; the caller then disconnects."""
+    for _ in range(READ_BYTES_MAX // len(_PADDING)):
+        yield _PADDING
+    route.done[OVERREAD] += 1
 
 
 def _response(status: int, body: str, headers: Mapping[str, str] | None = None) -> Response:
@@ -38,8 +55,9 @@ DENIALS: Final = (
     s3_error(400, "ExpiredToken"),
     s3_error(404, "NoSuchBucket"),
 )
+_MODIFIED: Final = {"last-modified": "Wed, 01 Jan 2025 00:00:00 GMT"}
 MALFORMED_OBJECTS: Final = (
-    _response(206, "x", {"etag": '"e"', "content-range": f"bytes 0-0/{2**70}"}),
+    _response(206, "x", {"etag": '"e"', "content-range": f"bytes 0-0/{2**70}", **_MODIFIED}),
     _response(206, "x", {"etag": '"e"', "content-range": "bytes 0-0/*"}),
     _response(206, "x", {"etag": '"e"', "content-range": "bytes 0-0/1"}),
     _response(206, "x", {"content-range": "bytes 0-0/1"}),
@@ -47,6 +65,11 @@ MALFORMED_OBJECTS: Final = (
 MALFORMED_LISTS: Final = (
     _response(200, "<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>k"),
     _response(200, ""),
+    _response(200, "<ListBucketResult><IsTruncated>true</IsTruncated></ListBucketResult>"),  # It never advances.
+)
+ENDLESS_DOCUMENTS: Final[tuple[Response, ...]] = (
+    EndlessResponse(200, {b"content-length": b"%d" % (6 << 30)}, b"<ListBucketResult>"),
+    EndlessResponse(500, {}, b"<Error><Code>InternalError</Code><Message>"),
 )
 
 
@@ -70,7 +93,8 @@ def draw_response(
     if is_hit("deny"):
         return rng.choice(DENIALS)
     if method in ("GET", "HEAD") and is_hit("malform"):
-        return rng.choice(MALFORMED_OBJECTS if key else MALFORMED_LISTS)
+        malformed: tuple[Response, ...] = MALFORMED_OBJECTS if key else MALFORMED_LISTS
+        return rng.choice(malformed + ENDLESS_DOCUMENTS)
     if stored is not None and is_hit("alter"):
         return _response(200, "", {"etag": f'"{hashlib.md5(stored + b"?", usedforsecurity=False).hexdigest()}"'})
     return None

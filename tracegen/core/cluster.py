@@ -99,7 +99,7 @@ class RouteFaults:
     - `refuse`: 403 AccessDenied for this share of all keys, always the same ones.
     - `gateway`: a gateway responds with a page of its own, such as a 404 that is no error of S3.
     - `deny`: the origin responds that the access key is revoked or has expired, or that the bucket is missing.
-    - `malform`: the response to a read lacks fields, or has impossible sizes.
+    - `malform`: the response to a read lacks fields, has impossible sizes, or never ends.
     - `alter`: a PutObject is confirmed with the ETag of other bytes, and its own bytes are not stored.
     """
 
@@ -129,6 +129,8 @@ class OriginRoute:
 
     faults: RouteFaults = field(default_factory=RouteFaults)
     done: Counter[str] = field(default_factory=Counter)
+    flaw: str = "none"
+    """How the store deviates from S3 throughout the run; a name from `tracegen.backends.origin_flaws`."""
 
 
 class OriginEntry(msgspec.Struct, frozen=True):

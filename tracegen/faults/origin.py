@@ -168,7 +168,7 @@ class OriginDeny(_RequestFault):
 
 
 class OriginMalform(_RequestFault):
-    """The responses to some reads lack fields, or have impossible sizes."""
+    """The responses to some reads lack fields, have impossible sizes, or never end."""
 
     name = "origin_malform"
     predicate = "gets malformed responses from the origin"

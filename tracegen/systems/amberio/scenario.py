@@ -10,6 +10,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Final
 
+from tracegen.backends.origin_flaws import FLAWS
 from tracegen.core.errors import ScenarioError
 from tracegen.core.nemesis import Capability
 from tracegen.core.reading import TableReader
@@ -179,12 +180,13 @@ def _settings(reader: TableReader) -> dict[str, Knob]:
 class SharedOriginShape:
     """The run's S3 is the origin of shared buckets (`origin/shared_buckets.py`), and the origin's faults hit it.
 
-    `cache_bytes` is the nodes' `cache.size_bytes`.
+    `cache_bytes` is the nodes' `cache.size_bytes`. `flaw` names the store's deviation from S3 in `FLAWS`.
     """
 
     ttl_s: float
     serves_stale: bool
     cache_bytes: int
+    flaw: str = "none"
 
 
 OF_SHARED: Final = (
@@ -205,6 +207,7 @@ def _shared_origin(reader: TableReader) -> SharedOriginShape:
         reader.number("ttl_s", 1.0, 0.0, 3600.0),
         reader.flag("serves_stale", False),
         reader.integer("cache_bytes", 2**26, 2**16, BYTES_MAX),
+        reader.choice("flaw", "none", tuple(FLAWS)),
     )
     reader.finish()
     return shape

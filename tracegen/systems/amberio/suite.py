@@ -30,6 +30,7 @@ from tracegen.systems.amberio.operations import LISTS, Listed
 from tracegen.systems.amberio.operators import Operators, RemoteOperators
 from tracegen.systems.amberio.origin.attachment import attach
 from tracegen.systems.amberio.origin.audit import audit, finalized_early
+from tracegen.systems.amberio.origin.misbehaviour import FlawClients, ReadLimitAudit
 from tracegen.systems.amberio.origin.s3 import ProxiedOrigin
 from tracegen.systems.amberio.origin.shared_buckets import SharedBucketClients
 from tracegen.systems.amberio.probes import until_connected
@@ -80,8 +81,13 @@ def workloads_of(
         to_origin = (
             inspected.origin_connection if inspected else lambda: cast(ProxiedOrigin, cluster.origin).connection()
         )
-        clients = SharedBucketClients(scenario, context, to_origin, mutants)
-        return [clients] if shape.changes == "none" else [clients, operators]
+        flaw = scenario.shared_origin.flaw
+        return [
+            SharedBucketClients(scenario, context, to_origin, mutants),
+            *([FlawClients(scenario, cluster, flaw, to_origin)] if flaw != "none" else []),
+            *([operators] if shape.changes != "none" else []),
+            ReadLimitAudit(cluster),
+        ]
     recorder = ObjectRecorder(context.recorder)
     shared = Shared(seed, scenario.key_prefix, scenario.keys, scenario.workload, cluster, recorder, api_of(scenario))
     common = scenario, context, shared
@@ -93,6 +99,7 @@ def workloads_of(
         SettingsRace(shared, scenario.duration_s) if scenario.workload.settings_every_s else None,
         FinalWrites(*common) if must_live else None,
         OriginAudit(*common) if scenario.origin.is_there else None,
+        ReadLimitAudit(cluster) if scenario.origin.is_there else None,
         convergence,
         TombstoneAudit(*common) if must_live else None,
     )

@@ -7,6 +7,7 @@ from functools import cache
 from itertools import count
 from typing import Final
 
+from tracegen.backends.origin_flaws import FLAWS
 from tracegen.core.nemesis import FaultSpec
 from tracegen.faults.registry import LOSES_COPIES, ORIGIN_NEMESES
 from tracegen.systems.amberio import scenario as scenarios
@@ -246,6 +247,8 @@ OVERTAKING_SHARE: Final = 0.5
 OUTAGE_SHARE: Final = 0.6
 """Of the seeds whose origin fails as another fault ends: only then do clients see what a cache has kept."""
 OUTAGE_S: Final = 1.5
+FLAW_SHARE: Final = 0.5
+"""The share of the seeds whose store deviates from S3."""
 
 
 def shared_buckets(seed: int) -> AmberioScenario:
@@ -271,9 +274,15 @@ def shared_buckets(seed: int) -> AmberioScenario:
         repeat_share=rng.choice((0.0, 0.6)),
         sizes=CACHED_SIZES[rng.randint(0, 2) :][: rng.randint(1, 4)],
     )
-    shared = SharedOriginShape(rng.choice(TTL_S), rng.random() < 0.7, rng.choice(CACHE_BYTES))
+    shared = SharedOriginShape(rng.choice(TTL_S), rng.random() < 0.7, rng.choice(CACHE_BYTES), _flaw(seed))
     scenario = replace(scenario, duration_s=duration_s, origin=NO_ORIGIN, shared_origin=shared)
     return replace(scenario, cluster=shape, workload=load, faults=tuple(faults))
+
+
+def _flaw(seed: int) -> str:
+    """Draw at most one flaw, since a node that detects one flaw may thereby be safe from a second that it misses."""
+    rng = random.Random(f"{seed}/swarm/flaw")
+    return rng.choice([name for name in FLAWS if name != "none"]) if rng.random() < FLAW_SHARE else "none"
 
 
 def _overtaking(rng: random.Random, duration_s: float, target: str, most_ms: float = 400.0) -> FaultSpec:

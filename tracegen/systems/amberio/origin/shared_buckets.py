@@ -80,6 +80,9 @@ class SharedBucketClients(Workload):
     async def set_up(self) -> None:
         if isinstance(self._cluster, PluginCluster):
             await self.until_recovered()
+        assert self._cluster.origin is not None
+        for node in self._cluster.nodes:
+            self._cluster.origin.route(node).flaw = self._origin.flaw
         for site in SITES:
             await attach(
                 self._cluster, site, KEY_PREFIX, ttl_s=self._origin.ttl_s, serves_stale=self._origin.serves_stale
@@ -229,6 +232,12 @@ class SharedBucketClients(Workload):
 
     def _outcome(self, request: _Request, response: Response) -> tuple[Outcome, str]:
         status = response.status
+        if status == 200 and request.function == "list" and texts(response, "IsTruncated") == ["true"]:
+            if "origin_malform" not in self._nemeses:
+                self._problems.append("a list is truncated, although all keys fit into one page")
+            return "failed", "truncated"
+        if status == 501 and "expected" in request.argument and self._origin.flaw.startswith("write_ignores"):
+            return "failed", str(status)
         if status < 300 or (status, request.function) == (404, "read"):
             return "ok", ""
         if status in (404, 412) and "expected" in request.argument:

@@ -9,10 +9,11 @@ import base64
 import contextvars
 import hashlib
 import random
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from email.utils import formatdate
+from itertools import chain
 from typing import Final, cast
 from urllib.parse import parse_qsl, quote, unquote, urlsplit
 from xml.sax.saxutils import escape
@@ -27,7 +28,8 @@ from impl.origin.client.transport import HttpRequest, HttpResponse, TransportErr
 from impl.origin.connector import Connector
 from impl.origin.definition import AccessKey, Location, Origin
 from impl.origin.environment import origin_environment
-from tracegen.backends.origin_responses import draw_response
+from tracegen.backends.origin_flaws import FLAWS, StoreRequest
+from tracegen.backends.origin_responses import EndlessResponse, draw_response, padding
 from tracegen.core.cluster import OriginRoute, Response
 from tracegen.systems.amberio.scripting import xml
 from tracegen.systems.amberio.sim.environment import SimRandom
@@ -78,7 +80,7 @@ class SimTransport:
             if (drawn := draw_response(route, self._rng, request.method, key, body if is_put else None)) is not None:
                 return drawn
             if self.serve is None:
-                return respond(self._bucket.fake_bucket, request, body)
+                return respond(self._bucket.fake_bucket, request, body, route.flaw)
             return contextvars.Context().run(asyncio.ensure_future, self.serve(request, body))
 
         try:
@@ -97,6 +99,8 @@ class SimTransport:
         reply = await asyncio.shield(reply) if isinstance(reply, asyncio.Future) else reply
         whole = _refusal(reply) if isinstance(reply, BucketFailure) else cast(Response, reply)
         content = b"" if request.method == "HEAD" else whole.body
+        if content and isinstance(whole, EndlessResponse):
+            return _Arriving(whole, chain([content], padding(route), [None]), self.open_responses)
         middle = self._rng.randint(0, len(content))
         pieces = [content[:middle], None if content and self._rng.random() < route.faults.cut else content[middle:]]
         return _Arriving(whole, [piece for piece in pieces if piece != b""], self.open_responses)
@@ -120,7 +124,7 @@ def open_bucket(
 class _Arriving:
     """An `HttpResponse`. The connection breaks at a piece that is None."""
 
-    def __init__(self, whole: Response, pieces: list[bytes | None], open_responses: set[HttpResponse]) -> None:
+    def __init__(self, whole: Response, pieces: Iterable[bytes | None], open_responses: set[HttpResponse]) -> None:
         self.status = whole.status
         self.headers = {name.decode(): value.decode("latin-1") for name, value in whole.headers.items()}
         self._pieces = iter(pieces)
@@ -152,12 +156,19 @@ class DirectConnection:
         return None
 
 
-def respond(bucket: FakeBucket, request: HttpRequest, body: bytes) -> Response:
-    """Execute a request at this instant."""
-    try:
-        return _Request(bucket, request, body).execute()
-    except BucketFailure as failure:
-        return _refusal(failure)
+def respond(bucket: FakeBucket, request: HttpRequest, body: bytes, flaw: str = "none") -> Response:
+    """Execute a request at this instant, as a store with this flaw would."""
+    url = urlsplit(request.url)
+    endpoint = f"{url.scheme}://{url.netloc}" if url.netloc else ""
+    received = StoreRequest(request.method, request.url.removeprefix(endpoint), request.headers, body)
+    for method, target, headers, content in FLAWS[flaw].attempts(received):
+        try:
+            response = _Request(bucket, HttpRequest(method, endpoint + target, headers, b""), content).execute()
+        except BucketFailure as failure:
+            response = _refusal(failure)
+        if response.status != 404:
+            break
+    return response
 
 
 class _Request:

@@ -5,7 +5,7 @@ import hashlib
 import random
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -16,6 +16,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from impl.tests.waiting import until
+from tracegen.backends.origin_responses import ENDLESS_DOCUMENTS, OVERREAD
 from tracegen.core.cluster import OriginEntry, RouteFaults
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio.origin.s3 import BUCKET, ProxiedOrigin, process_server
@@ -93,6 +94,7 @@ class World:
         for node in ("n1", "n2"):
             self.origin.route(node).faults = RouteFaults()
             self.origin.route(node).done.clear()
+            self.origin.route(node).flaw = "none"
             self.origin._proxies[node]._draw = random.Random(node)  # keeps tests independent of their order
             self.origin.end_hanging_requests(node)
 
@@ -324,3 +326,36 @@ def test_an_origin_that_cannot_start_says_why(tmp_path: Path, monkeypatch: pytes
 
     with pytest.raises(HarnessError, match=r"(?s)exit code 1\n.*no moto here"):
         asyncio.run(main())
+
+
+def test_a_flawed_store_ignores_if_match_only_on_a_missing_key(world: World) -> None:
+    world.origin.route("n1").flaw = "write_ignores_missing_key"
+    world.run(world.put("n1", b"first", IfMatch='"other"'))
+    with pytest.raises(ClientError, match="PreconditionFailed"):
+        world.run(world.put("n1", b"second", IfMatch='"other"'))
+
+
+@pytest.mark.parametrize(("flaw", "left"), [("none", b"body"), ("batch_merges_slashes", None)])
+def test_only_a_flawed_store_deletes_another_spelling_of_a_key(world: World, flaw: str, left: bytes | None) -> None:
+    world.origin.route("n1").flaw = flaw
+    world.run(world.put("n1", b"body"))
+    world.run(world.ask("n1", "delete_objects", Delete={"Objects": [{"Key": KEY.replace("/", "//")}]}))
+    assert world.run(world.body()) == left
+
+
+@pytest.mark.parametrize(("mebibytes", "overreads"), [(9, 0), (100, 1)])
+def test_reading_too_much_of_an_endless_response_is_counted(world: World, mebibytes: int, overreads: int) -> None:
+    proxy = world.origin._proxies["n1"]
+
+    async def read() -> None:
+        reader, writer = await asyncio.open_connection(*proxy.address)
+        writer.write(b"GET /bucket HTTP/1.1\r\n\r\n")
+        with suppress(ConnectionError, EOFError):
+            for _ in range(mebibytes):
+                await reader.readexactly(2**20)
+        writer.close()
+        await until(lambda: not proxy._working)
+
+    with patch("tracegen.backends.origin_proxy.draw_response", return_value=ENDLESS_DOCUMENTS[0]):
+        world.run(read())
+    assert proxy.way.done[OVERREAD] == overreads
