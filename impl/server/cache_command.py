@@ -87,7 +87,8 @@ def cache(
             try:
                 origin = _attach(session, bucket, fields, default_region)
             except AmberioError:
-                if _has_no_origin(session):
+                # In an exclusive mode, a failed attempt may have left a fence that only this site can use again.
+                if fields.get("mode") in (None, "shared") and _has_no_origin(session):
                     may_be_attached.clear()
                 raise
         options.warn_of_ignored_conditions(origin)
