@@ -17,6 +17,7 @@ from tracegen.systems.amberio.targets.behaviours import (
     leases,
     outbox,
     quota,
+    records,
     register,
     versions,
 )
@@ -25,7 +26,7 @@ from tracegen.systems.amberio.targets.behaviours.walks import Behaviour, step_na
 from tracegen.systems.amberio.targets.case import Case, RunResult, TargetScenario
 
 BEHAVIOURS: Final = 100
-BEHAVIOURS_OF: Final = {"register": 300, "versions": 25}
+BEHAVIOURS_OF: Final = {"register": 300, "tiering": 25, "versions": 25}
 """How many each seed generates."""
 ADAPTERS: Final[Mapping[str, type[Adapter]]] = {
     "register": register.RegisterAdapter,
@@ -36,6 +37,7 @@ ADAPTERS: Final[Mapping[str, type[Adapter]]] = {
     "leases": leases.LeasesAdapter,
     "outbox": outbox.OutboxAdapter,
     "quota": quota.QuotaAdapter,
+    "tiering": records.RecordsAdapter,
     "versions": versions.VersionsAdapter,
 }
 SCENARIOS: Final = {spec: TargetScenario(f"the code follows spec/{spec}", range(1, 4)) for spec in ADAPTERS}
