@@ -27,7 +27,7 @@ from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, only_since, read_traces
 from checker.trace.checkpoint import Checkpoint
-from checker.trace.load import Traces
+from checker.trace.load import Traces, trace_files
 from checker.trace.manifest import Manifest
 from checker.trace.piece import Piece
 from checker.untrusted import require_regular_files
@@ -137,10 +137,7 @@ class _Verification:
         if manifest.spec is not None and not _has_step(manifest, traces):
             reason = f"no event is a step of {manifest.name}: none has an `action` or `steps` in the manifest"
             self.checks.append(Check(TRACE, reasons=[reason]))
-        kinds = {traces.kinds[number] for number in set(traces.kind)} if manifest.also else set()
-        for other in manifest.also:
-            if any(canary.event in kinds for canary in other.canaries):
-                self._replay_also(other, tool, jvms)
+        self._replay_others(manifest, traces, tool, jvms)
 
     def verdict(self) -> Verdict:
         """The verdict on what has been checked."""
@@ -203,7 +200,10 @@ class _Verification:
     def _check_history(self, manifest: Manifest, traces: Traces) -> None:
         if manifest.history is None:
             self._notes.append("the manifest names no check of clients' histories, so none was made")
-        elif by := self._run_file.history_checked_by:
+            return
+        run = TracedRun(self._run_dir, manifest, traces)
+        model = str(manifest.path.parent / manifest.history if manifest.history.endswith(".py") else manifest.history)
+        if by := self._run_file.history_checked_by:
             self._notes.append(f"the history was not checked here: run.json says that {by} did so during the run")
             self.checks.append(run_check(unstopped(self._run_file, traces)))
         elif self._run_file.traces_only and not (self._run_dir / HISTORY_FILE).exists():
@@ -212,20 +212,29 @@ class _Verification:
         elif manifest.log is None and _has_only_traces(self._run_dir):
             self._notes.append("there are only traces, so no client history was checked")
         else:
-            model = manifest.path.parent / manifest.history if manifest.history.endswith(".py") else manifest.history
-            self.checks += check_traced_history(TracedRun(self._run_dir, manifest, traces), str(model))
+            self.checks += check_traced_history(run, model)
             self._notes.append(REAL_TIME)
             if not self._run_file.operations and (self._run_dir / "run.json").is_file():
                 self._notes.append("run.json counts no operations, so nothing shows that the history is complete")
+            return
+        self._notes += find_model(model).left_unchecked(run)
+
+    def _replay_others(self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, jvms: int) -> None:
+        """Replay each manifest of `also` for which the run has events."""
+        for other in manifest.also:
+            reads_node_traces = manifest.log and not other.log and trace_files(self._run_dir / "traces")
+            if reads_node_traces or traces.of_kinds({canary.event for canary in other.canaries}):
+                self._replay_also(other, tool, jvms)
 
     def _replay_also(self, manifest: Manifest, tool: tlc.Replayer, jvms: int) -> None:
-        """Replay the same traces against another spec."""
+        """Replay the same run against another spec."""
         self._details.spec += f" and {manifest.name}"
         with self._stage("load"):
             traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
         with Replay(manifest, traces, tool, jvms=jvms, timeout_s=self._options.timeout_s) as replay:
             self._start(replay, behaviours_of(traces, manifest, self._options.order_seed))
             self._finish(replay)
+        self._replay_others(manifest, traces, tool, jvms)
 
     def _start(self, replay: Replay, behaviours: list["array[int]"]) -> None:
         self.checks.append(Check(TRACE, observations=sum(map(len, behaviours))))

@@ -75,6 +75,10 @@ class Model(ABC):
         """Check a run's history. Override it to compare the history with the traces. Raises CannotCheck."""
         return [check_history(self, read_history(run.directory))]
 
+    def left_unchecked(self, run: TracedRun) -> list[str]:
+        """Return notes on what else remains unchecked if `check_run` is skipped, as for a run without a history."""
+        return []
+
     def describe(self, operation: Operation) -> str:
         """An operation in one line, for reports."""
         return str(operation)

@@ -416,10 +416,12 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
 
 
 def _beside(main: Manifest, others: Sequence[Manifest]) -> Manifest:
-    """Manifests of the same traces: each ignores the events of the others."""
+    """Return `main` with its `also`. Manifests that read the same files ignore each other's events."""
+    separate = [each for each in others if each.log != main.log]
+    others = [each for each in others if each.log == main.log]
     kinds = main.ignored.union(main.kinds, *(other.kinds for other in others))
     also = (dataclasses.replace(each, ignored=kinds.difference(each.kinds), stop=main.stop) for each in others)
-    return dataclasses.replace(main, ignored=kinds.difference(main.kinds), also=tuple(also))
+    return dataclasses.replace(main, ignored=kinds.difference(main.kinds), also=(*also, *separate))
 
 
 def json_schema() -> dict[str, Any]:

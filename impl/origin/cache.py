@@ -47,7 +47,7 @@ class Cache(Job):
         self.origins = origins
         self._calls = CacheCalls(context, self.respond)
         self.pages = Pages(context, self._calls, read_budget)
-        self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced)
+        self._blocks = blocks = Blocks(store, self._calls, self._fetch, context.settings.advanced, context.tracer)
         events = open_shared_trace("cache", context.settings.cache.trace_file, context.topology.node_id, context.locks)
         self._trace = CacheTrace(events, context.random)
         self.owners = Owners(registers, self._calls, context.clock, context.random, self._trace)

@@ -15,6 +15,7 @@ import msgspec
 from msgspec import Meta
 
 from impl.base.model import Ballot
+from impl.protocol.origin_events import OriginEvent
 from impl.protocol.stripe_events import StripeEvent
 
 SCHEMA: Final = 1
@@ -580,5 +581,6 @@ TraceEvent = (
     | Scan
     | List
     | StripeEvent
+    | OriginEvent
 )
 """Every kind of event, for one path, several, or all; in the order of `spec/README.md`."""

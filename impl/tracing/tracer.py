@@ -9,7 +9,7 @@ A kill can lose only lines that were not flushed. The durable events among them 
 incarnation completes the file with them (`complete`). So a trace matches the disk exactly.
 
 With a `share` below 1, only the paths that a hash selects are traced, on all nodes the same, and the events of
-all paths. Lists and stripes, which span paths, are not. A trace with `bytes_max` rotates (`impl/tracing/segments.py`).
+all paths. Lists, stripes, lookups and pages are not. A trace with `bytes_max` rotates (`impl/tracing/segments.py`).
 
 With tracing off there is no file, ids are "", and everything here returns immediately.
 """
@@ -19,6 +19,7 @@ import re
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from contextvars import ContextVar
+from itertools import count
 from pathlib import Path
 from typing import Final, Protocol
 
@@ -52,10 +53,14 @@ class Tracer(Protocol):
 
     enabled: bool
     is_complete: bool
-    """Is everything traced: all paths, lists and stripes?"""
+    """Is everything traced: all paths, lists, stripes, lookups and pages?"""
 
     def traces(self, path: str) -> bool:
         """Are this path's events written? If not, they need not be built."""
+        ...
+
+    def new_id(self) -> str:
+        """Return an id that is unique in the cluster's traces, or "" unless everything is traced."""
         ...
 
     def emit(self, event: events.TraceEvent) -> str:
@@ -94,6 +99,9 @@ class NoTrace:
 
     def traces(self, path: str) -> bool:
         return False
+
+    def new_id(self) -> str:
+        return ""
 
     def rotate(self) -> None:
         return None
@@ -153,6 +161,7 @@ class FileTrace:
         self._commits: dict[int, int] = {}
         self._writer = _Lines(self._file, node_id, incarnation, 0, disk or RealDisk(), buffer_bytes)
         self._incarnation = incarnation
+        self._ids = count(1)
         self._now_ms = now_ms
         self._flushed = flushed
         self._last_commits: dict[int, int] = {}
@@ -167,6 +176,9 @@ class FileTrace:
 
     def traces(self, path: str) -> bool:
         return self.is_complete or xxhash.xxh3_64_intdigest(path.encode()) < self._hash_end
+
+    def new_id(self) -> str:
+        return f"{self._node_id}.{self._incarnation}-{next(self._ids)}" if self.is_complete else ""
 
     def emit(self, event: events.TraceEvent) -> str:
         if not self.is_complete and not (

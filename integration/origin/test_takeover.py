@@ -64,9 +64,11 @@ class Registers:
     async def head(self, path: str) -> Head | None:
         return self.heads.get(path)
 
-    async def run(self, path: str, change: Change, absent_until_s: float) -> None:
-        if head := apply(change, self.heads.get(path)).head:
-            self.heads[path] = head
+    async def run(self, path: str, change: Change, **_: object) -> Mock:
+        result = apply(change, self.heads.get(path))
+        if result.head:
+            self.heads[path] = result.head
+        return Mock(result=result)
 
     async def page(self, prefix: str, limit: int, after: str | None, *_: bool, **__: bool) -> Listing:
         paths = sorted(path for path in self.heads if path.startswith(prefix) and path > (after or ""))

@@ -7,51 +7,51 @@
 (* Equal ETags mean equal bytes, so an ETag stands for a page's content.   *)
 (* It does not matter which node keeps a page.  The reader's ETag comes    *)
 (* from Cache.tla, and may be of any age.  The code is blocks.py and       *)
-(* pages.py in impl/origin/pages; it writes no trace.                      *)
+(* pages.py in impl/origin/pages; pages.toml replays its events.           *)
 (***************************************************************************)
-EXTENDS Naturals, Sequences
-
-CONSTANTS ETag, PageCount
 
 VARIABLES
     current,    \* the ETag at the origin
-    pages,      \* the pages in any node's cache
+    pages,      \* the pages in any node's cache, as [etag, place, content]
     etag,       \* the ETag in the header of the response
-    sent        \* the contents of its pages so far
+    sent        \* its pages so far
 
 vars == <<current, pages, etag, sent>>
 
-Init == current \in ETag /\ pages = {} /\ etag \in ETag /\ sent = <<>>
+NoETag == ""
 
-Replace == current' \in ETag /\ UNCHANGED <<pages, etag, sent>>
+Init == current = NoETag /\ pages = {} /\ etag = NoETag /\ sent = {}
+
+Replace(version) == current' = version /\ UNCHANGED <<pages, etag, sent>>
 
 (* For this reader or another, ahead of it, or after it has gone.          *)
-Fetch(ifMatch, number) ==
+Fetch(ifMatch, places) ==
     /\ ifMatch = current
-    /\ pages' = pages \cup {[etag |-> ifMatch, number |-> number, content |-> current]}
+    /\ pages' = pages \cup [etag : {ifMatch}, place : places, content : {current}]
     /\ UNCHANGED <<current, etag, sent>>
 
-Evict(page) == pages' = pages \ {page} /\ UNCHANGED <<current, etag, sent>>
+Evict(some) == pages' = pages \ some /\ UNCHANGED <<current, etag, sent>>
 
-Send(page) ==
-    /\ page.etag = etag
-    /\ page.number = Len(sent) + 1
-    /\ sent' = Append(sent, page.content)
+Send(some) ==
+    /\ some \subseteq pages
+    /\ \A page \in some : page.etag = etag
+    /\ sent' = sent \cup some
     /\ UNCHANGED <<current, pages, etag>>
 
 (* After a failed fetch, the node looks the key up again if it has sent    *)
 (* nothing.  Otherwise it closes the connection, and the client retries.   *)
-StartAgain == sent = <<>> /\ etag' \in ETag /\ UNCHANGED <<current, pages, sent>>
-Close == sent' = <<>> /\ UNCHANGED <<current, pages, etag>>
+Start(version) == sent = {} /\ etag' = version /\ UNCHANGED <<current, pages, sent>>
+Close == sent' = {} /\ UNCHANGED <<current, pages, etag>>
 
+(* The parameters are read off the step, so that TLC can check a step with *)
+(* any ETags and places.  PagesMC enumerates the steps for a few of them.  *)
 Next ==
-    \/ Replace \/ StartAgain \/ Close
-    \/ \E ifMatch \in ETag, number \in 1..PageCount : Fetch(ifMatch, number)
-    \/ \E page \in pages : Evict(page) \/ Send(page)
+    \/ Replace(current') \/ Start(etag') \/ Close
+    \/ Send(sent' \ sent)
+    \/ \E new \in pages' \ pages : Fetch(new.etag, {page.place : page \in pages' \ pages})
+    \/ Evict(pages \ pages')
 
 Spec == Init /\ [][Next]_vars
 
-OneVersion == \A number \in DOMAIN sent : sent[number] = etag
-
-THEOREM NoResponseMixesTwoVersions == Spec => []OneVersion
+OneVersion == \A page \in sent : page.content = etag
 =============================================================================

@@ -15,7 +15,7 @@
 (* origin keeps what is finalized, which takes the same wait.  Each age is *)
 (* measured on one node, so only the rates of clocks matter.               *)
 (* impl/origin/exclusive/lookup.py and overlay.py have the actions of a    *)
-(* node.                                                                   *)
+(* node.  lookup.toml replays their events.                                *)
 (***************************************************************************)
 EXTENDS Integers
 
@@ -29,16 +29,18 @@ ASSUME Object \subseteq Nat \ {Missing} /\ Lifetime \in Nat \ {0}
 
 VARIABLES
     register,      \* a Value, where Missing is a tombstone; or None
+    wasForgotten,  \* an earlier register may have been forgotten: its slot has a floor (Healing)
     origin,        \* the Value at the origin
     unchanged,     \* for how long the origin has had it, up to Lifetime
     response,      \* [node -> [value, age]]  its last response, and the time since the request
     written,       \* history: the Value that clients must see
     wasWrong       \* history: a client was answered with another
 
-vars == <<register, origin, unchanged, response, written, wasWrong>>
+vars == <<register, wasForgotten, origin, unchanged, response, written, wasWrong>>
 
 Init ==
     /\ register = None
+    /\ wasForgotten \in BOOLEAN
     /\ origin \in Value
     /\ unchanged = Lifetime
     /\ response = [n \in Node |-> [value |-> None, age |-> Lifetime]]
@@ -50,7 +52,7 @@ Older(age) == IF age < Lifetime THEN age + 1 ELSE age
 Tick ==
     /\ unchanged' = Older(unchanged)
     /\ response' = [n \in Node |-> [response[n] EXCEPT !.age = Older(@)]]
-    /\ UNCHANGED <<register, origin, written, wasWrong>>
+    /\ UNCHANGED <<wasForgotten, register, origin, written, wasWrong>>
 
 -----------------------------------------------------------------------------
 (* A put or a delete.  One that depends on what it finds is preceded by Import or Answer. *)
@@ -58,43 +60,45 @@ Tick ==
 Write(value) ==
     /\ register' = value
     /\ written' = value
-    /\ UNCHANGED <<origin, unchanged, response, wasWrong>>
+    /\ UNCHANGED <<wasForgotten, origin, unchanged, response, wasWrong>>
 
 Ship ==
     /\ register \notin {None, origin}
     /\ origin' = register
     /\ unchanged' = 0
-    /\ UNCHANGED <<register, response, written, wasWrong>>
+    /\ UNCHANGED <<wasForgotten, register, response, written, wasWrong>>
 
 (* Collect a tombstone, or drop the register of a clean object. *)
 Forget ==
     /\ register = origin
     /\ unchanged >= Lifetime
     /\ register' = None
+    /\ wasForgotten' = TRUE
     /\ UNCHANGED <<origin, unchanged, response, written, wasWrong>>
 
 -----------------------------------------------------------------------------
 (* At any time: a list asks before it knows which paths have registers. *)
 Ask(n) ==
     /\ response' = [response EXCEPT ![n] = [value |-> origin, age |-> 0]]
-    /\ UNCHANGED <<register, origin, unchanged, written, wasWrong>>
+    /\ UNCHANGED <<wasForgotten, register, origin, unchanged, written, wasWrong>>
 
-(* The node finds no register, and then that its response has not expired. *)
+(* The node finds no register, and then that its response has not expired.     *)
+(* If nothing was ever forgotten, the path was never written: any age will do. *)
 Counts(n) ==
     /\ register \in {None}
     /\ response[n].value # None
-    /\ response[n].age < Lifetime
+    /\ wasForgotten => response[n].age < Lifetime
 
 Import(n) ==
     /\ Counts(n)
     /\ response[n].value \in Object
     /\ register' = response[n].value
-    /\ UNCHANGED <<origin, unchanged, response, written, wasWrong>>
+    /\ UNCHANGED <<wasForgotten, origin, unchanged, response, written, wasWrong>>
 
 Answer(n) ==
     /\ Counts(n)
     /\ wasWrong' = (wasWrong \/ response[n].value # written)
-    /\ UNCHANGED <<register, origin, unchanged, response, written>>
+    /\ UNCHANGED <<wasForgotten, register, origin, unchanged, response, written>>
 
 Next ==
     \/ Tick \/ Ship \/ Forget

@@ -11,6 +11,10 @@
 (* proposed, a body that was sent (the object names the Ship that wrote    *)
 (* it), another node's record.  So these events, too, commute with all     *)
 (* events that no path of edges connects them to.                          *)
+(*                                                                         *)
+(* What a probe found, whether a shipment is the first, and whether bytes  *)
+(* have returned are compared with the origin's own logs: see claims.py    *)
+(* and origin.py in checker/history/amberio.                               *)
 (***************************************************************************)
 EXTENDS Register, Tiering, TraceData
 

@@ -15,6 +15,7 @@ import msgspec
 from defusedxml.ElementTree import fromstring
 
 from impl.base.errors import InvalidArgument, OriginUnavailable
+from impl.origin.client.exchange import EXCHANGE, HEADER
 from impl.origin.client.transport import HttpRequest
 from impl.origin.definition import AccessKey, Location, Origin
 
@@ -72,6 +73,8 @@ def signed(request: OriginRequest, origin: Origin, key: AccessKey | None, now_ms
         url += "?" + "&".join(f"{name}={quote(value, safe='')}" for name, value in sorted(request.query.items()))
     headers = {"host": urlsplit(url).netloc, PAYLOAD_HASH: "UNSIGNED-PAYLOAD", **request.headers}
     headers |= required_headers(request, location)
+    if exchange_id := EXCHANGE.get():
+        headers[HEADER] = quote(exchange_id)
     if isinstance(request.body, bytes) and PAYLOAD_HASH not in request.headers:
         headers[PAYLOAD_HASH] = hashlib.sha256(request.body).hexdigest()
     if isinstance(request.body, bytes) and request.method in ("PUT", "POST"):

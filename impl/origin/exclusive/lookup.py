@@ -34,10 +34,12 @@ from impl.node.coordinator.coordinator import Chosen, Coordinator
 from impl.node.coordinator.reader import Reader
 from impl.origin.bucket import labels
 from impl.origin.bucket.interface import OriginObject
+from impl.origin.client.exchange import in_exchange
 from impl.origin.exclusive.fetcher import body_at
 from impl.origin.exclusive.importer import Importer, checked, described
 from impl.origin.exclusive.resolver import Resolver, Route
 from impl.origin.exclusive.tier import OriginTier
+from impl.origin.exclusive.trace import NEVER_ASKED, Asked, LookupTrace
 from impl.origin.pages.calls import LookUpPath
 from impl.origin.pages.pages import Pages
 from impl.protocol.change import adds_version, is_overwrite
@@ -83,6 +85,7 @@ class Lookup:
         self._reader = reader
         self._coordinator = coordinator
         self._clock = context.clock
+        self._trace = LookupTrace(context)
         self._site = context.site_name
         self._random = context.random
         self._missing_max = context.settings.advanced.grace_timers_max
@@ -90,7 +93,7 @@ class Lookup:
         self._reserved = () if log_tier is None else (log_tier.prefix,)  # its files are not objects
         self.valid_s = context.settings.shipping.lookup_lifetime_s / 2
         """For how long a response counts, from before its request. The other half allows for the rates of clocks."""
-        self._missing_since_s: OrderedDict[tuple[str, str], float] = OrderedDict()
+        self._missing: OrderedDict[tuple[str, str], Asked] = OrderedDict()
         self._asking: dict[str, asyncio.Event] = {}
         self._waiters = Waiters()
 
@@ -117,7 +120,7 @@ class Lookup:
 
     async def listed(self, tier: OriginTier, path: str) -> Head | None:
         """As `head`, for a path that an origin has just listed."""
-        self._missing_since_s.pop((tier.id, path), None)
+        self._missing.pop((tier.id, path), None)
         return (await self._find(path))[0]
 
     async def has_opaque_entries(self, tier: OriginTier) -> bool:
@@ -126,8 +129,8 @@ class Lookup:
 
     def forget_missing(self, prefix: str) -> None:
         """Ask again for the paths with this prefix that their origin did not have."""
-        for known in [each for each in self._missing_since_s if each[1].startswith(prefix)]:
-            del self._missing_since_s[known]
+        for known in [each for each in self._missing if each[1].startswith(prefix)]:
+            del self._missing[known]
 
     async def run(self, path: str, change: Write) -> Chosen:
         """Make a change that may depend on the origin's object. Raises what `head` and `Coordinator.run` do."""
@@ -185,7 +188,7 @@ class Lookup:
         may_forward: bool = True,
     ) -> tuple[Head | None, float]:
         """The head, and until when the path has no object if it is found without a register."""
-        asked: dict[str, float] = {}
+        asked: dict[str, Asked] = {}
         for attempt in range(ATTEMPTS_MAX):
             route = await self._resolver.route(path)  # first: a transfer that ends after the read may import the path
             concurrent = self._asking.get(path)  # its import may come too late for the read, and yet end before it
@@ -196,9 +199,10 @@ class Lookup:
                 await self._admit(path, head)
             if decides(route, head):
                 return head, -math.inf
-            since_s = self._missing_since_s.get((tier.id, path), asked.get(tier.id, -math.inf))
-            if self._clock.monotonic_s() - since_s < self.valid_s:
-                return head, since_s + self.valid_s
+            missing = self._missing.get((tier.id, path), asked.get(tier.id, NEVER_ASKED))
+            if (read_s := self._clock.monotonic_s()) - missing.at_s < self.valid_s:
+                self._trace.answer(missing, path, read_s, [(head, tier.id)])
+                return head, missing.at_s + self.valid_s
             note_miss()
             if (concurrent := concurrent or self._asking.get(path)) and not attempt and not is_optional:
                 with self._waiters.waiting_for(path):
@@ -212,7 +216,7 @@ class Lookup:
                     if not (body_bytes == FIRST_BYTES and may_forward and await self._forward(tier, path)):
                         await self._import(tier, path, head, body_bytes, admits, is_optional)
                 # other lookups may displace the entry before the next attempt
-                asked[tier.id] = self._missing_since_s.get((tier.id, path), -math.inf)
+                asked[tier.id] = self._missing.get((tier.id, path), NEVER_ASKED)
             finally:
                 asking.set()
                 if self._asking.get(path) is asking:
@@ -224,18 +228,19 @@ class Lookup:
         node, calls = self._pages.nodes_for(body_at(tier, path, "", 0), 0)[0], self._pages.calls
         if node == calls.node_id:
             return False
-        asked_s = self._clock.monotonic_s()
+        asked = self._trace.begin()
         with suppress(AmberioError, TimeoutError):  # the next attempt is made here
             async with asyncio.timeout(min(FORWARD_S, self.valid_s)):
                 if (missing_s := await calls.ask_other(node, LookUpPath(path), float)) > 0:
-                    self._note_missing(tier, path, asked_s + min(missing_s - self.valid_s, 0))
+                    self._trace.ask(asked, path, "peer")
+                    self._note_missing(tier, path, Asked(asked.at_s + min(missing_s - self.valid_s, 0), asked.id))
         return True
 
-    def _note_missing(self, tier: OriginTier, path: str, since_s: float) -> None:
-        self._missing_since_s[tier.id, path] = since_s
-        self._missing_since_s.move_to_end((tier.id, path))
-        if len(self._missing_since_s) > self._missing_max:
-            self._missing_since_s.popitem(last=False)
+    def _note_missing(self, tier: OriginTier, path: str, asked: Asked) -> None:
+        self._missing[tier.id, path] = asked
+        self._missing.move_to_end((tier.id, path))
+        if len(self._missing) > self._missing_max:
+            self._missing.popitem(last=False)
 
     async def _admit(self, path: str, head: Head) -> None:
         await self._coordinator.run(path, Admit(head.origin_etag, head.generation))
@@ -244,20 +249,25 @@ class Lookup:
         self, tier: OriginTier, path: str, found: Head | None, body_bytes: int, admits: bool, is_optional: bool
     ) -> None:
         """Write the head of the origin's object in the place of `found`, or remember that there is none."""
-        asked_s, has_records = self._clock.monotonic_s(), await self.importer.sources_of(path)
-        asked, tier = tier, await self._moved_to(path) or tier
+        asked, has_records = self._trace.begin(), await self.importer.sources_of(path)
+        source, tier = tier, await self._moved_to(path) or tier
         asking = _ask(tier, path, body_bytes, OPTIONAL_S if is_optional else None)
-        about, body = await unless_client_leaves(asking, is_shared=lambda: path in self._waiters) or (None, None)
+        with in_exchange(asked.id):
+            about, body = await unless_client_leaves(asking, is_shared=lambda: path in self._waiters) or (None, None)
+        etag = about.etag if about else None
         if about is not None and self._resolver.hides(tier, labels.seen(about, self._site)):
             about = None
         if about is not None and await self._resolver.is_stale(tier, path, labels.seen(about, self._site)):
             about = None
+        self._trace.ask(asked, path, "origin", etag, is_hidden=etag is not None and about is None)
         plain = None if about is None else await described(tier, path, about, self._site)
         if about is not None and plain is not None:
             plain = await checked(self._resolver.site, tier, path, about, plain)
         is_theirs = about is not None and await self._is_foreign(tier, path, about)
         change = await self.importer.head_from_records(tier, path, about, plain, is_theirs) if has_records else None
-        if change is None and about is not None and plain is not None:
+        if change is not None:  # The head comes from records, which Lookup.tla does not have.
+            asked = Asked(asked.at_s)
+        elif about is not None and plain is not None:
             if body is not None and (about.size_bytes > INLINE_BODY_BYTES_MAX or labels.ENCRYPTED in about.metadata):
                 await self._pages.put(
                     body_at(tier, path, about.etag, plain.stored_bytes), 0, body[: plain.stored_bytes]
@@ -265,10 +275,10 @@ class Lookup:
                 body = None
             change = with_terms(_import_of(plain, body, is_theirs), is_blind=is_theirs and not admits)
         if change is None:
-            self._note_missing(asked, path, asked_s)
+            self._note_missing(source, path, asked)
             return
         if isinstance(change, Put) and change.parts:  # fetching them may have taken any time
-            asked_s = self._clock.monotonic_s()
+            asked = Asked(self._clock.monotonic_s())
             if (again := await _ask(tier, path, 0)) is None or again[0].etag != change.terms.origin_etag:
                 return
         change = replace(
@@ -277,8 +287,21 @@ class Lookup:
             condition=Condition("generation_is", generation=found.generation if found else 0),
             terms=replace(change.terms, origin=tier.id),
         )
-        if await self._is_source(asked, path):
-            await self._coordinator.run(path, change, absent_until_s=asked_s + self.valid_s)
+        if await self._is_source(source, path):
+            await self._write_import(path, change, found, asked)
+
+    async def _write_import(self, path: str, change: Write, found: Head | None, asked: Asked) -> None:
+        """Write an imported head (spec: Import). Raises LookupExpired, and the other errors of `Coordinator.run`."""
+        vacant_at_s: float | None = None
+
+        async def note_vacancy() -> None:
+            nonlocal vacant_at_s
+            vacant_at_s = self._clock.monotonic_s()
+
+        chosen = await self._coordinator.run(
+            path, change, absent_until_s=asked.at_s + self.valid_s, confirm=note_vacancy
+        )
+        self._trace.imported(asked, path, found, chosen.result, vacant_at_s)
 
     async def _moved_to(self, path: str) -> OriginTier | None:
         """The target of a move, if a site that was lost meanwhile has shipped the path or its deletion there."""

@@ -38,6 +38,7 @@ from impl.origin.definition import origin_of
 from impl.origin.exclusive.lookup import Lookup, decides
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OriginTier
+from impl.origin.exclusive.trace import LookupTrace
 from impl.protocol.lineage import is_multipart
 
 LIST_S: Final = 30.0
@@ -55,6 +56,7 @@ class Overlay:
     def __init__(self, context: NodeContext, resolver: Resolver, lookup: Lookup, lister: Lister) -> None:
         self._settings = context.settings
         self._clock = context.clock
+        self._trace = LookupTrace(context)
         self._resolver = resolver
         self._lookup = lookup
         self._lister = lister
@@ -115,7 +117,7 @@ class Overlay:
         self, sources: list[OriginTier], prefix: str, rows: int, after: str | None, with_older: bool
     ) -> tuple[Listing, Entries, str | None]:
         """The next registers, the entries that these do not hide, and the path up to which both are complete."""
-        asked_s = self._clock.monotonic_s()
+        asked = self._trace.begin()
         entries: Entries = {}
         ends: list[str] = []
         for tier in sources:
@@ -124,12 +126,16 @@ class Overlay:
             found, end = await _list(tier, prefix, rows, after)
             entries |= {path: (tier, entry) for path, entry in found.items() if await self._belongs(tier, path, entry)}
             ends += filter(None, (end,))
+        self._trace.ask(asked, prefix, "list")
         own = await self._lister.page(prefix, rows, after, True, with_older)
-        if self._clock.monotonic_s() - asked_s >= self._lookup.valid_s:
+        read_s = self._clock.monotonic_s()
+        if read_s - asked.at_s >= self._lookup.valid_s:
             raise self._lookup.too_slow(prefix)
         for path, head in own.items:
             if path in entries and decides(await self._resolver.route(path), head):
                 del entries[path]
+        overruled = ((head, entries[path][0].id) for path, head in own.items if path in entries)
+        self._trace.answer(asked, prefix, read_s, overruled)
         return own, entries, min(filter(None, (*ends, own.next_after)), default=None)
 
     async def _belongs(self, tier: OriginTier, path: str, entry: OriginEntry) -> bool:

@@ -34,6 +34,7 @@ from impl.node.coordinator.attempts import AttemptQueues
 from impl.node.coordinator.reader import ChosenHead, Reader
 from impl.origin.bucket import labels, records
 from impl.origin.bucket.interface import PUTS_MAX, OriginCondition
+from impl.origin.client.exchange import in_exchange
 from impl.origin.exclusive.assigner import Assigner
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.staging.records import StagedUpload
@@ -417,7 +418,8 @@ class Shipper:
     async def _probe(self, path: str, known: ChosenHead, head: Head) -> ProbeResult | None:
         """What the origin holds for this head; None if there is a newer head, which must be read first."""
         await self._registers.read_or_bypass(path)  # traces the register as this incarnation found it
-        seen = await self._seen(path, head, is_new=is_first(head))
+        with in_exchange(known.event):
+            seen = await self._seen(path, head, is_new=is_first(head))
         if seen.generation > head.generation:
             # read after the probe: whatever the origin holds was chosen before
             newest = await self._reader.known(path)

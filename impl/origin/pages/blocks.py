@@ -17,11 +17,14 @@ from typing import Final
 from impl.base.errors import AmberioError, NegativeResponse, OriginUnavailable, Overloaded, ReplacedMeanwhile
 from impl.base.shares import Holder, Shares
 from impl.config.limits import AdvancedSettings
+from impl.origin.client.exchange import EXCHANGE, in_exchange
 from impl.origin.client.requests import OriginRequest
 from impl.origin.connections import Origins
 from impl.origin.disk.file import Name
 from impl.origin.disk.store import CacheStore
 from impl.origin.pages.calls import Body, CacheCalls, PagesRead, PutPages, ReadPages
+from impl.origin.pages.trace import PageTrace
+from impl.tracing.tracer import Tracer
 
 FETCHES_MAX: Final = 32
 """Concurrent fetches from one origin. Each holds up to a block in memory, and a copy while that is stored."""
@@ -61,7 +64,11 @@ async def fetch_range(origins: Origins, body: Body, start: int, stop: int) -> Pi
 class Blocks:
     """Answers `ReadPages` and `PutPages`."""
 
-    def __init__(self, store: CacheStore, calls: CacheCalls, fetch: FetchRange, advanced: AdvancedSettings) -> None:
+    def __init__(
+        self, store: CacheStore, calls: CacheCalls, fetch: FetchRange, advanced: AdvancedSettings, tracer: Tracer
+    ) -> None:
+        self._new_id = tracer.new_id
+        self._trace = PageTrace(tracer, calls.node_id, advanced.cache_page_bytes)
         self._store = store
         self._calls = calls
         self._fetch = fetch
@@ -77,18 +84,18 @@ class Blocks:
         """Returns once these bytes are here, even if their fetch goes on. Raises Overloaded, and as `FetchRange`."""
         names = self._names(call.body, call.start, call.stop)
         first, stop = names[0], self._end(call.body, names[-1])
-        wanted = slice(0) if call.is_prefetch else slice(call.start - first.start, call.stop - first.start)
         pending = {name: self._pending[name] for name in names if name in self._pending}
         cached = {} if len(pending) == len(names) else await self._store.read(first, stop, is_hit=not call.is_prefetch)
         if len(whole := cached.get(first, b"")) == stop - first.start:
-            return PagesRead(whole[wanted], is_hit=True)
+            return PagesRead(self._send(call, first.start, [whole]), is_hit=True)
         pages = dict(self._pages_in(cached))
         missing = [name for name in names if name not in pages and name not in pending]
         for run in self._consecutive([name for name in missing if name not in self._pending]):
             if not self._shares.may_take(Holder(origin=call.body.origin_id), PENDING_PAGES_MAX):
                 raise Overloaded("too many reads wait for this bucket's origin; slow down")
             self._wanted_until_s |= dict.fromkeys(run, -math.inf)
-            self._begin(call.body, run, None)
+            with in_exchange(self._new_id()):
+                self._begin(call.body, run, None)
         pending |= {name: self._pending[name] for name in missing}
         is_hit = all(page.done() for page in pending.values())
         queued = [name for name in pending if name in self._wanted_until_s]
@@ -106,14 +113,16 @@ class Blocks:
             if result is None:
                 return await self.read(call)
             pages[name] = result
-        return PagesRead(b"" if call.is_prefetch else b"".join(map(pages.__getitem__, names))[wanted], is_hit)
+        return PagesRead(self._send(call, first.start, [pages[name] for name in names]), is_hit)
 
     async def small_body(self, body: Body) -> bytes | None:
         """The whole body, if it is one page and cached."""
         if not 0 < body.size_bytes <= self._page_bytes:
             return None
         name = self._name(body, 0)
-        return (await self._store.read(name, body.size_bytes)).get(name)
+        if page := (await self._store.read(name, body.size_bytes)).get(name):
+            self._trace.sent(body, 0, page)
+        return page
 
     async def put(self, call: PutPages) -> None:
         """Cache bytes that another request has at hand."""
@@ -122,11 +131,20 @@ class Blocks:
             stop -= stop % self._page_bytes
         if start < stop:
             pages = call.content[start - call.start : stop - call.start]
+            self._trace.fetched(call.body, start, pages)
             await self._store.put_behind({self._name(call.body, start): pages})
 
     def adopt(self, body: Body, span: range, pieces: Pieces) -> asyncio.Task[None]:
         """Take over a response with whole pages of one block, as if it were a fetch of ours."""
         return self._begin(body, self._names(body, span.start, span.stop), pieces)
+
+    def _send(self, call: ReadPages, start: int, pages: Sequence[_Page]) -> bytes:
+        """Return the bytes that a call wants from these pages, which begin at `start` (spec: Send of Pages.tla)."""
+        if call.is_prefetch:
+            return b""
+        content = b"".join(pages)
+        self._trace.sent(call.body, start, content)
+        return content[call.start - start : call.stop - start]
 
     def _begin(self, body: Body, names: Sequence[Name], pieces: Pieces | None) -> asyncio.Task[None]:
         pending: dict[Name, _Pending] = {name: asyncio.get_running_loop().create_future() for name in names}
@@ -144,6 +162,7 @@ class Blocks:
                     return
                 try:
                     async for name, page in self._resuming(body, names.copy(), pieces):
+                        self._trace.fetched(body, name.start, page, EXCHANGE.get())
                         received.append(page)
                         pending[name].set_result(page)
                 except AmberioError as error:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from impl.base.errors import AmberioError, NegativeResponse, OriginOutcomeUnknown, OutcomeUnknown, ReplacedMeanwhile
 from impl.base.request_scope import unless_client_leaves
 from impl.base.requester import note_miss
+from impl.origin.client.exchange import in_exchange
 from impl.origin.client.link import Traffic
 from impl.origin.client.requests import OriginRequest
 from impl.origin.client.responses import OriginResponse
@@ -119,7 +120,8 @@ class SharedBucket:
         named, is_durable = self._key(request.key), self.origin.serves_stale
         begun = self._begin(named)
         note = await self.owners.ask(begun, named, lambda term: TakeNote(named, term, begun), Note)
-        response, _ = await self._ask([request.key], request)
+        with in_exchange(note.exchange):
+            response, _ = await self._ask([request.key], request)
         description, content = result_of(response)
         if description.etag is not None:
             if (modified := await self._last_modified(request.key, response)) is None:

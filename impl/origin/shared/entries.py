@@ -8,6 +8,7 @@ import msgspec
 
 from impl.base.errors import AmberioError, OriginRefused
 from impl.node.context import NodeContext
+from impl.origin.client.exchange import in_exchange
 from impl.origin.connections import Origins
 from impl.origin.disk.file import Name
 from impl.origin.disk.store import CacheStore
@@ -153,7 +154,8 @@ class Entries:
 
     async def _ask_and_publish(self, call: Lookup, note: Note, hint: Entry | None) -> Found:
         client = await self._origins.current_client(call.key.bucket, call.key.origin_id)
-        found = await self._misses.ask(client, call.key, call.wanted, hint.description if hint else None)
+        with in_exchange(note.exchange):
+            found = await self._misses.ask(client, call.key, call.wanted, hint.description if hint else None)
         self._trace.emit("Ask", call.key, found.description, exchange=note.exchange, is_durable=False)
         await self._owners.ask(
             note.exchange, call.key, lambda term: Publish(call.key, term, note, found.description, False), type(None)

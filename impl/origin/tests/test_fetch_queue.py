@@ -14,6 +14,7 @@ from impl.origin.pages.blocks import Blocks, Pieces
 from impl.origin.pages.calls import Body, NodeCalls, ReadPages
 from impl.origin.pages.pages import Pages
 from impl.tests.waiting import run_in_idle_time
+from impl.tracing.tracer import NoTrace
 
 
 class TwoNodes:
@@ -26,7 +27,7 @@ class TwoNodes:
         self._calls = NodeCalls[ReadPages](context, lambda call: self.blocks.read(call))
         calls = Mock(ask=self._calls.ask_other, spawn=self._calls.spawn, by_preference=lambda _: ["n2"])
         store = AsyncMock(read=AsyncMock(return_value={}))
-        self.blocks: Blocks = Blocks(store, calls, self._fetch, AdvancedSettings())
+        self.blocks: Blocks = Blocks(store, calls, self._fetch, AdvancedSettings(), NoTrace())
         self._pages = Pages(context, calls, Budget(1, "bytes"))
 
     def read(self, key: str, origin_id: str = "slow") -> asyncio.Task[None]:

@@ -58,6 +58,9 @@ class Remembering:
     def touch(self, path: str, found: Register | None) -> None:
         self.touched.append((path, found))
 
+    def new_id(self) -> str:
+        return ""
+
     def touch_without_disk(self, path: str) -> None:
         self.touched.append((path, None))
 

@@ -26,6 +26,7 @@ from impl.origin.exclusive.eviction.confirmation import Confirmation
 from impl.origin.exclusive.eviction.usage import heads_below
 from impl.origin.exclusive.resolver import Resolver
 from impl.origin.exclusive.tier import OPAQUE_START, OriginTier
+from impl.origin.exclusive.trace import LookupTrace
 from impl.protocol.lineage import is_multipart, only_creates, own_operations
 from impl.protocol.operations import Condition, Evict, Forget, Put
 from impl.protocol.tiering import eviction_of
@@ -51,6 +52,7 @@ class RowEvictor:
     ) -> None:
         self._context = context
         self._advanced = context.settings.advanced
+        self._trace = LookupTrace(context)
         self._resolver = resolver
         self._confirmation = confirmation
         self._reader = reader
@@ -209,6 +211,8 @@ class RowEvictor:
             same = Condition("generation_is", generation=head.generation)
             write_id = f"evict-{context.random.token()}"
             change = Evict(head.generation) if head.deleted else Forget(write_id, same, context.clock.now_ms())
+            if (final := self._final_since.get(path)) and final[0] == head.generation:
+                self._trace.forget(path, context.clock.monotonic_s() - final[1])
             left = (await self._coordinator.run(path, change)).result.head
             self.evicted["registers"] += left is not None and left.is_dropped
 

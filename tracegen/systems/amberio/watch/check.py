@@ -87,7 +87,7 @@ def check_traces(run: Path) -> TraceResult:
                 text = f"{path}: {refused.action} {refused.id} breaks: {broken}"
                 anomalies.append(Anomaly(_DETAILS.sub("", broken), text, key=path, event=refused))
                 break
-    (striping,) = manifest.also
+    striping = manifest.also[0]
     anomalies += (*check_stripes(traces, striping.kinds), *check_locks(traces))
     return TraceResult(anomalies, len(traces), frozenset(reached))
 

@@ -214,6 +214,9 @@ class CheckedTrace:
     def touch(self, path: str, found: Register | None) -> None:
         self.touched.add(path)
 
+    def new_id(self) -> str:
+        return ""
+
     def touch_without_disk(self, path: str) -> None:
         """No event of that disk can follow."""
 

@@ -1,0 +1,52 @@
+"""Writes the events of spec/cache/Pages.tla. spec/cache/pages.toml maps them to its actions."""
+
+from collections.abc import Iterator
+from itertools import groupby
+from typing import Final
+
+import xxhash
+
+from impl.base.model import is_version
+from impl.origin.pages.calls import Body
+from impl.protocol import origin_events as events
+from impl.tracing.tracer import Tracer
+
+REGION_BYTES: Final = 16 * 1024 * 1024
+"""Each region of an object is replayed separately, which bounds the size of TLC's states."""
+
+
+class PageTrace:
+    """The trace of one node's pages. In each method, `content` consists of whole pages from the offset `start` on."""
+
+    def __init__(self, tracer: Tracer, node_id: str, page_bytes: int) -> None:
+        self._tracer = tracer
+        self._node_id = node_id
+        self._page_bytes = page_bytes
+
+    def fetched(self, body: Body, start: int, content: bytes | memoryview, exchange: str = "") -> None:
+        """Record pages before they are stored or served. The event is flushed, as they may outlive this process."""
+        if not self._tracer.is_complete:
+            return
+        for region, places in self._by_region(body, start, content):
+            fetch = events.Fetch(
+                region=region,
+                version=body.etag,
+                places=places,
+                exchange="" if is_version(body.path) else exchange,
+                origin_key=body.key,
+                is_labelled=body.is_labelled,
+            )
+            self._tracer.emit(fetch)
+        self._tracer.flush()
+
+    def sent(self, body: Body, start: int, content: bytes) -> None:
+        """Record the pages from which a reader of `body` is served."""
+        if self._tracer.is_complete:
+            for region, places in self._by_region(body, start, content):
+                self._tracer.emit(events.Send(region=region, version=body.etag, places=places))
+
+    def _by_region(self, body: Body, start: int, content: bytes | memoryview) -> Iterator[tuple[str, tuple[str, ...]]]:
+        view, size = memoryview(content), self._page_bytes
+        for number, offsets in groupby(range(0, len(view), size), lambda at: (start + at) // REGION_BYTES):
+            places = tuple(f"{start + at}:{xxhash.xxh32_hexdigest(view[at : at + size])}" for at in offsets)
+            yield f"region {number} of {body.key} at {body.origin_id} on {self._node_id}", places
