@@ -7,7 +7,7 @@ the node that sent it, and a delayed one may arrive when nobody waits for it any
 import asyncio
 import random
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Final, Literal, cast
@@ -80,7 +80,8 @@ class OriginProxy:
     """Listens at the address that a node has for its origin: `address`, set by `open`.
 
     `origin` is the real address. Requests signed more than `request_lifetime_s` ago are refused, as S3 does after 15
-    minutes. `late` counts the requests that are held back now.
+    minutes. `late` counts the requests that are held back now. `on_response` is called with the node, the key, the
+    request's headers and the head of the response, whenever the origin itself has answered.
     """
 
     def __init__(
@@ -88,6 +89,7 @@ class OriginProxy:
     ) -> None:
         self.node = node
         self.way = way
+        self.on_response: Callable[[str, str, Mapping[str, str], Response], None] = lambda *_: None
         self.late = 0
         self.address = ("", 0)
         self._origin = origin
@@ -236,6 +238,9 @@ class OriginProxy:
             return _failure(request, 500, "InternalError", f"the origin does not answer: {error}")
         head, _, body = response.partition(b"\r\n\r\n")
         status, *lines = head.split(b"\r\n")
+        if code := re.match(rb"\S+ (\d+)", status):
+            headers = {name.lower(): value.strip() for name, _, value in (line.partition(b":") for line in lines)}
+            self.on_response(self.node, request.key, request.forwarded().headers, Response(int(code[1]), headers, b""))
         kept = [line for line in lines if line.partition(b":")[0].lower() != b"connection"]
         return b"\r\n".join([status, *kept]) + b"\r\n\r\n" + body
 

@@ -30,5 +30,6 @@ inequality, and preconditions.py, versions.py and lists.py check what follows fr
 itself, rewrites.py finds what nodes wrote by themselves, served.py compares the responses with the nodes' traces,
 requests.py what nodes did for each request with its outcome, contents.py what reads returned with what was proposed,
 scans.py what replicas answered to lists with what they had accepted, and origin.py what arrived at the origin with
-what nodes sent. index.py knows the registers of single versions.
+what nodes sent. claims.py compares what nodes found there with the origin's responses.
+index.py knows the registers of single versions.
 """

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec import field
 
 from checker.history.amberio import (
+    claims,
     clients,
     existing,
     lists,
@@ -87,7 +88,10 @@ class Generations(Model):
             model=self.name,
             outcomes=dict(Counter[str](each.outcome for each in operations)),
         )
-        return [history, run_check(problem for problem in problems if problem not in about.problems)]
+        return [history, claims.check(run), run_check(problem for problem in problems if problem not in about.problems)]
+
+    def left_unchecked(self, run: TracedRun) -> list[str]:
+        return claims.not_compared(run)
 
     def describe(self, operation: Operation) -> str:
         return str(ObjectOperation.of(operation))

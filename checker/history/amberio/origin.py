@@ -5,6 +5,9 @@ unless the bytes were the same as those that the node had seen. And each `Invali
 has lost what was on record, must be explained by a late write; otherwise the record or the origin was wrong. An object
 that the origin took must name its `Ship`, or the `Stage` whose upload a `Ship` completed; and one that a trace calls
 `Shipped` must have been taken. An object of another writer may be replaced only if a trace has admitted it.
+
+The record also decides whether a shipment is the first of its register, and whether an evicted body has returned. The
+traces alone cannot, because they have the ETags of heads, which differ from the origin's after encryption or an upload.
 """
 
 from collections import defaultdict
@@ -22,7 +25,21 @@ RECORD: Final = "origin.ndjson"
 LINES_MAX: Final = 20
 _RESERVED: Final = "/.amberio"
 """Marks the keys that are no objects of clients, such as records of versions and the test of an attachment."""
-_KINDS: Final = ("Stage", "Ship", "Shipped", "Probe", "Invalidate", "Finalize", "Admit")
+_KINDS: Final = (
+    "Stage",
+    "Ship",
+    "Shipped",
+    "Probe",
+    "Invalidate",
+    "Finalize",
+    "Admit",
+    "Confirm",
+    "Evict",
+    "Collect",
+    "Propose",
+)
+_EVICTS_REGISTER: Final = "evict-"
+"""The beginning of the write id with which a node evicts the register of an object."""
 
 
 class OriginKeys(msgspec.Struct, frozen=True):
@@ -70,6 +87,11 @@ class OriginEvent(msgspec.Struct, frozen=True, kw_only=True):
     was_archived: int = 0
     waited_ms: int = 0
     time_ms: int = 0
+    by: str = ""
+    is_finalized: bool = False
+    has_returned: bool = False
+    was_generation: int = 0
+    write_id: str | None = None
 
     @property
     def id(self) -> str:
@@ -87,7 +109,8 @@ def check(run: Path, keys: OriginKeys) -> list[str]:
 
 def origin_events(traces: Path) -> list[OriginEvent]:
     """All origin events in the traces of a run."""
-    return list(run_events(traces, _KINDS, OriginEvent))
+    events = run_events(traces, _KINDS, OriginEvent)
+    return [each for each in events if each.event != "Propose" or (each.write_id or "").startswith(_EVICTS_REGISTER)]
 
 
 def contradictions(writes: Sequence[Arrival], events: Sequence[OriginEvent], keys: OriginKeys) -> Iterator[str]:
@@ -95,12 +118,14 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[OriginEvent], key
     ships: defaultdict[str, list[OriginEvent]] = defaultdict(list)
     deletions: defaultdict[str, set[int]] = defaultdict(set)
     invalidations: defaultdict[str, list[OriginEvent]] = defaultdict(list)
+    by_path: defaultdict[str, list[OriginEvent]] = defaultdict(list)
     for each in events:
+        by_path[each.path].append(each)
         if each.event == "Ship":
             ships[each.path].append(each)
         elif each.event == "Invalidate" and each.path.startswith(keys.paths):
             invalidations[each.path].append(each)
-        elif each.deleted:
+        elif each.event == "Probe" and each.deleted:
             deletions[each.path].add(each.generation)
     arrived: defaultdict[str, list[Arrival]] = defaultdict(list)
     for write in writes:
@@ -113,6 +138,7 @@ def contradictions(writes: Sequence[Arrival], events: Sequence[OriginEvent], key
         sent = [(_name_in_label(ship, stages), ship) for ship in ships[path]]
         yield from filter(None, (_is_as_sent(path, write, sent) for write in own if not write.is_foreign))
         yield from _destroyed(path, own, admitted)
+        yield from _false_lineage(own, by_path[path])
     for path in sorted(arrived.keys() | invalidations.keys()):
         done = list(_done(arrived[path], ships[path]))
         yield from (f"the origin went back: {path} {step}" for step in _removed_newer(done))
@@ -153,6 +179,30 @@ def _destroyed(path: str, writes: Sequence[Arrival], admitted: set[tuple[str, st
         is_theirs = before.is_foreign and before.etag and not before.generation
         if is_theirs and not after.is_foreign and (path, before.etag) not in admitted:
             yield f"{path}: a node has destroyed the object {before.etag} of another writer, which none had admitted"
+
+
+def _false_lineage(writes: Sequence[Arrival], events: Sequence[OriginEvent]) -> Iterator[str]:
+    """Yield a line for each event of one path that denies an earlier write of its register.
+
+    A node may err on the safe side: it need not recognise a first shipment, or that bytes are new.
+    """
+    taken = {each.generation: each.etag for each in writes if each.generation and each.ship and not each.is_refused}
+    tombstones = {each.generation for each in events if each.deleted}
+    taken |= {each.generation: None for each in events if each.event == "Shipped" and each.generation in tombstones}
+    ends = {each.was_generation for each in events if each.event == "Collect"}
+    ends |= tombstones & {each.generation for each in events if each.event in ("Evict", "Propose")}
+    for event in events:
+        claims_first = event.event == "Confirm" and event.is_finalized and event.by != "learned"
+        claims_new = event.event == "Evict" and not event.has_returned and taken.get(event.generation)
+        if not (claims_first or claims_new):
+            continue
+        began = max((end for end in ends if end < event.generation), default=0)
+        earlier = [taken[each] for each in sorted(taken) if began < each < event.generation]
+        subject = f"{event.path}: {event.id} says that generation {event.generation}"
+        if claims_first and earlier:
+            yield f"{subject} is the first shipment of its register, but the origin took {len(earlier)} before it"
+        if claims_new and any(old == taken[event.generation] != new for old, new in pairwise(earlier)):
+            yield f"{subject} has bytes that have not returned, but the origin had them before, and others in between"
 
 
 def _never_taken(writes: Sequence[Arrival], events: Sequence[OriginEvent], stages: set[str]) -> Iterator[str]:

@@ -12,9 +12,10 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from checker.history.model import Model
+from checker.history.amberio import claims
+from checker.history.model import Model, TracedRun
 from checker.operations import Operation
-from checker.verdict import Anomaly
+from checker.verdict import Anomaly, Check
 
 VERSION: Final = "version"
 """The function of a change in the origin's log. It takes no time."""
@@ -62,6 +63,12 @@ class SharedCache(Model):
                     yield found
                 elif each.function != "list" or access.etag:  # an object can be read after a list has omitted it
                     shown[access.site].append(_Shown(found, each))
+
+    def check_run(self, run: TracedRun) -> list[Check]:
+        return [*super().check_run(run), claims.check(run)]
+
+    def left_unchecked(self, run: TracedRun) -> list[str]:
+        return claims.not_compared(run)
 
     def is_evidence(self, operation: Operation) -> bool:
         return operation.function == "read" and _access(operation).stamp is not None

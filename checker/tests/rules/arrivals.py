@@ -1,7 +1,9 @@
-"""Runs whose origin got something other than their traces say."""
+"""Runs whose origin received or answered something other than their traces say."""
 
 import msgspec
+from msgspec.structs import replace
 
+from checker.history.amberio.claims import LoggedResponse
 from checker.history.amberio.model import ClusterRunFile
 from checker.history.amberio.origin import Arrival, OriginEvent
 from checker.tests.amberio.test_origin import ALL, FIRST, KEYS, SECOND, THIRD, delete, invalidation, put
@@ -12,6 +14,12 @@ def arrived(arrivals: list[Arrival], *events: OriginEvent) -> Records:
     return Records([], msgspec.to_builtins([*ALL, *events]), run=ClusterRunFile(origin=KEYS), arrivals=arrivals)
 
 
+def looked_up(path: str, etag: str | None) -> Records:
+    """Return a run with this result of a lookup. The origin has answered only that run/k has the ETag e1."""
+    ask = {"node": "n1", "event": "Ask", "lookup": "x", "subject": path, "source": "origin", "etag": etag}
+    return Records([], [ask], responses=[LoggedResponse("n1", "x", "cluster/run/k", "e1")])
+
+
 ONE, TWO, FOUR = put(FIRST, "e1"), put(SECOND, "e2"), put(THIRD, "e4")
 SHIPPED = OriginEvent(node="n1", incarnation=1, seq=9, event="Shipped", path="run/k", cause=(FIRST.id,))
 STAGE = OriginEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k", generation=1)
@@ -19,6 +27,14 @@ STAGE = OriginEvent(node="n1", incarnation=1, seq=8, event="Stage", path="run/k"
 THEIRS = Arrival(ONE.key, None, "e1", is_foreign=True)
 
 WRONG = {
+    "a lookup that denies the origin's object": looked_up("run/k", None),
+    "a lookup that invents an object": looked_up("run/other", "e1"),
+    "a second shipment that is called the first": arrived(
+        [ONE, TWO], replace(STAGE, event="Confirm", generation=2, by="ship", is_finalized=True)
+    ),
+    "an eviction that denies that its bytes have returned": arrived(
+        [ONE, TWO, put(THIRD, "e1")], replace(STAGE, event="Evict", generation=4)
+    ),
     "an upload that no Ship completed": arrived([put(FIRST, "e1", ship=STAGE.id)], STAGE),
     "a write over the object of another writer": arrived([THEIRS, TWO]),
     "a write that arrived without its condition": arrived([put(FIRST, "e1", condition="none")]),

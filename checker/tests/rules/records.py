@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from checker import history
+from checker.history.amberio.claims import RESPONSES, LoggedResponse
 from checker.history.amberio.model import ClusterRunFile
 from checker.history.amberio.operations import ObjectOperation
 from checker.history.amberio.origin import RECORD, Arrival
@@ -23,13 +24,14 @@ RunChecker = Callable[[], list[str]]
 
 @dataclass(frozen=True)
 class Records:
-    """A history, the trace of n1, the traces of other nodes, run.json, and what arrived at the origin."""
+    """A history, the trace of n1, the traces of other nodes, run.json, and what the origin received and answered."""
 
     operations: Sequence[ObjectOperation]
     trace: Sequence[Line] = ()
     others: Mapping[str, Sequence[Line]] = field(default_factory=dict)
     run: ClusterRunFile = field(default_factory=ClusterRunFile)
     arrivals: Sequence[Arrival] = ()
+    responses: Sequence[LoggedResponse] = ()
 
     def checker_in(self, folder: Path) -> RunChecker:
         """Write the records to this folder."""
@@ -38,12 +40,16 @@ class Records:
         for node, lines in {"n1": self.trace, **self.others}.items():
             if lines:
                 file = folder / "traces" / f"{node}.1.ndjson"
-                numbered = [{"seq": seq} | line for seq, line in enumerate(lines, start=1)]
+                numbered = [
+                    {"node": node, "incarnation": 1, "seq": seq} | line for seq, line in enumerate(lines, start=1)
+                ]
                 file.write_bytes(msgspec.json.Encoder().encode_lines(numbered))
                 traces.files.append(TraceFile(file, node, 1, 0, has_stop=lines[-1]["event"] == REGISTER.stop))
         write_operations(folder, self.operations)
         (folder / "run.json").write_bytes(msgspec.json.encode(self.run))
         (folder / RECORD).write_bytes(msgspec.json.Encoder().encode_lines(self.arrivals))
+        if self.responses:
+            (folder / RESPONSES).write_bytes(msgspec.json.Encoder().encode_lines(self.responses))
         return partial(_objections, "generations", history.TracedRun(folder, REGISTER, traces))
 
 

@@ -27,6 +27,7 @@ from tracegen.core.cluster import ExistingObject, OriginChange, OriginEntry, Ori
 from tracegen.core.errors import HarnessError, Lost, NotSent
 from tracegen.core.run_paths import last_lines
 from tracegen.systems.amberio.origin.metadata import GENERATION
+from tracegen.systems.amberio.origin.response_log import ResponseLog
 
 BUCKET: Final = "origin"
 SERVER: Final = "tracegen.systems.amberio.origin.s3_server"
@@ -87,6 +88,7 @@ class ProxiedOrigin:
         self._address = server.address
         self._routes = {node: OriginRoute() for node in nodes}
         self._lifetime_s = request_lifetime_s
+        self._responses = ResponseLog()
         self._proxies: dict[str, OriginProxy] = {}
 
     async def start(self, existing: Sequence[ExistingObject] = ()) -> None:
@@ -103,12 +105,14 @@ class ProxiedOrigin:
         self._changes.write_bytes(b"")
         for node, way in self._routes.items():
             proxy = self._proxies[node] = OriginProxy(node, self._address, way, self._lifetime_s, node)
+            proxy.on_response = self._responses.record
             await proxy.open(self._server.proxies_at)
 
     async def stop(self) -> None:
-        """Stop the proxies and the server. All objects are lost."""
+        """Stop the proxies and the server, and write the log of responses. All objects are lost."""
         for proxy in self._proxies.values():
             await proxy.close()
+        self._responses.write(self._changes.parent)
         if self._server.runner.state() != "gone":
             await self._server.runner.end(signal.SIGKILL, READ_S)
 

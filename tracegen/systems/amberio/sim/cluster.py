@@ -387,6 +387,8 @@ class SimCluster:
             archived = {key.removeprefix(KEY_PREFIX): content for key, (_, content) in held}
             lines = [msgspec.json.encode(change) + b"\n" for change in self._bucket.changes()]
             self._run_paths.origin_changes.write_bytes(b"".join(lines))
+        if self.origin is not None:
+            self.sim_bucket.responses.write(self._run_paths.root)
         table, evicts = self._table, self._evicts or self._settings.archive.evict
         problems += audit(self._disks, self._databases, table.table, table.write_quorum, archived, evicts=evicts)
         problems += corrupt_rows(self._databases)

@@ -28,6 +28,7 @@ from tracegen.backends.sim.loop import SimLoop
 from tracegen.core.cluster import ExistingObject, OriginChange, OriginEntry, OriginRoute, Outage, ProbeResult
 from tracegen.systems.amberio import foreign
 from tracegen.systems.amberio.origin.records import is_reserved
+from tracegen.systems.amberio.origin.response_log import ResponseLog
 from tracegen.systems.amberio.sim.environment import SimClock, SimRandom
 from tracegen.systems.amberio.sim.fake_bucket import BucketFailure, FakeBucket, generation_of, sha256_of
 
@@ -92,6 +93,7 @@ class SimBucket:
     ) -> None:
         self.faults = BucketFaults()
         self.on_change: Callable[[], None] = lambda: None
+        self.responses = ResponseLog()
         self.late = 0
         self.cut_off: set[str] = set()
         self.refused_keys: set[str] = set()

@@ -80,7 +80,9 @@ class SimTransport:
             if (drawn := draw_response(route, self._rng, request.method, key, body if is_put else None)) is not None:
                 return drawn
             if self.serve is None:
-                return respond(self._bucket.fake_bucket, request, body, route.flaw)
+                response = respond(self._bucket.fake_bucket, request, body, route.flaw)
+                self._bucket.responses.record(self._node, key, request.headers, response)
+                return response
             return contextvars.Context().run(asyncio.ensure_future, self.serve(request, body))
 
         try:

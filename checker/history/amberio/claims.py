@@ -1,0 +1,162 @@
+"""Compares what nodes say that they found at their origin with the log of the origin's responses.
+
+There is one rule for probes, lookups, fetches of pages and the misses and writes of shared buckets: the origin must
+have given this response, about this key, to this node, in this exchange. A node sends the id of the exchange with each
+request (impl/origin/client/exchange.py), so no clocks are compared. A response supports only one claim of each kind,
+so a node cannot pass off an old response as a new one.
+"""
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+from typing import Final, NamedTuple
+
+import msgspec
+
+from checker.errors import CannotCheck
+from checker.history.amberio.origin import LINES_MAX
+from checker.history.model import TracedRun
+from checker.trace.load import run_events, select_events
+from checker.verdict import RUN, Anomaly, Check
+
+RESPONSES: Final = "origin-responses.ndjson"
+CACHE_TRACE: Final = "cache.ndjson"
+NOT_COMPARED: Final = "what nodes claim about their origin was not compared with a log of the origin"
+_KINDS: Final = ("Probe", "Ask", "Fetch", "Evict")
+_NOT_IN_LOG: Final = {
+    "Ask": "responses came from a list or through another node",
+    "Fetch": "fetches of pages have no request of their own, or are of recorded versions",
+    "Evict": "evictions claim that no upload needs their parts",
+}
+
+
+class LoggedResponse(msgspec.Struct, frozen=True):
+    """A line of RESPONSES. `etag` is None if the key has no object. `generation` is from the object's label, or 0."""
+
+    node: str
+    exchange: str
+    key: str
+    etag: str | None
+    generation: int = 0
+
+
+class Claim(NamedTuple):
+    """What an event says about the object whose key ends with `key`.
+
+    `etag` is None if there is no object, and empty if the event does not name it. A `generation` of 0 claims nothing,
+    because a node ignores the label of a register that it has forgotten.
+    """
+
+    kind: str
+    node: str
+    exchange: str
+    key: str
+    etag: str | None
+    generation: int = 0
+
+    def fits(self, response: LoggedResponse) -> bool:
+        """Return whether the response says the same about the object."""
+        return self.etag in ("", response.etag) and self.generation in (0, response.generation)
+
+
+class _Event(msgspec.Struct):
+    """The fields that are needed here, from all kinds of events."""
+
+    event: str
+    node: str
+    cause: tuple[str, ...] = ()
+    path: str = ""
+    found_etag: str | None = None
+    found_generation: int = 0
+    lookup: str = ""
+    subject: str = ""
+    source: str = ""
+    etag: str | None = None
+    exchange: str = ""
+    origin_key: str = ""
+    version: str = ""
+    is_labelled: bool = False
+    key: str = ""
+    response: dict[str, str] = {}
+
+
+def check(run: TracedRun) -> Check:
+    """Compare the claims of a run. The result's notes say what could not be compared. Raises CannotCheck."""
+    log = run.directory / RESPONSES
+    if not log.is_file():
+        return Check(RUN, notes=not_compared(run))
+    try:
+        responses = msgspec.json.Decoder(LoggedResponse).decode_lines(log.read_bytes())
+    except (OSError, msgspec.MsgspecError, UnicodeDecodeError) as error:
+        raise CannotCheck(f"{log}: {error}") from error
+    found = [(event.event, _claim_of(event)) for event in _events(run.directory)]
+    claims = [claim for kind, claim in found if claim and kind != "Fetch"]
+    claims += dict.fromkeys(claim for kind, claim in found if claim and kind == "Fetch")  # Each page has an event.
+    others = Counter(kind for kind, claim in found if claim is None)
+    return Check(
+        RUN,
+        [Anomaly("false-claim", text) for text in islice(false_claims(claims, responses), LINES_MAX)],
+        notes=[f"not compared with the origin's log: {count:,} {_NOT_IN_LOG[kind]}" for kind, count in others.items()],
+    )
+
+
+def not_compared(run: TracedRun) -> list[str]:
+    """Return the note for a run whose claims are not checked, or no note if it has no claims."""
+    return [NOT_COMPARED] if run.traces.of_kinds(_KINDS) else []
+
+
+def false_claims(claims: Iterable[Claim], responses: Sequence[LoggedResponse]) -> Iterator[str]:
+    """Yield a line for each claim that no response supports."""
+    by_exchange = defaultdict[tuple[str, str], list[LoggedResponse]](list)
+    for response in responses:
+        by_exchange[response.node, response.exchange].append(response)
+    keys = {response.key for response in responses}
+    unused: dict[tuple[str, ...], list[LoggedResponse]] = {}
+    for claim in claims:
+        given = [each for each in by_exchange[claim.node, claim.exchange] if each.key.endswith(claim.key)]
+        left = unused.setdefault((claim.kind, claim.node, claim.exchange, claim.key), given)
+        if support := next(filter(claim.fits, left), None):
+            left.remove(support)
+        elif claim.etag is not None or any(key.endswith(claim.key) for key in keys):
+            # Otherwise the origin may be unable to hold this key, and then no node asks for it.
+            answered = f"answered {_described(left[-1])}" if left else "gave no response for it"
+            yield (
+                f"{claim.key}: {claim.kind} of {claim.node} claims {_described(claim)} in the exchange "
+                f"{claim.exchange}, but the origin {answered}"
+            )
+
+
+def _events(run: Path) -> Iterator[_Event]:
+    yield from run_events(run / "traces", _KINDS, _Event)
+    if (run / CACHE_TRACE).is_file():
+        yield from select_events(run / CACHE_TRACE, ("Ask",), _Event)
+
+
+def _claim_of(event: _Event) -> Claim | None:
+    kind, node = event.event, event.node
+    if kind == "Probe":  # Its exchange is named after the event that established the head.
+        exchange = "".join(event.cause[:1])
+        return Claim(kind, node, exchange, _end_of_key(event.path), event.found_etag, event.found_generation)
+    if kind == "Ask" and event.response:
+        key = _end_of_key(event.key.rpartition(" at ")[0])
+        return Claim(kind, node, event.exchange, key, event.response.get("etag") or None)
+    if kind == "Ask" and event.source == "origin":
+        return Claim(kind, node, event.lookup, _end_of_key(event.subject), event.etag)
+    if kind == "Fetch" and event.exchange:
+        generation = event.version.rpartition(" ")[2]
+        if event.is_labelled and generation.isdecimal():
+            return Claim(kind, node, event.exchange, event.origin_key, "", int(generation))
+        return Claim(kind, node, event.exchange, event.origin_key, event.version)
+    return None
+
+
+def _end_of_key(path: str) -> str:
+    """Return the path without its bucket. The key of a version's record does not end with its path, so that gets ""."""
+    return "" if path.startswith("/") else path.split("/", 1)[-1]
+
+
+def _described(found: Claim | LoggedResponse) -> str:
+    if found.etag is None:
+        return "no object"
+    return f"the object {found.etag}".strip() + (f" of generation {found.generation}" if found.generation else "")

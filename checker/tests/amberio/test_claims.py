@@ -1,0 +1,45 @@
+"""A claim about the origin is accepted only if a response of the same exchange supports it."""
+
+from pathlib import Path
+
+import pytest
+
+from checker.history import TracedRun
+from checker.history.amberio import claims
+from checker.history.amberio.claims import Claim, LoggedResponse, false_claims
+from checker.tests.amberio.test_history import REGISTER
+from checker.trace.load import Traces
+
+LOG = [LoggedResponse("n1", "x", "cluster/k", "e1", 3), LoggedResponse("n1", "y", "cluster/k", None)]
+TRUE = Claim("Probe", "n1", "x", "k", "e1", 3)
+
+
+@pytest.mark.parametrize(
+    ("claim", "is_true"),
+    [
+        (TRUE, True),
+        (TRUE._replace(generation=0), True),
+        (TRUE._replace(etag=""), True),
+        (Claim("Probe", "n1", "y", "k", None), True),
+        (Claim("Probe", "n1", "z", "never/../sent", None), True),
+        (Claim("Probe", "n1", "z", "k", None), False),
+        (TRUE._replace(node="n2"), False),
+        (TRUE._replace(exchange="y"), False),
+        (TRUE._replace(key="other"), False),
+        (TRUE._replace(etag="e2"), False),
+        (TRUE._replace(generation=2), False),
+    ],
+)
+def test_a_claim_must_agree_with_the_response_of_its_exchange(claim: Claim, is_true: bool) -> None:
+    assert any(false_claims([claim], LOG)) != is_true
+
+
+def test_a_response_supports_one_claim_of_each_kind() -> None:
+    assert len(list(false_claims([TRUE, TRUE._replace(kind="Fetch"), TRUE], LOG))) == 1
+
+
+def test_a_run_with_claims_but_without_a_log_gets_a_note(tmp_path: Path) -> None:
+    run = TracedRun(tmp_path, REGISTER, Traces(REGISTER, ()))
+    assert not claims.check(run).notes
+    run.traces.kind.append(run.traces.kinds.index("Probe"))
+    assert claims.check(run).notes == [claims.NOT_COMPARED]

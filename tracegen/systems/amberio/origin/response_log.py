@@ -1,0 +1,35 @@
+"""Logs what the origin answers to nodes, for checker/history/amberio/claims.py. Simulator and proxy both use it."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+from urllib.parse import unquote
+
+import msgspec
+
+from checker.history.amberio.claims import RESPONSES, LoggedResponse
+from tracegen.core.cluster import Response
+from tracegen.systems.amberio.origin.metadata import GENERATION
+
+EXCHANGE: Final = "x-amberio-exchange"
+
+
+class ResponseLog:
+    """The responses of the origin itself. A response that a fault has made up must not be recorded."""
+
+    def __init__(self) -> None:
+        self._lines = bytearray()
+
+    def record(self, node: str, key: str, request_headers: Mapping[str, str], response: Response) -> None:
+        """Add a response, if its request names an exchange and it shows whether the key has an object."""
+        etag = response.headers.get(b"etag", b"").decode("latin-1").strip('"')
+        is_present, is_missing = etag and response.status in (200, 206), response.status in (204, 404)
+        if key and EXCHANGE in request_headers and (is_present or is_missing):
+            label = response.headers.get(f"x-amz-meta-{GENERATION}".encode(), b"")
+            exchange, generation = unquote(request_headers[EXCHANGE]), int(label) if label.isdigit() else 0
+            line = LoggedResponse(node, exchange, key, etag if is_present else None, generation)
+            self._lines += msgspec.json.encode(line) + b"\n"
+
+    def write(self, run: Path) -> None:
+        """Write the log into the directory of a run."""
+        (run / RESPONSES).write_bytes(self._lines)
