@@ -23,6 +23,7 @@ from checker.replay.explain import EXPLAINED_MAX, RefusedKey, explain
 from checker.replay.replay import Replay, Replayed
 from checker.run_file import RunFile, manifest_of, unstopped
 from checker.scope import Scope
+from checker.session import Session
 from checker.tla import tlc
 from checker.trace import manifest as manifests
 from checker.trace.behaviours import behaviours_of, only_since, read_traces
@@ -33,6 +34,7 @@ from checker.trace.piece import Piece
 from checker.untrusted import require_regular_files
 from checker.verdict import HISTORY, RUN, TRACE, Anomaly, Check, ReplayDetails, Verdict, run_check
 
+NOTHING_TO_CHECK: Final = "so there is nothing to check"
 REAL_TIME: Final = (
     "the order of events is causal, from the traces; real time between clients is checked on their histories alone"
 )
@@ -47,6 +49,10 @@ class Options:
     replayed. With `resume` or `checkpoint`, the run is a piece of a longer one: it continues the checkpoint in the
     first file, and leaves its own in the second, unless it could not be checked. `more_dirs` are the trace folders of
     further nodes.
+
+    Two options save time if there are many runs, and change no status. If `is_brief` is true, a refusal names only its
+    first false condition, and the verdict has no scope. A `session` supplies TLC and the manifests, in place of
+    `tlc_jar`, `cluster` and `libraries`.
     """
 
     manifest: Path | None = None
@@ -60,6 +66,8 @@ class Options:
     resume: Path | None = None
     checkpoint: Path | None = None
     more_dirs: tuple[Path, ...] = ()
+    is_brief: bool = False
+    session: Session | None = None
 
 
 def verify(run_dir: Path, options: Options, notify: Callable[[str], None] = lambda stage: None) -> Verdict:
@@ -116,7 +124,10 @@ class _Verification:
         if options.more_dirs and not all(map(_has_only_traces, (self._run_dir, *options.more_dirs))):
             raise CannotCheck("several directories must be the trace folders of one cluster; check runs one at a time")
         manifest_file = manifest_of(self._run_dir, options.manifest, options.more_dirs)
-        manifest = manifests.read(manifest_file, options.libraries, options.tlc_jar)
+        if options.session:
+            manifest = options.session.manifest(manifest_file)
+        else:
+            manifest = manifests.read(manifest_file, options.libraries, options.tlc_jar)
         if options.more_dirs and (manifest.log or options.resume or options.checkpoint):
             raise CannotCheck("logs, and the pieces of a run, must be in one directory; give only that")
         self._details.spec = manifest.name
@@ -129,7 +140,7 @@ class _Verification:
             self._notes += traces.notes
         with self._stage("order"):
             behaviours = self._behaviours(traces, manifest)
-        with Replay(manifest, traces, tool, jvms=jvms, timeout_s=self._options.timeout_s) as replay:
+        with self._replay(manifest, traces, tool, jvms) as replay:
             self._start(replay, behaviours)
             with self._stage("history"):
                 self._check_history(manifest, traces)
@@ -178,7 +189,7 @@ class _Verification:
         self._details.skipped_events = piece.skipped
         if piece.skipped:
             self._notes.append(f"{piece.skipped:,} events were skipped: their keys are too busy or not followed")
-        with Replay(manifest, piece, tool, jvms=jvms, timeout_s=options.timeout_s) as replay:
+        with self._replay(manifest, piece, tool, jvms) as replay:
             self._start(replay, piece.behaviours)
             replayed = self._finish(replay)
         if options.checkpoint and not replayed.reasons:
@@ -194,7 +205,7 @@ class _Verification:
             self._notes.append(f"only keys with an event at time_ms {since_ms} or later were replayed")
         if not any(behaviours):
             what = manifest.name + ("" if since_ms is None else " in that time")
-            raise CannotCheck(f"{self._run_dir}: the traces have no event of {what}, so there is nothing to check")
+            raise CannotCheck(f"{self._run_dir}: the traces have no event of {what}, {NOTHING_TO_CHECK}")
         return behaviours
 
     def _check_history(self, manifest: Manifest, traces: Traces) -> None:
@@ -231,10 +242,15 @@ class _Verification:
         self._details.spec += f" and {manifest.name}"
         with self._stage("load"):
             traces = read_traces(self._run_dir, manifest, self._options.more_dirs)
-        with Replay(manifest, traces, tool, jvms=jvms, timeout_s=self._options.timeout_s) as replay:
+        with self._replay(manifest, traces, tool, jvms) as replay:
             self._start(replay, behaviours_of(traces, manifest, self._options.order_seed))
             self._finish(replay)
         self._replay_others(manifest, traces, tool, jvms)
+
+    def _replay(self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, jvms: int) -> Replay:
+        session = self._options.session
+        driver = session.driver(manifest) if session else None
+        return Replay(manifest, traces, tool, jvms=jvms, timeout_s=self._options.timeout_s, driver=driver)
 
     def _start(self, replay: Replay, behaviours: list["array[int]"]) -> None:
         self.checks.append(Check(TRACE, observations=sum(map(len, behaviours))))
@@ -248,16 +264,21 @@ class _Verification:
         _add_details(self._details, replay, replayed)
         self._notes += replayed.notes
         self.checks.append(Check(TRACE, reasons=list(replayed.reasons)))
-        with self._stage("scope"):
-            _add_scope(self._scope, replay, replayed)
+        if not self._options.is_brief:
+            with self._stage("scope"):
+                _add_scope(self._scope, replay, replayed)
         with self._stage("explain"):
-            self.checks.append(Check(TRACE, _refusals(replay, replayed, self._notes)))
+            in_full = 0 if self._options.is_brief else EXPLAINED_MAX
+            self.checks.append(Check(TRACE, _refusals(replay, replayed, in_full, self._notes)))
         return replayed
 
 
 @contextmanager
 def _replayer(options: Options) -> Iterator[tuple[tlc.Replayer, int]]:
     """What runs TLC, and how many at a time."""
+    if options.session:
+        yield options.session.tool, options.jvms or 1
+        return
     if options.cluster is None:
         yield tlc.locate(options.tlc_jar), options.jvms or os.cpu_count() or 1
         return
@@ -305,16 +326,14 @@ def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
     scope.specs.append(msgspec.structs.replace(checks, not_checked=checks.not_checked | skipped, unconstrained=found))
 
 
-def _refusals(replay: Replay, replayed: Replayed, notes: list[str]) -> list[Anomaly]:
+def _refusals(replay: Replay, replayed: Replayed, in_full: int, notes: list[str]) -> list[Anomaly]:
     """One refusal for each key that TLC or a rule on causes refused; if both did, at the earlier event."""
     names = replay.traces.keys
     keys = sorted(replayed.refused.keys() | replay.broken_rules.keys(), key=names.__getitem__)
     if not keys:
         return []
-    if len(keys) > EXPLAINED_MAX:
-        notes.append(
-            f"{len(keys)} traces were refused; the first {EXPLAINED_MAX} are explained in full, the others briefly"
-        )
+    if 0 < in_full < len(keys):
+        notes.append(f"{len(keys)} traces were refused; the first {in_full} are explained in full, the others briefly")
     refused = []
     for key in keys:
         broken, place = replay.broken_rules.get(key), replayed.refused.get(key)
@@ -324,4 +343,4 @@ def _refusals(replay: Replay, replayed: Replayed, notes: list[str]) -> list[Anom
             elif broken.position < place:
                 place = None
         refused.append(RefusedKey(key, place, broken))
-    return explain(replay, refused)
+    return explain(replay, refused, in_full)

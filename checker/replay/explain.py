@@ -52,12 +52,12 @@ class RefusedKey:
     broken: BrokenRule | None
 
 
-def explain(replay: Replay, refused: Sequence[RefusedKey]) -> list[Anomaly]:
-    """Explain each refusal: the first EXPLAINED_MAX in full, in parallel; the others briefly."""
+def explain(replay: Replay, refused: Sequence[RefusedKey], in_full: int = EXPLAINED_MAX) -> list[Anomaly]:
+    """Explain each refusal: the first `in_full` of them in full, in parallel; the others briefly."""
     modules = replay.driver.source
     explanations = dict(_explanations(replay, modules, refused))
-    full = {number: each for number, each in explanations.items() if number < EXPLAINED_MAX}
-    brief = {number: each for number, each in explanations.items() if number >= EXPLAINED_MAX}
+    full = {number: each for number, each in explanations.items() if number < in_full}
+    brief = {number: each for number, each in explanations.items() if number >= in_full}
     running = replay.pool.map(Explanation.evaluate, full.values())
     evaluated = dict(zip(brief, first_false(replay, list(brief.values())), strict=True))
     evaluated.update(zip(full, running, strict=True))

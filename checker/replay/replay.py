@@ -22,7 +22,7 @@ from typing import Final, Self
 from checker.errors import CannotCheck
 from checker.replay import canary
 from checker.replay.coverage import Coverage
-from checker.replay.driver import STEP, driver_of
+from checker.replay.driver import STEP, Driver, driver_of
 from checker.replay.trace_data import data_module
 from checker.scope import Release
 from checker.tla import tlc, tlc_config
@@ -45,6 +45,11 @@ LOCATED_EVENTS_MAX: Final = 200_000
 HEAP_MB: Final = 1024
 HEAP_BYTES_AN_EVENT: Final = 8_000
 """The most that TLC needs for an event while parsing: one very long trace needs more than HEAP_MB."""
+
+NO_CANARY: Final = (
+    "no trace has an event that the manifest's canaries could corrupt, so nothing shows that a wrong trace "
+    "would be refused; log one of the fields in `canary`, or add one that is logged"
+)
 
 LOCATOR: Final = "Locate"
 ENDING: Final = "Ending"
@@ -94,7 +99,14 @@ class Replay:
     """Packs traces into batches and replays them in the background: `start`, do something else, `finish`."""
 
     def __init__(
-        self, manifest: Manifest, traces: Traces, tool: tlc.Replayer, *, jvms: int, timeout_s: float | None = None
+        self,
+        manifest: Manifest,
+        traces: Traces,
+        tool: tlc.Replayer,
+        *,
+        jvms: int,
+        timeout_s: float | None = None,
+        driver: Driver | None = None,
     ) -> None:
         self.packer = Packer(manifest, traces)
         self.coverage = Coverage(manifest, traces)
@@ -108,7 +120,7 @@ class Replay:
         self._behaviours: Sequence[array[int]] = ()
         self._segments: list[Segment] = []
         self._refused: dict[int, int | None] = {}  # like Replayed.refused, but for segments
-        self.driver = driver_of(manifest)
+        self.driver = driver or driver_of(manifest)
         self._scratch = tempfile.TemporaryDirectory(prefix="checker-")
         self.pool = ThreadPoolExecutor(jvms)
         self._running: list[tuple[Batch, Future[tlc.TlcResult]]] = []
@@ -246,10 +258,7 @@ class Replay:
                 replayed.ends[key] = State(record, batch.symbols[place])
         if batch.canary is None:
             replayed.canary = False
-            replayed.reasons.append(
-                "no trace has an event that the manifest's canaries could corrupt, so nothing shows that a wrong trace "
-                "would be refused; log one of the fields in `canary`, or add one that is logged"
-            )
+            replayed.reasons.append(NO_CANARY)
             return
         if len(batch.events) + 1 in reached:
             replayed.canary = False

@@ -25,9 +25,20 @@ import xxhash
 
 from checker.errors import CannotCheck
 from checker.scope import Release
-from checker.tla import class_archive, features, installation, sany, temporal, tla_source, tlc_config, tlc_defects
+from checker.tla import (
+    class_archive,
+    features,
+    installation,
+    resident,
+    sany,
+    temporal,
+    tla_source,
+    tlc_config,
+    tlc_defects,
+)
 from checker.tla.features import Features
 from checker.tla.libraries import COMMUNITY, module_texts, write_modules
+from checker.tla.resident import ResidentTlc
 from checker.tla.user_cache import user_cache
 
 JAR_VARIABLE = "TLA2TOOLS_JAR"
@@ -52,7 +63,10 @@ Place = tuple[str, int, int]
 
 @dataclass(frozen=True, slots=True)
 class Tool:
-    """A matching Java and TLC; `patch` corrects it. `community` is the jar of the Community Modules, if any."""
+    """A matching Java and TLC; `patch` corrects it. `community` is the jar of the Community Modules, if any.
+
+    If there is a `resident` TLC, it takes the short runs that fit into it (see `with_resident`).
+    """
 
     java: Path
     jar: Path
@@ -64,6 +78,11 @@ class Tool:
     java_options: tuple[str, ...] = ()
     release: Release = UNKNOWN_RELEASE
     patch: Path | None = None
+    resident: ResidentTlc | None = None
+
+    def with_resident(self) -> "Tool":
+        """Return a tool that keeps one JVM alive until this process ends, or the same tool if its TLC cannot do so."""
+        return replace(self, resident=ResidentTlc(self.java, self.jars)) if self.digest == resident.JAR_DIGEST else self
 
     @property
     def jars(self) -> tuple[Path, ...]:
@@ -102,6 +121,8 @@ class Tool:
     def stop(self) -> None:
         """See Replayer."""
         stop_all()
+        if self.resident:
+            self.resident.stop()
 
 
 class Replayer(Protocol):
@@ -268,7 +289,7 @@ def run(
     that can miss violations of liveness with several workers gets only one for such properties.
 
     `libraries` are further directories and jars with modules; the module's own directory is always searched first, and
-    the tool's own modules last. The JVM is gone when this returns or raises. Raises CannotCheck if a file is missing,
+    the tool's own modules last. TLC has ended when this returns or raises. Raises CannotCheck if a file is missing,
     the configuration needs a newer TLC, or Java cannot start.
     """
     for path in (module, config):
@@ -285,8 +306,14 @@ def run(
         if adapted != settings:
             config = Path(scratch) / config.name
             config.write_text(adapted, encoding="utf-8")
-        command = _command(tool, module, config, workers, heap_mb, is_short, libraries, walks, Path(scratch))
-        output, exit_code, timed_out = _execute(command, module.parent, timeout_s)
+        arguments, ended = _arguments(tool, module, config, workers, walks, Path(scratch)), None
+        if tool.resident and is_short and heap_mb <= resident.HEAP_MB and not _library_jars(tool, libraries):
+            ended = tool.resident.run(arguments, [module.parent, *libraries, COMMUNITY], timeout_s)
+        if ended is None:
+            shutil.rmtree(Path(scratch, "states"), ignore_errors=True)  # a resident TLC that failed may have left some
+            java = _java_command(tool, heap_mb, is_short, libraries, Path(scratch))
+            ended = _execute([*java, *arguments], module.parent, timeout_s)
+    output, exit_code, timed_out = ended
     seconds = time.monotonic() - began
     outcome = replace(parse(output, exit_code, seconds), release=tool.release)
     if not timed_out:
@@ -315,19 +342,13 @@ def has_liveness(tool: Tool, module: Path, config: str, libraries: Sequence[Path
     return not all(temporal.is_safety(source, name) for name in tlc_config.names(config, "PROPERTY"))
 
 
-def _command(
-    tool: Tool,
-    module: Path,
-    config: Path,
-    workers: int,
-    heap_mb: int,
-    is_short: bool,
-    libraries: Sequence[Path],
-    walks: "Walks | None",
-    scratch: Path,
-) -> list[str]:
+def _library_jars(tool: Tool, libraries: Sequence[Path]) -> list[Path]:
+    return [path for path in (*libraries, tool.community) if path and path.is_file()]
+
+
+def _java_command(tool: Tool, heap_mb: int, is_short: bool, libraries: Sequence[Path], scratch: Path) -> list[str]:
     machine = _SHORT_RUN if is_short else ("-XX:+UseParallelGC",)
-    jars = [path for path in (*libraries, tool.community) if path and path.is_file()]
+    jars = _library_jars(tool, libraries)
     if jars:  # TLC would search all directories first; it still needs the jars for operators written in Java
         libraries = [write_modules(tool.library_texts() | module_texts(libraries), scratch / "libraries")]
     else:
@@ -345,6 +366,11 @@ def _command(
         "-cp",
         os.pathsep.join(map(str, [*tool.jars, *linked])),
         "tlc2.TLC",
+    ]
+
+
+def _arguments(tool: Tool, module: Path, config: Path, workers: int, walks: Walks | None, scratch: Path) -> list[str]:
+    return [
         "-tool",
         "-nowarning",
         *tool.features.options,

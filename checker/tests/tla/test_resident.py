@@ -1,0 +1,80 @@
+"""A resident TLC gives the results of a new one, whatever it has run before, and ends with its parent."""
+
+import os
+import select
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from checker.tla import tlc
+
+pytestmark = pytest.mark.gate
+
+TIMEOUT_S = 60.0
+COUNTER = r"VARIABLE x  Init == x = 0  Next == x' = (x + 1) % 6", ""
+ENDLESS = "VARIABLE x  Init == x = 0  Next == x' = x + 1", ""
+CONFLICTING = (
+    (rf'{COUNTER[0]}  V == x % 2  ASSUME PrintT(CHOOSE s \in {{"pear", "quince"}} : TRUE)', "VIEW V"),
+    (
+        r"CONSTANT V  VARIABLE y  x == 3  Init == y = 0  Next == y < 4 /\ y' = y + 1  I == y < x",
+        "CONSTANT V = pear INVARIANT I",
+    ),
+    (rf'{COUNTER[0]}  ASSUME PrintT(CHOOSE s \in {{"quince", "pear"}} : TRUE) /\ TLCSet(1, 7)', ""),
+    (f"{COUNTER[0]}  ASSUME TLCGet(1) = 7", ""),
+)
+"""Modules of one name with their configurations. They use the same names and strings in different ways."""
+
+
+@pytest.fixture(scope="module")
+def tool() -> Iterator[tlc.Tool]:
+    found = tlc.locate(tlc._embedded_jar()).with_resident()
+    assert found.resident, "the bundled TLC has changed: review its static state, and update JAR_DIGEST"
+    yield found
+    found.resident.close()
+
+
+def run(tool: tlc.Tool, folder: Path, spec: tuple[str, str], timeout_s: float = TIMEOUT_S) -> tlc.TlcResult:
+    (folder / "M.tla").write_text(f"---- MODULE M ----\nEXTENDS Integers, TLC\n{spec[0]}\n====\n")
+    (folder / "M.cfg").write_text(f"INIT Init NEXT Next {spec[1]}\n")
+    return replace(tool.replay(folder / "M.tla", (), 256, timeout_s), seconds=0, log=[])
+
+
+def test_no_run_affects_a_later_one(tool: tlc.Tool, tmp_path: Path) -> None:
+    fresh = [run(replace(tool, resident=None), tmp_path, spec) for spec in CONFLICTING]
+    assert [(each.distinct, each.printed) for each in fresh] == [(2, ['"pear"']), (4, []), (6, ['"quince"']), (0, [])]
+    assert tool.resident
+    before = tool.resident.runs
+    assert [run(tool, tmp_path, spec) for spec in CONFLICTING * 2] == fresh * 2
+    assert tool.resident.runs - before == 2 * len(CONFLICTING)
+
+
+def test_a_jvm_that_is_late_or_killed_is_replaced(tool: tlc.Tool, tmp_path: Path) -> None:
+    assert run(tool, tmp_path, ENDLESS, 0.3).timed_out
+    assert run(tool, tmp_path, COUNTER).distinct == 6
+    assert tool.resident and tool.resident.process
+    tool.resident.process.kill()
+    before = tool.resident.runs
+    assert [run(tool, tmp_path, COUNTER).distinct for _ in range(2)] == [6, 6]
+    assert tool.resident.runs == before + 1
+
+
+def test_another_release_is_never_resident() -> None:
+    assert tlc.Tool(Path("java"), Path("tla2tools.jar"), digest="another").with_resident().resident is None
+
+
+def test_the_jvm_ends_when_its_parent_is_killed() -> None:
+    program = (
+        "from checker.tla import tlc; resident = tlc.locate(tlc._embedded_jar()).with_resident().resident; "
+        "resident.run(['Missing'], [], None); print(resident.process.pid, flush=True); input()"
+    )
+    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as parent:
+        assert parent.stdout
+        host = os.pidfd_open(int(parent.stdout.readline()))
+        parent.kill()
+    ended, _, _ = select.select([host], [], [], TIMEOUT_S)
+    os.close(host)
+    assert ended
