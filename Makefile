@@ -76,7 +76,7 @@ reach: .venv/.ready  ## the operations, pairs of features and statements that ge
 	$(BIN)/python -m ci.reach --jobs $(JOBS)
 
 sim-long: .venv/.ready  ## simulate 10,000 clusters, all of which must pass
-	$(BIN)/tracegen sim --seeds 1..10000 --jobs $(JOBS) --tlc-every 200
+	$(BIN)/tracegen sim --seeds 1..10000 --jobs $(JOBS)
 
 sim-mutants: .venv/.ready  ## how soon the simulator finds each deliberate bug: a table
 	$(BIN)/tracegen mutants --backend sim --target cluster --blind --jobs $(JOBS)

@@ -1,7 +1,7 @@
 """Does guidance pay? Tuples reached against seeds spent, drawn at random and guided, with the same budget.
 
 `python -m ci.bench.guided` prints the curve. A tuple is an action with its branch and the class of the state before it
-(`watch/reached.py`); full coverage is what the random seeds reach in all. Each side has a process of its own.
+(`systems/amberio/reached.py`); full coverage is what the random seeds reach in all. Each side has a process of its own.
 """
 
 import shutil
@@ -18,10 +18,9 @@ import typer
 from tracegen.core.run_paths import RunPaths
 from tracegen.search.guidance import Guide
 from tracegen.systems.amberio.generator.base import draw
+from tracegen.systems.amberio.reached import Reached, reached_by_run
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.watch.check import check_traces
-from tracegen.systems.amberio.watch.reached import Reached
 
 SEEDS = 2000
 MARKS = (10, 20, 50, 100, 200, 300, 500, 750, 1000, 1250, 1500, 2000)
@@ -54,7 +53,7 @@ def run(scenario: AmberioScenario, seed: int, run_paths: RunPaths) -> tuple[froz
     """What one run reached, and how many operations it had."""
     shutil.rmtree(run_paths.root, ignore_errors=True)
     report = simulate(scenario, seed, run_paths)
-    return check_traces(run_paths.root).reached, report.operations["total"]
+    return reached_by_run(run_paths.root), report.operations["total"]
 
 
 def measure(guided: bool, seeds: int, first_seed: int) -> Curve:

@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import os
 import shutil
 from collections.abc import Callable, Iterable, Mapping, Set
 from concurrent.futures import ProcessPoolExecutor
@@ -22,6 +21,7 @@ from integration.support.registries import etcd_server, redis_server
 from tracegen.core.run_paths import RunPaths
 from tracegen.runner.run import run
 from tracegen.search.seeds import run_case
+from tracegen.systems.amberio.checking import own_cpu_s
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.run import run_sequence
@@ -92,9 +92,9 @@ def main(jobs: int = 2, cpu_minutes: float = 20) -> None:
 
 
 def _timed(work: Callable[[], Tally]) -> Tally:
-    began_s, tally = sum(os.times()[:4]), work()  # with the time of child processes
+    began_s, tally = own_cpu_s(), work()  # with the time of child processes
     gc.collect(1)
-    return tally._replace(cpu_s=sum(os.times()[:4]) - began_s)
+    return tally._replace(cpu_s=own_cpu_s() - began_s)
 
 
 def _on_processes(registry: str) -> Tally:

@@ -60,7 +60,7 @@ def swarm(keep: Path, *arguments: str) -> tuple[int, dict[str, Any]]:
     """The exit code and the tally of `tracegen sim`, without what differs between any two runs."""
     result = CliRunner().invoke(
         tracegen.cli.main.app,
-        ["sim", "--tlc-every", "0", "--no-shrink", "--json", "--runs", str(keep), *MUTANT, *arguments],
+        ["sim", "--no-shrink", "--json", "--runs", str(keep), *MUTANT, *arguments],
     )
     assert result.stdout, result.stderr
     tally = json.loads(result.stdout)

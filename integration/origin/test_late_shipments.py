@@ -11,10 +11,10 @@ import pytest
 
 from tracegen.core.nemesis import FaultSpec
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.checking import check_traces
 from tracegen.systems.amberio.operations import Listed
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape
 from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.watch.check import check_traces
 
 pytestmark = pytest.mark.gate
 

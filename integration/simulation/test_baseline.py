@@ -3,15 +3,12 @@
 These fixed seeds run every night. The gate has a smaller corpus (test_corpus.py), and `make search` tries new seeds.
 """
 
-import asyncio
 from pathlib import Path
 from typing import Final
 
 import pytest
 
-from tracegen.core.run_paths import RunPaths
 from tracegen.mutants import catalogue
-from tracegen.runner.checking import verify
 from tracegen.search.coverage import describe, never_reached
 from tracegen.search.seeds import SeedSearch, run_case
 from tracegen.systems.amberio import scenario as scenarios
@@ -21,8 +18,6 @@ from tracegen.systems.amberio.targets.table import cases_of
 pytestmark = pytest.mark.deep
 
 SEEDS: Final = range(1, 201)
-TLC_EVERY: Final = 50
-"""TLC checks one in this many runs, too."""
 SEEDS_OF: Final = {
     "cluster": range(201, 401),
     "membership": range(1_000_000, 1_000_040),
@@ -55,14 +50,9 @@ def test_a_scenario_has_no_finding(name: str, tmp_path: Path) -> None:
 
 
 def test_every_seed_passes_and_all_of_the_spec_is_reached(tmp_path: Path) -> None:
-    outcomes = list(SeedSearch(tmp_path, keep_every=TLC_EVERY).results(cases_of("cluster", (), SEEDS)))
+    outcomes = list(SeedSearch(tmp_path).results(cases_of("cluster", (), SEEDS)))
     assert {outcome.seed: outcome.found for outcome in outcomes if outcome.found} == {}
     assert [outcome.seed for outcome in outcomes] == list(SEEDS)
     lookups = run_case(Case(1, scenario=scenarios.find("import-beside-writes")), tmp_path)  # drawn origins are empty
     reached = {each for one in (*outcomes, lookups) for each in one.reached}
     assert [describe(branch) for branch in never_reached(reached)] == []
-    kept = [Path(outcome.kept) for outcome in outcomes if outcome.kept]
-    # a run in which a fault had no effect is no evidence: the next one takes its place, if its share has another
-    assert len(kept) >= len(SEEDS) // TLC_EVERY // 2
-    for root in kept:
-        assert asyncio.run(verify(RunPaths(root))).status == "accepted", root

@@ -1,14 +1,11 @@
 """The scenarios that have an exclusive origin also pass when the origin is attached to their bucket."""
 
-import asyncio
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 import pytest
 
-from tracegen.core.run_paths import RunPaths
-from tracegen.runner.checking import verify
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio.scenario import AmberioScenario
@@ -37,6 +34,6 @@ def attached(scenario: AmberioScenario) -> AmberioScenario:
     ],
 )
 def test_a_scenario_passes_on_an_attached_origin(scenario: AmberioScenario, tmp_path: Path) -> None:
-    result = run_case(Case(scenario.seed, scenario=scenario), tmp_path, keep=True)
+    result = run_case(Case(scenario.seed, scenario=scenario), tmp_path)
     assert (result.found, result.is_adequate) == ((), True)
-    assert asyncio.run(verify(RunPaths(Path(result.kept)))).status == "accepted"
+    assert result.verdict.status == "accepted"

@@ -3,13 +3,10 @@
 A change of timing may lead a seed elsewhere, so these are a net, and no substitute for a test of each bug.
 """
 
-import asyncio
 from pathlib import Path
 
 import pytest
 
-from tracegen.core.run_paths import RunPaths
-from tracegen.runner.checking import verify
 from tracegen.search.seeds import run_case
 from tracegen.systems.amberio.targets.case import Case
 
@@ -32,5 +29,4 @@ def test_a_seed_that_once_failed_passes(target: str, seed: int, tmp_path: Path) 
 
 @pytest.mark.deep
 def test_tlc_accepts_a_lost_disk_beside_a_path_whose_replicas_no_event_names(tmp_path: Path) -> None:
-    kept = run_case(Case(7088), tmp_path, keep=True).kept
-    assert asyncio.run(verify(RunPaths(Path(kept)))).status == "accepted"
+    assert run_case(Case(7088), tmp_path).verdict.status == "accepted"

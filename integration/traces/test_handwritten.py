@@ -19,14 +19,14 @@ from integration.traces.recombination import MANIFEST, write
 from integration.traces.tiering_forgeries import tiering_forgeries
 from integration.traces.tiering_traces import tiering_traces
 from tracegen.search.coverage import OF_THE_ORIGIN, WITH_AN_ORIGIN, describe
-from tracegen.systems.amberio.watch.check import check_traces
+from tracegen.systems.amberio.checking import check_traces
 
 pytestmark = pytest.mark.gate
 
 TIMEOUT_S = 300.0
 
 
-def test_valid_traces_are_accepted_by_the_spec_and_by_the_check_in_the_loop(tmp_path: Path) -> None:
+def test_valid_traces_are_accepted_by_the_spec(tmp_path: Path) -> None:
     run = write(tmp_path / "run", [(trace.path, trace.behaviour()) for trace in tiering_traces()])
     verdict = verify(run, Options())
     assert (verdict.status, verdict.reasons, [refusal.explanation for refusal in refusals_of(verdict)]) == (
@@ -37,7 +37,6 @@ def test_valid_traces_are_accepted_by_the_spec_and_by_the_check_in_the_loop(tmp_
     with_an_origin = {describe(branch) for branch in WITH_AN_ORIGIN}
     assert [branch for branch in verdict.replay.never_taken if branch.partition(" ")[0] in OF_THE_ORIGIN] == []
     assert with_an_origin.isdisjoint(verdict.replay.never_taken)
-    assert check_traces(run).anomalies == []
 
 
 def test_valid_traces_are_valid_by_the_schema_of_traces(tmp_path: Path) -> None:
@@ -63,7 +62,7 @@ def test_each_forged_trace_is_refused_for_one_condition_only(tmp_path: Path) -> 
     assert wrong == []
 
 
-def test_each_forged_trace_is_refused_at_its_end_by_the_check_in_the_loop(tmp_path: Path) -> None:
+def test_each_forged_trace_is_refused_at_its_end(tmp_path: Path) -> None:
     forged = tiering_forgeries()
     run = write(tmp_path / "run", [(each.name, each.behaviour) for each in forged])
     refused = {violation.key: event_of(violation).id for violation in check_traces(run).anomalies}

@@ -1,4 +1,4 @@
-"""What traces record about a lost disk is checked: any false record is refused, by TLC and by the swarm's watcher.
+"""What traces record about a lost disk is checked: any false record is refused.
 
 Each lie is one change to the traces of a simulated run in which a node loses its disk and comes back.
 """
@@ -17,8 +17,8 @@ from checker.verify import Options, verify
 from integration.traces.recombination import OF_A_LOST_DISK
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.watch.check import check_run, check_traces
 
 pytestmark = pytest.mark.gate
 
@@ -144,7 +144,6 @@ def refusals(verdict: Verdict) -> str:
 def test_a_valid_run_with_a_lost_disk_is_accepted_and_has_all_there_is(baseline: Path) -> None:
     verdict = verify(baseline, Options())
     assert verdict.status == "accepted", refusals(verdict)
-    assert check_traces(baseline).anomalies == []
     assert {line["event"] for lines in read(baseline).values() for line in lines} >= OF_A_LOST_DISK
 
 
@@ -161,9 +160,5 @@ def test_a_lie_about_a_lost_disk_is_refused(name: str, baseline: Path, tmp_path:
     falsify, why = FALSIFICATIONS[name]
     run = altered(baseline, falsify, tmp_path / "run")
     verdict = verify(run, Options())
-    watched = check_traces(run).anomalies
     assert verdict.status == "refused"
     assert why in refusals(verdict), refusals(verdict)
-    assert watched and any(why in violation.explanation or why in ("carries", "causes") for violation in watched), (
-        watched
-    )

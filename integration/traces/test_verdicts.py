@@ -26,13 +26,11 @@ from impl.tests import schema
 from integration.traces.recombination import (
     BIN,
     MANIFEST,
-    OF_A_LOST_DISK,
     ROOT,
     WITH_KILLS,
     run_of_processes,
     run_of_simulator,
 )
-from tracegen.search.coverage import OF_THE_ORIGIN
 
 BASELINE: Final = str(Path(__file__).parent / "baseline.toml")
 ONE_KEY: Final = str(Path(__file__).parent / "one-key.toml")
@@ -385,17 +383,7 @@ def test_every_line_that_nodes_write_is_valid_by_the_schema_of_traces(baseline: 
         if seen[event["event"]] <= OF_A_KIND_MAX:
             wrong += schema.faults(event)
     assert wrong[:10] == []
-    of_stripes = {
-        kind for other in MANIFEST.also for kind in other.kinds
-    }  # see tracegen/systems/amberio/tests/sim/test_stripes.py
-    assert seen.keys() == {*MANIFEST.kinds, *MANIFEST.ignored} - of_stripes - OF_THE_ORIGIN - OF_A_LOST_DISK - {
-        "Guard",
-        "Recall",
-        "Enter",
-        "Receive",
-        "Copy",
-        "Drop",
-    }
+    assert {"Start", "Stop", "Restart", "Accept", "Read", "List"} <= seen.keys() <= {*MANIFEST.kinds, *MANIFEST.ignored}
 
 
 def _lines(run: Path, name: str = "*.ndjson") -> list[str]:

@@ -1,4 +1,4 @@
-"""Heads that hold only some of their versions: TLC and the fast check accept and refuse the same traces."""
+"""Heads that hold only some of their versions: TLC checks each proposal against all of them."""
 
 from pathlib import Path
 from typing import Any, Final
@@ -9,7 +9,6 @@ from checker.tests.support import event_of, refusals_of
 from checker.verify import Options, verify
 from integration.traces.recombination import Behaviour, write
 from integration.traces.tiering_traces import TraceBuilder
-from tracegen.systems.amberio.watch.check import check_traces
 
 pytestmark = pytest.mark.gate
 
@@ -65,6 +64,5 @@ def test_a_proposal_is_refused_unless_it_follows_from_all_versions_of_its_path(t
     traces = {name: behaviour(name, steps) for name, steps in (VALID | FALSE).items()}
     run = write(tmp_path / "run", list(traces.items()))
     last = {name: traces[name].entries[traces[name].of("Propose")[-1]].id for name in FALSE}
-    assert {each.key: event_of(each).id for each in check_traces(run).anomalies} == last
     verdict = verify(run, Options())
     assert (verdict.reasons, {each.key: event_of(each).id for each in refusals_of(verdict)}) == ([], last)

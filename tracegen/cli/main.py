@@ -30,14 +30,13 @@ EXIT_CODES: Final = {
     ),
     "shrink": ExitCodes(
         "a small scenario was written that fails, too (simulated: and TLC refuses it, if its trace is what is wrong)",
-        "TLC accepts it, so the simulator's checks and the specification disagree: one of them is wrong",
+        "the small scenario was accepted when it was run once more",
         "nothing is wrong with the run, it cannot be run again, or the failure does not reproduce",
     ),
     "sim": ExitCodes(
         "nothing was found (with --mutant: some seed shows it)",
-        "something was found, or TLC and the simulator's checks disagree: shrink the kept run (with --mutant: no seed "
-        "shows it)",
-        "some run could not be executed",
+        "something was found: shrink the kept run (with --mutant: no seed shows it)",
+        "some run could not be executed or checked",
     ),
     "search": ExitCodes(
         "no run failed",

@@ -48,7 +48,7 @@ def shrink_command(
     tries: Annotated[
         int, typer.Option(min=1, max=1000, help="With --system: runs of each schedule, at most.")
     ] = rerunning.TRIES,
-    check: Annotated[bool, typer.Option(help="Simulated: run what is left once more, and have TLC check it.")] = True,
+    check: Annotated[bool, typer.Option(help="Simulated: run what is left once more, and explain it in full.")] = True,
     trusted: Trusted = None,
 ) -> None:
     """Reduce a failing run to a small scenario that still fails.

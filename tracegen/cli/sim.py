@@ -1,4 +1,4 @@
-"""`tracegen sim`: runs many seeds of a target, checks every run, and has TLC check a sample."""
+"""`tracegen sim`: runs many seeds of a target, and checks every run."""
 
 import shutil
 from collections.abc import Iterator, Sequence
@@ -12,7 +12,6 @@ from rich.console import Console
 from checker.progress import Progress
 from checker.report import as_junit
 from checker.terminal import Terminal, echo, echo_json
-from checker.verdict import HISTORY, TRACE
 from tracegen.cli.options import CORES, RUNS, AsJson, Jobs, Mutants, Runs, Seeds, parse_seeds
 from tracegen.cli.shrink import summary_of
 from tracegen.core.errors import HarnessError
@@ -28,7 +27,7 @@ from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import TARGETS, cases_of, find_target
 
 KEPT_MAX: Final = 50
-"""The maximum number of failing runs that are printed, kept and checked by TLC; further ones are only counted."""
+"""The maximum number of failing runs that are printed and kept; further ones are only counted."""
 SHRUNK_MAX: Final = 3
 """The maximum number of failing runs that are shrunk at once; `tracegen shrink` can shrink any other."""
 
@@ -47,7 +46,7 @@ def sim_command(
     ] = None,
     runs: Runs = RUNS / "sim",
     keep_all: Annotated[bool, typer.Option("--keep-all", help="Also keep adequate runs that pass.")] = False,
-    tlc_every: Annotated[int, typer.Option(min=0, help="TLC checks every n-th run, and failures; 0: none.")] = 50,
+    _ignored: Annotated[int, typer.Option("--tlc-every", hidden=True)] = 0,  # older scripts still pass it
     guided: Annotated[bool, typer.Option("--guided", help="Vary the clusters that reach something new.")] = False,
     rank: Annotated[Path | None, typer.Option(help="Write the seeds that cover most of the spec here.")] = None,
     shrink: Annotated[bool, typer.Option(help="Reduce the first failing runs to small scenarios or tests.")] = True,
@@ -57,7 +56,7 @@ def sim_command(
     """Simulate a cluster, or a part of one, with many seeds.
 
     The same seed gives the same run. Every run is checked at once, and kept if it fails. If the target has traces, TLC
-    checks a sample and the failures too, and must agree.
+    replays them; `checker verify` on a kept run explains a refusal in full.
 
     For --cluster, start `dask scheduler`, and `dask worker ADDRESS` on each machine, all with the same Amberio. Kept
     runs are sent here.
@@ -81,16 +80,11 @@ def sim_command(
         raise HarnessError("--rank is for generated clusters and the unmutated server; omit --guided and --mutant")
     for file in filter(None, (rank, junit)):
         _require_writable(file)
-    search = SeedSearch(
-        runs, tuple(mutant or ()), min(jobs or CORES, len(cases)), cluster, 1 if keep_all else tlc_every
-    )
+    search = SeedSearch(runs, tuple(mutant or ()), min(jobs or CORES, len(cases)), cluster, keep_all)
     results = guided_results(search, [case.seed for case in cases]) if guided else search.results(cases)
     console, tally = Terminal(stderr=as_json, markup=False), SearchTally()
     with Progress(target, f"0 of {len(cases)} runs") as progress:
-        passed = _follow(_ranking(results, rank) if rank else results, len(cases), tally, console, progress)
-        refused = [each for each in tally.failing if each.kept and {TRACE, HISTORY} & set(each.by)]
-        sample = refused + (passed[tlc_every - 1 :: tlc_every] if keep_all else passed) if tlc_every else []
-        _check_with_tlc(sample, tally, progress, keep_all=keep_all)
+        _follow(_ranking(results, rank) if rank else results, len(cases), tally, console, progress)
     if shrink and find_target(target).generator:
         _shrink_first(tally, console)
     elif shrink and tally.failing:
@@ -113,31 +107,17 @@ def _require_writable(file: Path) -> None:
         raise HarnessError(f"{file} cannot be written: {error.strerror}") from None
 
 
-def _follow(
-    results: Iterator[RunResult], count: int, tally: SearchTally, console: Console, progress: Progress
-) -> list[RunResult]:
-    """Count the results, and print failures as they come. Returns the runs that have passed and were kept."""
-    passed = []
+def _follow(results: Iterator[RunResult], count: int, tally: SearchTally, console: Console, progress: Progress) -> None:
+    """Count the results, and print failures as they come."""
     for result in results:
         if result.found and len(tally.failing) >= KEPT_MAX:
             shutil.rmtree(result.kept, ignore_errors=True)
             result = replace(result, kept="")
         elif result.found:
             console.print("\n".join(failure_lines(result)))
-        elif result.kept:
-            passed.append(result)
         tally.add(result)
         pace = f"{tally.runs_a_minute:,.0f} a minute, {(count - tally.runs) / tally.runs_a_minute:.0f} min left"
         progress.notify(f"{tally.runs} of {count} runs, {len(tally.failing)} failures, {pace}")
-    return passed
-
-
-def _check_with_tlc(sample: list[RunResult], tally: SearchTally, progress: Progress, *, keep_all: bool) -> None:
-    """Compare each verdict with TLC's. Unless `keep_all`, delete the runs that both accept."""
-    for number, result in enumerate(sample, start=1):
-        progress.notify(f"TLC checks run {number} of {len(sample)}")
-        if tally.compare_with_tlc(result) and not (result.found or keep_all):
-            shutil.rmtree(result.kept, ignore_errors=True)
 
 
 def _print_summary(tally: SearchTally, console: Console) -> None:
@@ -145,7 +125,7 @@ def _print_summary(tally: SearchTally, console: Console) -> None:
         console.print(faults)
     if tally.reached:
         console.print(tally.seldom())
-    console.print("\n".join([*tally.disagreements, *tally.unchecked, *tally.lines()]))
+    console.print("\n".join(tally.lines()))
 
 
 def _ranking(results: Iterator[RunResult], file: Path) -> Iterator[RunResult]:

@@ -4,6 +4,7 @@ A branch is one value of a field that spec/register/manifest.toml lists in an ac
 """
 
 import heapq
+import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache
@@ -15,7 +16,7 @@ from checker.resources import spec_file
 from checker.trace import manifest
 from tracegen.core.errors import HarnessError
 from tracegen.systems.amberio import MANIFEST_NAME
-from tracegen.systems.amberio.watch.reached import Reached
+from tracegen.systems.amberio.reached import Reached
 
 Branch = tuple[str, str]
 """An action, and `field=value`, or "" for the action itself."""
@@ -32,7 +33,7 @@ UNREACHABLE: Final[dict[Branch, str]] = {
 """Branches of the spec that clients of the API cannot cause, or only by a very rare coincidence, with the reason."""
 
 OF_THE_ORIGIN: Final = frozenset(
-    ("Probe", "Admit", "Stage", "Ship", "Shipped", "Confirm", "Finalize", "Invalidate", "Evict", "Respond")
+    re.findall(r"\bK_(\w+) +/\\ Replay", spec_file("spec/tiering/TieringTrace.tla").read_text(encoding="utf-8"))
 )
 """The actions of Tiering.tla, which only runs with an origin have."""
 

@@ -14,9 +14,9 @@ from typing import Final
 from tracegen.search.seeds import SeedSearch
 from tracegen.systems.amberio.generator.base import draw
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
+from tracegen.systems.amberio.reached import Reached
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.watch.reached import Reached
 
 Draw = Callable[[int], AmberioScenario]
 

@@ -28,7 +28,8 @@ from tracegen.mutants.groups import Group
 from tracegen.mutants.process import begin
 from tracegen.mutants.start import compiled
 from tracegen.search.seeds import run_case
-from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
+from tracegen.systems.amberio.checking import HARNESS, share_tlc_with_forks
+from tracegen.systems.amberio.targets.case import Case, RunResult
 
 HUNG: Final = "the run does not end"
 WALL_S_MAX: Final = 300
@@ -87,6 +88,7 @@ def _in_fork(case: Case, runs: Path, mutants: Group, cpu_s_max: float) -> RunRes
     die_with_parent()
     if _idle and mutants not in _idle:
         _idle.popitem()[1].end()
+    share_tlc_with_forks()
     fork = _idle.pop(mutants, None) or _Fork(mutants)
     result = fork.run(case, runs, cpu_s_max)
     # the time and the probe hits of a baseline run must include the server's imports

@@ -19,6 +19,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from checker.progress import Notify
+from checker.verdict import Verdict
 from tracegen.mutants import catalogue
 from tracegen.mutants.catalogue import Mutant
 from tracegen.mutants.groups import Group, culprits, grouped
@@ -148,7 +149,9 @@ class MutantSearch:
         return HANGS_AFTER_S + SLOWER_MAX * self._baseline(case).cpu_s
 
     def _record(self, line: _JournalLine) -> None:
-        line = msgspec.structs.replace(line, result=msgspec.structs.replace(line.result, reached=frozenset()))
+        verdict = Verdict(checks=line.result.verdict.checks)  # without its coverage, which is large
+        result = msgspec.structs.replace(line.result, verdict=verdict, reached=frozenset())
+        line = msgspec.structs.replace(line, result=result)
         with self._lock:
             self._apply(line)
             if self._journal is not None:

@@ -12,7 +12,6 @@ import re
 import runpy
 import tempfile
 import textwrap
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import chdir, suppress
 from dataclasses import replace
@@ -30,6 +29,7 @@ from tracegen.search.shrink.attempts import signatures
 from tracegen.search.shrink.shrinking import BUDGET_S, shrink
 from tracegen.search.tally import failure_lines
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.checking import own_cpu_s
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import find_target
@@ -102,10 +102,10 @@ def _candidates(case: Case, result: RunResult) -> Iterator[str]:
 
 
 def _with_fewer_faults(case: Case, scenario: AmberioScenario, result: RunResult) -> AmberioScenario:
-    end_s = time.process_time() + BUDGET_S
+    end_s = own_cpu_s() + BUDGET_S
 
     def still_fails(faults: Sequence[FaultSpec]) -> bool:
-        if time.process_time() >= end_s:
+        if own_cpu_s() >= end_s:
             return False
         with tempfile.TemporaryDirectory() as runs:
             again = run_case(

@@ -6,7 +6,6 @@ workers store nothing, and the same case gives the same run.
 
 import gc
 import io
-import os
 import shutil
 import tempfile
 import traceback
@@ -16,7 +15,7 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
-from itertools import count, islice
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -27,7 +26,8 @@ from checker.errors import CannotCheck
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
 from tracegen.mutants.process import call_with, mutants_here
-from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
+from tracegen.systems.amberio.checking import HARNESS, own_cpu_s
+from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import find_target
 
 CHUNK_CASES: Final = 10
@@ -37,8 +37,8 @@ CHUNKS_MIN: Final = 4
 SAME_EVERYWHERE: Final = ("impl", "tracegen", "checker")
 """The packages that determine a result; their versions must match on all machines."""
 
-Chunk = Sequence[tuple[Case, bool]]
-"""Cases for one process, and whether each is to be kept even if it passes."""
+Chunk = Sequence[Case]
+"""Cases for one process."""
 RunCases = Callable[[Sequence[Case]], Iterator[RunResult]]
 
 
@@ -50,7 +50,7 @@ def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool 
     if tuple(mutants) != mutants_here():
         result: RunResult = call_with(mutants, partial(run_case, case, runs, mutants, keep=keep))
         return result
-    began_s = _cpu_s()
+    began_s = own_cpu_s()
     with tempfile.TemporaryDirectory(
         prefix="amberio-sim-", dir=IN_MEMORY if case.backend == "sim" else None
     ) as scratch:
@@ -64,21 +64,21 @@ def run_case(case: Case, runs: Path, mutants: Sequence[str] = (), *, keep: bool 
         if (result.found and run_paths.root.exists()) or (keep and result.is_adequate and run_paths.run.exists()):
             result = replace(result, kept=str(shutil.move(run_paths.root, _vacated(runs / case.name))))
     gc.collect(1)  # nothing is collected during a simulation, so all of its objects are young
-    return replace(result, case=case.name, seed=case.seed, cpu_s=round(_cpu_s() - began_s, 2))
+    return replace(result, case=case.name, seed=case.seed, cpu_s=round(own_cpu_s() - began_s, 2))
 
 
 @dataclass(frozen=True)
 class SeedSearch:
     """Where and how cases run. `cluster` is the address of a Dask scheduler; without one, `jobs` processes work here.
 
-    About every `keep_every`th run is kept even if it passes.
+    If `keep_all` is true, adequate runs are kept even if they pass.
     """
 
     runs: Path
     mutants: tuple[str, ...] = ()
     jobs: int = 1
     cluster: str | None = None
-    keep_every: int = 0
+    keep_all: bool = False
 
     def results(self, cases: Sequence[Case]) -> Iterator[RunResult]:
         """Run all cases, and yield their results in no particular order. Raises HarnessError if workers fail."""
@@ -88,31 +88,25 @@ class SeedSearch:
     @contextmanager
     def workers(self) -> Iterator[RunCases]:
         """Like `results`, for several batches of cases on the same workers."""
-        chunks = partial(self._chunks, count(1))
         if self.cluster is not None:
             try:
                 with connect(self.cluster, SAME_EVERYWHERE) as cluster:
-                    yield lambda cases: self._on_cluster(cluster, chunks(cases))
+                    yield lambda cases: self._on_cluster(cluster, _chunks(cases))
             except CannotCheck as error:
                 raise HarnessError(str(error)) from error
         elif self.jobs == 1:
-            yield lambda cases: (each for chunk in chunks(cases) for each in _run_chunk(chunk, self.runs, self.mutants))
+            yield lambda cases: (run_case(case, self.runs, self.mutants, keep=self.keep_all) for case in cases)
         else:
             with ThreadPoolExecutor(self.jobs) as pool:
-                yield lambda cases: self._in_processes(pool, chunks(cases))
-
-    def _chunks(self, numbers: Iterator[int], cases: Sequence[Case]) -> Iterator[Chunk]:
-        size = max(1, min(CHUNK_CASES, len(cases) // CHUNKS_MIN))
-        for at in range(0, len(cases), size):
-            yield [
-                (case, self.keep_every > 0 and next(numbers) % self.keep_every == 0) for case in cases[at : at + size]
-            ]
+                yield lambda cases: self._in_processes(pool, _chunks(cases))
 
     def _in_processes(self, pool: ThreadPoolExecutor, chunks: Iterator[Chunk]) -> Iterator[RunResult]:
         running: set[Future[list[RunResult]]] = set()
         while True:
             for chunk in islice(chunks, self.jobs - len(running)):
-                running.add(pool.submit(call_with, self.mutants, _run_chunk, chunk, self.runs, self.mutants))
+                running.add(
+                    pool.submit(call_with, self.mutants, _run_chunk, chunk, self.runs, self.mutants, self.keep_all)
+                )
             if not running:
                 return
             done, running = wait(running, return_when=FIRST_COMPLETED)
@@ -122,9 +116,9 @@ class SeedSearch:
     def _on_cluster(self, cluster: DaskCluster, chunks: Iterable[Chunk]) -> Iterator[RunResult]:
         calls = (
             RemoteCall(
-                f"{chunk[0][0].name} to {chunk[-1][0].name}",
+                f"{chunk[0].name} to {chunk[-1].name}",
                 call_with,
-                (self.mutants, _run_packed, chunk, self.mutants),
+                (self.mutants, _run_packed, chunk, self.mutants, self.keep_all),
             )
             for chunk in chunks
         )
@@ -135,19 +129,20 @@ class SeedSearch:
             yield from here
 
 
-def _run_chunk(chunk: Chunk, runs: Path, mutants: Sequence[str]) -> list[RunResult]:
-    results, is_due = [], False
-    for case, keep in chunk:
-        results.append(run_case(case, runs, mutants, keep=is_due or keep))
-        is_due = (is_due or keep) and not results[-1].kept  # an inadequate run proves nothing: keep the next one
-    return results
+def _chunks(cases: Sequence[Case]) -> Iterator[Chunk]:
+    size = max(1, min(CHUNK_CASES, len(cases) // CHUNKS_MIN))
+    return (cases[at : at + size] for at in range(0, len(cases), size))
 
 
-def _run_packed(chunk: Chunk, mutants: Sequence[str]) -> tuple[list[RunResult], bytes]:
+def _run_chunk(chunk: Chunk, runs: Path, mutants: Sequence[str], keep: bool) -> list[RunResult]:
+    return [run_case(case, runs, mutants, keep=keep) for case in chunk]
+
+
+def _run_packed(chunk: Chunk, mutants: Sequence[str], keep: bool) -> tuple[list[RunResult], bytes]:
     """Runs on a worker's machine. The kept runs come back as a ZIP archive."""
     origin = io.BytesIO()
     with tempfile.TemporaryDirectory(prefix="amberio-kept-", dir=IN_MEMORY) as runs:
-        results = _run_chunk(chunk, Path(runs), mutants)
+        results = _run_chunk(chunk, Path(runs), mutants, keep)
         with zipfile.ZipFile(origin, "w", zipfile.ZIP_DEFLATED) as packed:
             for path in sorted(Path(runs).rglob("*")):
                 packed.write(path, path.relative_to(runs))
@@ -158,8 +153,3 @@ def _vacated(directory: Path) -> Path:
     shutil.rmtree(directory, ignore_errors=True)
     directory.parent.mkdir(parents=True, exist_ok=True)
     return directory
-
-
-def _cpu_s() -> float:
-    """The processor time of this process, and of its children that have ended."""
-    return sum(os.times()[:4])

@@ -1,21 +1,16 @@
-"""Counts the results of a seed search, has TLC check a sample of them, and summarises both."""
+"""Counts the results of a seed search, and summarises them."""
 
-import asyncio
 import time
 from collections import Counter, defaultdict
-from pathlib import Path
 from typing import Final
 
 import msgspec
 from rich.table import Table
 
-from checker.verdict import Anomaly, Check, Verdict
-from tracegen.core.errors import HarnessError
-from tracegen.core.run_paths import RunPaths
-from tracegen.runner.checking import verify
+from checker.verdict import TRACE, Anomaly, Check, Verdict
 from tracegen.search.coverage import actions, describe, never_reached
+from tracegen.systems.amberio.reached import Reached
 from tracegen.systems.amberio.targets.case import RunResult
-from tracegen.systems.amberio.watch.reached import Reached
 
 LINES_A_FAILURE: Final = 3
 BLOCK_SEEDS: Final = 100
@@ -25,7 +20,7 @@ SELDOM_SHARE: Final = 0.05
 
 
 class SearchTally:
-    """Counts results, and TLC's verdicts on some of them."""
+    """Counts results. `checked` is the number of runs whose traces TLC has accepted or refused."""
 
     def __init__(self) -> None:
         self.runs = 0
@@ -33,8 +28,6 @@ class SearchTally:
         self.counts: Counter[str] = Counter()
         self.failing: list[RunResult] = []
         self.checked = 0
-        self.disagreements: list[str] = []
-        self.unchecked: list[str] = []
         self.reached: set[Reached] = set()
         self._blocks: defaultdict[int, Counter[str]] = defaultdict(Counter)
         """For each block of seeds, the number of runs that took each action; under "" the number of all runs."""
@@ -45,6 +38,7 @@ class SearchTally:
     def add(self, result: RunResult) -> None:
         self.runs += 1
         self.adequate += result.is_adequate
+        self.checked += result.verdict.check(TRACE).status != "unchecked"
         self.counts.update(result.counts)
         self.reached |= result.reached
         self._blocks[result.seed // BLOCK_SEEDS].update({"", *(action for action, *_ in result.reached)})
@@ -52,23 +46,6 @@ class SearchTally:
         self._effective.update(result.effective)
         if result.found:
             self.failing.append(result)
-
-    def compare_with_tlc(self, result: RunResult) -> bool:
-        """Have TLC check a kept run. Returns whether it agrees with the simulator's own checks."""
-        try:
-            verdict = asyncio.run(verify(RunPaths(Path(result.kept))))
-        except HarnessError as error:
-            self.unchecked.append(f"{result.case}: {error}")
-            return False
-        if verdict.status == "unchecked" and not result.found:
-            self.unchecked.append(f"{result.case}: {'; '.join(verdict.reasons)}")
-            return False
-        self.checked += 1
-        own = "refused" if result.found else "accepted"
-        if verdict.status == own or (verdict.status == "unchecked" and not result.is_adequate):
-            return True
-        self.disagreements.append(f"{result.case}: {own} by the simulator, {verdict.status} by TLC; see {result.kept}")
-        return False
 
     @property
     def seconds(self) -> float:
@@ -115,13 +92,12 @@ class SearchTally:
 
     def lines(self) -> list[str]:
         """The totals, one line each, as far as the target has them."""
-        exceptions = f"{len(self.disagreements)} disagree, {len(self.unchecked)} without a verdict"
         never = ", ".join(self.never_reached) or "none of its branches"
         totals = {
             "runs": f"{self.runs:,} in {self.seconds:.0f} s, {self.runs_a_minute:,.0f} a minute; "
             f"{self.adequate:,} adequate",
             "counted": ", ".join(f"{count:,} {name}" for name, count in self.counts.most_common()),
-            "TLC": f"{self.checked:,} runs checked, {exceptions}" if self.checked or self.unchecked else "",
+            "TLC": f"{self.checked:,} runs checked" if self.checked else "",
             "reached": f"{len(self.reached):,} ways into actions of the spec; never {never}" if self.reached else "",
             "failures": f"{len(self.failing):,}",
         }
@@ -143,7 +119,7 @@ class SearchTally:
             "faults": {
                 name: {"injected": self._injected[name], "effective": self._effective[name]} for name in self._injected
             },
-            "tlc": {"checked": self.checked, "disagreements": self.disagreements, "unchecked": self.unchecked},
+            "tlc": {"checked": self.checked},
             "reached": {"tuples": len(self.reached), "never": self.never_reached, "runs": self.runs_with_actions()},
             "failures": [msgspec.structs.replace(result, reached=frozenset()) for result in self.failing],
         }
@@ -153,10 +129,8 @@ class SearchTally:
         crashes = [f"{result.case}: {result.headline}" for result in self.failing if result.is_crash]
         found = [Anomaly("failure", f"{each.case}: {each.headline}") for each in self.failing if not each.is_crash]
         if is_mutated:
-            found = [] if found or crashes or self.unchecked else [Anomaly("escaped", "no run has caught the mutant")]
-        disagreements = [Anomaly("disagreement", line) for line in self.disagreements]
-        runs = Check("simulations", found, crashes, observations=self.runs)
-        return Verdict(run="sim", checks=[runs, Check("TLC", disagreements, self.unchecked, observations=self.checked)])
+            found = [] if found or crashes else [Anomaly("escaped", "no run has caught the mutant")]
+        return Verdict(run="sim", checks=[Check("simulations", found, crashes, observations=self.runs)])
 
 
 def failure_lines(result: RunResult) -> list[str]:

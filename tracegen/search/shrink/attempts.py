@@ -8,7 +8,6 @@ result.
 import re
 import shutil
 import tempfile
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -18,9 +17,9 @@ from typing import Final, Self
 from checker.verdict import RUN, Anomaly, Verdict, run_check
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.checking import check_run, own_cpu_s
 from tracegen.systems.amberio.operations import WITH_BODY, Listed
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.watch.check import check_run
 
 Signature = tuple[str, str]
 """How a run fails: which check reports it, and which rule is broken."""
@@ -45,12 +44,12 @@ def signatures(verdict: Verdict) -> frozenset[Signature]:
 class Attempts:
     """Simulates ever smaller scenarios in a temporary directory, until the time is up.
 
-    The time is this process's CPU time, so that the result does not depend on the machine's load.
+    The time is the CPU time of this process and its TLC, so that the result does not depend on the machine's load.
     """
 
     def __init__(self, mutants: Sequence[str], budget_s: float) -> None:
         self._mutants = tuple(mutants)
-        self._end_s = time.process_time() + budget_s
+        self._end_s = own_cpu_s() + budget_s
         self.root = Path(tempfile.mkdtemp(prefix="amberio-shrink-"))
         self._same: frozenset[Signature] = frozenset()
         self._must_live = True
@@ -67,7 +66,7 @@ class Attempts:
 
     @property
     def is_over(self) -> bool:
-        return time.process_time() >= self._end_s
+        return own_cpu_s() >= self._end_s
 
     def aim_at(self, verdict: Verdict, seed: int) -> None:
         """From now on, a scenario fails if it fails in one of these ways, with this seed or one of the next few."""

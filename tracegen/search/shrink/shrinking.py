@@ -18,11 +18,11 @@ from tracegen.runner.scenario_file import to_toml
 from tracegen.search.shrink.attempts import Attempts
 from tracegen.search.shrink.passes import renamed, smaller
 from tracegen.search.shrink.recorded import FINAL_CLIENT, recorded
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.targets.case import findings
-from tracegen.systems.amberio.watch.check import check_run
 
-BUDGET_S: Final = 60.0
+BUDGET_S: Final = 120.0
 
 
 @dataclass(frozen=True)

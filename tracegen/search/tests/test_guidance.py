@@ -21,12 +21,12 @@ from tracegen.search import coverage
 from tracegen.search.guidance import FRESH_FIRST, Guide, guided_results
 from tracegen.search.seeds import SeedSearch
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.generator.base import OF_LINKS, are_independent, draw
 from tracegen.systems.amberio.generator.variations import VARIATIONS, Variation
+from tracegen.systems.amberio.reached import Reached, reached_by_run, reached_in
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.watch.check import check_run, check_traces
-from tracegen.systems.amberio.watch.reached import Reached, reached_in
 
 pytestmark = pytest.mark.deep
 
@@ -68,7 +68,7 @@ def test_a_tuple_says_action_branch_and_whose_ballots_were_there_before() -> Non
 def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     simulate(draw(2), 2, run_paths)
-    tuples = check_traces(run_paths.root).reached
+    tuples = reached_by_run(run_paths.root)
     assert check_run(run_paths)[1] == tuples
     actions = {each[0] for each in tuples}
     assert {"Prepare", "Promise", "Propose", "Accept", "Acknowledge"} <= actions
@@ -82,7 +82,7 @@ def test_a_run_reaches_most_actions_and_the_others_are_listed(tmp_path: Path) ->
 def test_a_run_with_an_origin_forgets_what_is_deleted_there_for_good(tmp_path: Path) -> None:
     run_paths = RunPaths(tmp_path / "run")
     simulate(scenarios.find("origin-tombstones"), 1, run_paths)
-    assert coverage.branches_of(check_traces(run_paths.root).reached) >= coverage.WITH_AN_ORIGIN
+    assert coverage.branches_of(reached_by_run(run_paths.root)) >= coverage.WITH_AN_ORIGIN
 
 
 def test_what_only_one_scenario_reaches_is_listed_beside_it(tmp_path: Path) -> None:

@@ -12,7 +12,8 @@ from tracegen.cli.main import app
 from tracegen.mutants.groups import Group
 from tracegen.search import mutants
 from tracegen.search.mutants import on_real_nodes
-from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
+from tracegen.systems.amberio.checking import HARNESS
+from tracegen.systems.amberio.targets.case import Case, RunResult
 
 Result = Literal["accepted", "refused", "unchecked"]
 

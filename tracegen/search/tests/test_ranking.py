@@ -12,7 +12,7 @@ from tracegen.cli.main import app
 from tracegen.cli.options import parse_seeds
 from tracegen.core.errors import HarnessError
 from tracegen.search.coverage import features, ranked
-from tracegen.systems.amberio.watch.reached import Reached
+from tracegen.systems.amberio.reached import Reached
 
 STATES = st.frozensets(st.tuples(st.sampled_from(("Accept", "Ship")), st.sampled_from("abc")))
 
@@ -40,7 +40,7 @@ def test_a_file_without_seeds_is_refused(content: str | None, tmp_path: Path) ->
 @pytest.mark.deep
 def test_a_hunt_compares_drawn_seeds_with_those_that_a_swarm_has_ranked(tmp_path: Path) -> None:
     file = tmp_path / "best.txt"
-    swarm = f"sim --seeds 10..13 --jobs 1 --tlc-every 0 --runs {tmp_path} --rank {file}"
+    swarm = f"sim --seeds 10..13 --jobs 1 --runs {tmp_path} --rank {file}"
     assert CliRunner().invoke(app, swarm).exit_code == 0
     best = parse_seeds(f"@{file}")
     assert sorted(best) == [10, 11, 12, 13] != list(best)

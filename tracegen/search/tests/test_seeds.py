@@ -11,14 +11,12 @@ import pytest
 from msgspec.structs import replace
 from typer.testing import CliRunner
 
-from checker.tests.support import verdict_with
-from checker.verdict import Verdict
 from tracegen.cli.main import app
 from tracegen.core.errors import HarnessError
-from tracegen.search import tally
 from tracegen.search.seeds import SeedSearch, run_case
 from tracegen.systems.amberio import simulator
-from tracegen.systems.amberio.targets.case import HARNESS, Case, RunResult
+from tracegen.systems.amberio.checking import HARNESS
+from tracegen.systems.amberio.targets.case import Case, RunResult
 from tracegen.systems.amberio.targets.table import cases_of
 
 WAIT_S = 30.0
@@ -32,16 +30,17 @@ def invoke(*arguments: str) -> tuple[int, str, str]:
 
 def test_unmutated_seeds_have_no_finding_and_leave_nothing_behind(tmp_path: Path, is_small: bool) -> None:
     last = 2 if is_small else 6
-    code, text, _ = invoke("--seeds", f"1..{last}", "--jobs", "1", "--tlc-every", "0", "--runs", str(tmp_path / "sim"))
+    code, text, _ = invoke("--seeds", f"1..{last}", "--jobs", "1", "--runs", str(tmp_path / "sim"))
     assert code == 0, text
     assert f"runs        {last} in" in text and "failures    0" in text
+    assert f"TLC         {last} runs checked" in text
     assert not (tmp_path / "sim").exists()
 
 
 @pytest.mark.deep
 def test_a_mutant_that_some_seed_shows_is_a_success_and_its_runs_are_kept_whole(tmp_path: Path) -> None:
     keep = tmp_path / "sim"
-    arguments = ("--seeds", "1..4", "--jobs", "1", "--tlc-every", "0", "--mutant", "quorum-of-one", "--runs", str(keep))
+    arguments = ("--seeds", "1..4", "--jobs", "1", "--mutant", "quorum-of-one", "--runs", str(keep))
     code, text, _ = invoke(*arguments)
     assert code == 0, text
     kept = sorted(keep.iterdir())
@@ -83,22 +82,6 @@ def test_a_cluster_that_cannot_be_run_is_a_finding(tmp_path: Path, monkeypatch: 
     assert "cluster-1 FAILS (run)" in text and "clients still wait" in text
 
 
-@pytest.mark.parametrize("is_found", [True, False])
-def test_a_run_on_which_the_checker_comes_to_no_verdict_is_not_accepted(
-    is_found: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    outcome = replace(RunResult.of(["broken"] * is_found, by="trace"), kept=str(tmp_path / "1"))
-
-    async def endless(run_paths: object) -> Verdict:
-        raise HarnessError("the checker has no verdict after 900 s")
-
-    monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
-    monkeypatch.setattr(tally, "verify", endless)
-    code, text, _ = invoke("--seeds", "1", "--no-shrink", "--runs", str(tmp_path))
-    assert code == (1 if is_found else 2)
-    assert "1 without a verdict" in text
-
-
 @pytest.mark.deep
 def test_two_processes_find_what_one_finds(tmp_path: Path) -> None:
     def facts(jobs: int) -> list[tuple[int, dict[str, int], dict[str, int]]]:
@@ -111,7 +94,7 @@ def test_two_processes_find_what_one_finds(tmp_path: Path) -> None:
 @pytest.mark.deep
 def test_a_run_that_is_wanted_is_kept_although_nothing_is_wrong_with_it(tmp_path: Path) -> None:
     kept = [
-        one for one in SeedSearch(tmp_path, keep_every=5).results(cases_of("cluster", (), range(1, 11))) if one.kept
+        one for one in SeedSearch(tmp_path, keep_all=True).results(cases_of("cluster", (), range(1, 3))) if one.kept
     ]
     assert 1 <= len(kept) <= 2
     assert all(one.is_adequate and (Path(one.kept) / "run.json").exists() for one in kept)
@@ -129,22 +112,6 @@ def test_what_breaks_the_harness_is_an_outcome_and_no_end_of_the_swarm(
     code, text, _ = invoke("--seeds", "1..2", "--jobs", "1", "--runs", str(tmp_path))
     assert code == 2
     assert "cluster-2 FAILS (harness)" in text
-
-
-@pytest.mark.parametrize(("found", "status"), [(("trace: broken",), "accepted"), ((), "refused")])
-def test_tlc_and_the_checks_in_the_loop_must_agree(
-    found: tuple[str, ...], status: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    outcome = replace(RunResult.of(found, by="trace"), kept=str(tmp_path / "1"))
-
-    async def verify(run_paths: object) -> Verdict:
-        return verdict_with(status)
-
-    monkeypatch.setattr(SeedSearch, "results", lambda *_: [outcome])
-    monkeypatch.setattr(tally, "verify", verify)
-    code, text, _ = invoke("--seeds", "1", "--jobs", "1", "--runs", str(tmp_path))
-    assert code == 1
-    assert f"{status} by TLC" in text
 
 
 def test_json_is_all_that_is_printed_on_standard_output(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -17,6 +17,7 @@ from tracegen.search.shrink.passes import plainer_origin
 from tracegen.search.shrink.recorded import recorded
 from tracegen.search.shrink.shrinking import shrink, write
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.scenario import (
     NO_ORIGIN,
     AmberioScenario,
@@ -27,7 +28,6 @@ from tracegen.systems.amberio.scenario import (
     SizeRange,
 )
 from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.watch.check import check_run
 
 pytestmark = pytest.mark.deep
 

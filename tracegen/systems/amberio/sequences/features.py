@@ -245,6 +245,15 @@ class Setup:
         return "days" in self.features or "wrong_clocks" in self.features
 
     @property
+    def is_traced(self) -> bool:
+        """Whether simulated nodes write traces. A single node does, unless a feature tests it without them.
+
+        With `administration`, a traced node would start a real checker. With `disk_backups`, the only replica is
+        rolled back, which the spec does not allow.
+        """
+        return self.nodes > 1 or {"administration", "disk_backups"}.isdisjoint(self.features)
+
+    @property
     def shape(self) -> ClusterShape:
         factor = min(self.nodes, 3)
         usual = {"slots": 4, "engine": "memory" if self.nodes == 1 else "sqlite"}

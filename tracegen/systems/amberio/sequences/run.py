@@ -1,7 +1,6 @@
 """Runs a sequence in the simulator, and reduces one that fails to a short test."""
 
 import tempfile
-import time
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -10,6 +9,7 @@ from typing import Final
 
 from tracegen.core.ddmin import ddmin
 from tracegen.core.run_paths import IN_MEMORY, RunPaths
+from tracegen.systems.amberio.checking import check_run, own_cpu_s
 from tracegen.systems.amberio.model.oracle import Observation
 from tracegen.systems.amberio.model.request import is_read
 from tracegen.systems.amberio.model.steps import Step
@@ -17,7 +17,6 @@ from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.generator import Generator
 from tracegen.systems.amberio.sequences.system import SequenceSystem
 from tracegen.systems.amberio.sequences.workload import as_test, kind_of
-from tracegen.systems.amberio.watch.check import check_run
 
 SHRINK_RUNS_MAX: Final = 300
 SHRINK_CPU_S_MAX: Final = 300.0
@@ -55,10 +54,10 @@ def run_sequence(
 
 
 def check_sequence(setup: Setup, steps: Sequence[Step] | None = None) -> SequenceResult:
-    """Like `run_sequence`, but a cluster also fails if the spec does not allow its traces."""
+    """Like `run_sequence`, but the run also fails if the spec does not allow its traces."""
     with tempfile.TemporaryDirectory(dir=IN_MEMORY) as scratch:
         result = run_sequence(setup, steps, run_paths := RunPaths(Path(scratch)))
-        if result.failure or setup.nodes == 1 or not (anomalies := check_run(run_paths)[0].anomalies):
+        if result.failure or not setup.is_traced or not (anomalies := check_run(run_paths)[0].anomalies):
             return result
     return replace(result, failure=anomalies[0].explanation, kind=kind_of(anomalies[0].name))
 
@@ -71,11 +70,11 @@ def replay(setup: Setup, *steps: Step) -> None:
 
 def shrink(failing: SequenceResult) -> SequenceResult:
     """Leave out the steps, parameters and features that a failure does not need."""
-    best, runs, end_s = failing, iter(range(SHRINK_RUNS_MAX)), time.process_time() + SHRINK_CPU_S_MAX
+    best, runs, end_s = failing, iter(range(SHRINK_RUNS_MAX)), own_cpu_s() + SHRINK_CPU_S_MAX
 
     def fails(steps: Sequence[Step], setup: Setup | None = None) -> bool:
         nonlocal best
-        if next(runs, None) is None or time.process_time() >= end_s:
+        if next(runs, None) is None or own_cpu_s() >= end_s:
             return False
         if (result := check_sequence(setup or best.setup, steps)).kind != failing.kind:
             return False

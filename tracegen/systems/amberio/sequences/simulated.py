@@ -42,7 +42,7 @@ LATE_S_MAX: Final = 1.0
 
 
 class SimDeployment(Deployment):
-    """Its cluster is not started yet. A single node writes no trace."""
+    """Its cluster is not started yet."""
 
     cluster: SimCluster
     cluster_secret = SECRET
@@ -187,7 +187,7 @@ class SimDeployment(Deployment):
         place = {origin.kind: ORIGIN_PLACES.get(origin.kind)}
         of_origin = origin.sections(place) if origin.is_there else NO_SECTIONS
         config = node_config(sites[0], sites, shape, SECRET, routes={}, origin=of_origin)
-        return settings_of(merged(config, {"trace": {"enabled": shape.nodes > 1}}, sections), {}, "the sequence")
+        return settings_of(merged(config, {"trace": {"enabled": self.setup.is_traced}}, sections), {}, "the sequence")
 
 
 def _cloud(setup: Setup, sim: Simulation, run_paths: RunPaths) -> simulated_cloud.SimCloud:

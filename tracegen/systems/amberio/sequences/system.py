@@ -161,8 +161,8 @@ def simulate_system(
     system: SequenceSystem, scenario: Scenario, run_paths: RunPaths, notify: Notify | None
 ) -> RunReport:
     """The plug-in's `System.simulator`."""
-    if system.options["nodes"] == "1":
-        raise HarnessError("a single simulated node writes no trace; use `tracegen sim --target model`")
+    if not system.setup(scenario.seed).is_traced:
+        raise HarnessError("a single node with these features writes no trace; use `tracegen sim --target model`")
     if system.options["config"] != SequenceSystem.options["config"]:
         raise HarnessError("config is for real nodes; leave it out, or use --backend process")
     if system.mutants != mutants_here():

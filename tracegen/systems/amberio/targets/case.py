@@ -8,11 +8,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from checker.verdict import RUN, Anomaly, Check, Verdict
+from tracegen.systems.amberio.checking import HARNESS
+from tracegen.systems.amberio.reached import Reached
 from tracegen.systems.amberio.scenario import AmberioScenario
-from tracegen.systems.amberio.watch.reached import Reached
 
-HARNESS: Final = "harness"
-"""In place of a check's name, for a run that the harness itself could not complete."""
 FINDINGS_MAX: Final = 20
 
 

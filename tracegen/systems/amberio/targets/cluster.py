@@ -1,9 +1,8 @@
-"""Runs a scenario on a whole cluster. A simulated run gets the fast checks (`watch`), one on real nodes TLC."""
+"""Runs a scenario on a whole cluster, simulated or real, and checks the run."""
 
 import asyncio
 from collections import Counter
 
-from checker.verdict import run_check
 from tracegen.core.errors import HarnessError
 from tracegen.core.run_paths import RunPaths
 from tracegen.mutants.process import mutants_here
@@ -12,9 +11,9 @@ from tracegen.runner.checking import verify
 from tracegen.runner.report import read_faults
 from tracegen.systems.amberio import scenario as scenarios
 from tracegen.systems.amberio import simulator
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.system import execute_on
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.watch.check import check_run
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
@@ -27,12 +26,12 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         return RunResult(verdict=verdict, counts={"events": verdict.events})
     try:
         report = simulator.simulate(scenario, case.seed, run_paths, mutants=mutants_here())
-        verdict, reached = check_run(run_paths)
     except HarnessError as error:
         return RunResult.of([str(error)])  # in virtual time no machine is too busy, so the server is to blame
+    verdict, reached = check_run(run_paths)
     injections = read_faults(run_paths)
     return RunResult(
-        verdict=verdict.extended(run_check((), report.inadequate)),
+        verdict=verdict,
         counts={"operations": report.operations["total"], "events": verdict.events},
         injected=Counter(injection.kind for injection in injections),
         effective=Counter(injection.kind for injection in injections if injection.took_effect),

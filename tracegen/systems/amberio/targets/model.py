@@ -1,4 +1,4 @@
-"""Generated sequences against the reference model: on one node, or on a cluster, whose traces are checked too."""
+"""Generated sequences against the reference model, on one node or on a cluster. TLC checks their traces."""
 
 import asyncio
 from collections import Counter
@@ -9,11 +9,11 @@ from tracegen.core.run_paths import RunPaths
 from tracegen.core.scenario import Scenario
 from tracegen.runner.report import read_faults
 from tracegen.runner.run import run
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.sequences.features import Setup
 from tracegen.systems.amberio.sequences.run import check_sequence, run_sequence, shrink
 from tracegen.systems.amberio.sequences.system import SequenceSystem
 from tracegen.systems.amberio.targets.case import Case, RunResult
-from tracegen.systems.amberio.watch.check import check_run
 
 
 def setup_of(case: Case) -> Setup:
@@ -31,7 +31,7 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     result = run_sequence(setup_of(case), run_paths=run_paths)
     actions = (each.step.operation for each in result.observed if each.step.api == "operator")
     exercised = frozenset((*result.setup.features, *actions))
-    if result.setup.nodes == 1 or not run_paths.run.exists():
+    if not result.setup.is_traced or not run_paths.run.exists():
         run_paths.run.unlink(missing_ok=True)  # there is nothing for TLC
         return replace(RunResult.of([result.failure] if result.failure else [], +result.counts), exercised=exercised)
     (verdict, reached), faults = check_run(run_paths), read_faults(run_paths)

@@ -11,14 +11,12 @@ import dataclasses
 import itertools
 import random
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 import msgspec
 
-from checker.history.amberio.model import VOLUME_GUARANTEES
-from checker.history.blocks import BlockRequest, find_anomalies
-from checker.verdict import HISTORY, Check, Verdict, run_check
+from checker.history.blocks import BlockRequest
 from impl.base.errors import AmberioError, ChecksumMismatch
 from impl.components.volumes.disk import VolumeDevice
 from impl.components.volumes.log.objects import VolumeLayout
@@ -33,6 +31,7 @@ from tracegen.faults.inject import inject_and_heal
 from tracegen.faults.registry import NEMESES, ORIGIN_NEMESES
 from tracegen.faults.schedule import PlannedFault, plan
 from tracegen.faults.timetable import Timetable
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.generator.base import draw
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.sim.cluster import SimCluster
@@ -59,7 +58,7 @@ def drawn_scenario(seed: int) -> AmberioScenario:
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Execute a run, write its directory, and check its history."""
+    """Execute a run, write its directory, and check it."""
     scenario = drawn_scenario(case.seed) if isinstance(case.scenario, str) else case.scenario
     run_paths.make()
     needs_traces = any(fault.nemesis == "disk_restored" for fault in scenario.faults)
@@ -69,24 +68,14 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
         sim.at_exit(cluster.close)
         run = _Run(scenario, cluster)
         errors = sim.errors_of(run.execute())
-        problems, events = [*run.problems, *errors, *_forks(run.events)], b"".join(run.events)
+        problems, events = [*run.problems, *errors], b"".join(run.events)
     history = run.load.history
     run.load.save(run_paths.history)
     (run_paths.root / "volumes.ndjson").write_bytes(events)
     run_paths.run.write_bytes(msgspec.json.encode({"manifest": MANIFEST, "seed": case.seed, "problems": problems}))
-    verdict = Verdict(checks=[Check(HISTORY, list(find_anomalies(history, VOLUME_GUARANTEES))), run_check(problems)])
+    verdict, _ = check_run(run_paths)
     counts = {"responses": sum(each.return_us is not None for each in history), "attachments": events.count(b'"Claim"')}
     return RunResult(verdict=verdict, counts=counts, injected=run.injected, effective=run.effective)
-
-
-def _forks(events: Sequence[bytes]) -> Iterator[str]:
-    """The guard of the spec's Land, for the many runs that TLC does not replay: clients seldom notice a fork."""
-    epochs: dict[tuple[str, int], int] = {}
-    for event in map(msgspec.json.decode, events):
-        if event["event"] == "Land":
-            first = epochs.setdefault((event["journal"], event["number"]), event["epoch"])
-            if first != event["epoch"]:
-                yield f"two writers: record {event['number']} has landed in the epochs {first} and {event['epoch']}"
 
 
 class _Device:

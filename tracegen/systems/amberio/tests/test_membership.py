@@ -47,14 +47,14 @@ def test_real_nodes_are_replaced_beside_partitions(backend: str, tmp_path: Path)
 @pytest.mark.parametrize("mutants", [(), ("move-quorum-of-the-target",), ("move-copies-without-promises",)])
 def test_tlc_checks_moves(mutants: tuple[str, ...], tmp_path: Path) -> None:
     status = "refused" if mutants else "accepted"
-    outcome = run_case(Case(1, scenario="members-swapped"), tmp_path, mutants, keep=True)
-    verdict = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
+    outcome = run_case(Case(1, scenario="members-swapped"), tmp_path, mutants)
+    verdict = outcome.verdict
     assert (verdict.status, bool(refusals_of(verdict))) == (status, bool(mutants)), (verdict.reasons, verdict.anomalies)
 
 
 @pytest.mark.deep
 def test_tlc_replays_many_epochs_with_forgotten_deletions(tmp_path: Path) -> None:
     """Without `Once` of MembershipTrace, the time for this is exponential in the number of epochs."""
-    outcome = run_case(Case(1, scenario="members-rolling"), tmp_path, keep=True)
-    verdict = asyncio.run(verify(RunPaths(Path(outcome.kept)), "--jvms=1"))
+    outcome = run_case(Case(1, scenario="members-rolling"), tmp_path)
+    verdict = outcome.verdict
     assert verdict.status == "accepted", (verdict.reasons, verdict.anomalies)

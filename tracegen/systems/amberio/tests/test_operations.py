@@ -9,10 +9,10 @@ from checker.history.amberio.operations import read_operations
 from tracegen.core.errors import ScenarioError
 from tracegen.core.run_paths import RunPaths
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.checking import check_run
 from tracegen.systems.amberio.operations import COPIES, KINDS_OF, LISTS, OF_VERSIONS, REPLAYS
 from tracegen.systems.amberio.scenario import AmberioScenario
 from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.watch.check import check_run
 
 BEGIN = 'name = "story"\ndescription = "Somebody writes, somebody reads."\nduration_s = 2.0\n'
 

@@ -20,6 +20,7 @@ from impl.components.logtier.service import LogService
 from impl.protocol.change import apply
 from impl.protocol.operations import NO_CONDITION, Condition, Delete, Put, Write
 from tracegen.core.run_paths import RunPaths
+from tracegen.systems.amberio.checking import check_log, check_run
 from tracegen.systems.amberio.sim.simulation import simulation
 from tracegen.systems.amberio.targets.case import FINDINGS_MAX, Case, RunResult
 from tracegen.systems.amberio.targets.crash.log_engine import try_crashes
@@ -27,6 +28,7 @@ from tracegen.systems.amberio.targets.crash.log_recovery import trace_recoveries
 from tracegen.systems.amberio.targets.log_tier.world import NODES, LogTierCluster
 
 MANIFEST: Final = "spec/logtiering/manifest.toml"
+RECOVERY_MANIFEST: Final = "spec/logtiering/recovery.toml"
 DURATION_S: Final = 40.0
 RECOVERY_S: Final = 120.0
 TIMEOUT_S: Final = 4.0
@@ -37,7 +39,7 @@ Work = Callable[[LogService], Awaitable[None]]
 
 
 def simulate(case: Case, run_paths: RunPaths) -> RunResult:
-    """Try the crash points of a short workload. Unless they show something, execute a run, and write its directory."""
+    """Try the crash points of a short workload. Unless they show something, execute a run, and check it."""
     states, found = try_crashes(case.seed)
     if found:
         return RunResult.of(found)
@@ -49,9 +51,11 @@ def simulate(case: Case, run_paths: RunPaths) -> RunResult:
     (run_paths.root / "log.ndjson").write_bytes(events)
     described = {"manifest": MANIFEST, "seed": case.seed, "traces_only": True, "problems": problems}
     run_paths.run.write_bytes(msgspec.json.encode(described))
+    verdict, _ = check_run(run_paths)
     if not problems:
-        (run_paths.root / "recovery.ndjson").write_bytes(trace_recoveries(case.seed))
-    return RunResult.of(problems, {**world.counts, "crash states": states})
+        (recoveries := run_paths.root / "recovery.ndjson").write_bytes(trace_recoveries(case.seed))
+        verdict = verdict.extended(*check_log(recoveries, RECOVERY_MANIFEST).checks)
+    return RunResult(verdict=verdict, counts={**world.counts, "crash states": states})
 
 
 class _Run:

@@ -16,9 +16,9 @@ from tracegen.mutants import catalogue
 from tracegen.runner.backends import check_backend
 from tracegen.runner.report import RunReport
 from tracegen.systems.amberio import scenario as scenarios
+from tracegen.systems.amberio.checking import check_run, check_traces
 from tracegen.systems.amberio.scenario import AmberioScenario, ClusterShape, LoadShape, OriginShape, SizeRange
 from tracegen.systems.amberio.simulator import simulate
-from tracegen.systems.amberio.watch.check import check_run, check_traces
 
 pytestmark = pytest.mark.deep
 

@@ -36,12 +36,6 @@ def test_a_run_is_the_same_each_time_and_takes_every_action_as_the_spec_allows(r
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("seed", range(31, 41))
-def test_tlc_accepts_the_trace_of_a_random_run(seed: int, tmp_path: Path) -> None:
-    assert verify(simulated(Case(seed), tmp_path).root, ONE_JVM).check("trace").status == "accepted"
-
-
-@pytest.mark.deep
 @pytest.mark.parametrize(
     ("true", "forged", "action"),
     [

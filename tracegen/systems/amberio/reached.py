@@ -1,13 +1,22 @@
-"""What a run's traces have reached, as a set of tuples: action, branch, and class of the state before. Pure.
+"""What a run's traces have reached, as a set of tuples: action, branch, and class of the state before.
 
 Two runs with the same tuples did the same kinds of things. The classes are coarse on purpose: of a register's state,
 they distinguish only whether something is promised or accepted, by whom, and whether anything was ever written.
+Actions and branches come from the manifest, so a new kind of event needs no change here.
 """
 
+from array import array
 from collections.abc import Callable, Iterable
+from functools import cache
+from pathlib import Path
 from typing import Any, Final
 
-from checker.trace.pack import Record, kind_of
+from checker.resources import spec_file
+from checker.trace import manifest as manifests
+from checker.trace.load import load
+from checker.trace.order import linear_extension
+from checker.trace.pack import Packer, Record, kind_of
+from tracegen.systems.amberio import MEMBERSHIP_MANIFEST_NAME
 
 Reached = tuple[str, ...]
 """An action, the values of its branch fields in the order of the manifest, and the class of the state before."""
@@ -15,9 +24,30 @@ Reached = tuple[str, ...]
 NONE, OWN, OTHER = "none", "own", "other"
 
 
+def reached_by_run(run: Path) -> frozenset[Reached]:
+    """Return the tuples of the traces in a run's directory. Raises CannotCheck if they cannot be read or ordered."""
+    manifest = _manifest()
+    traces = load(run, manifest)
+    replayed = array("l", (index for index in linear_extension(traces) if traces.kind_of(index) in manifest.kinds))
+    return reached_in(Packer(manifest, traces).records(replayed))
+
+
 def reached_in(events: Iterable[Record]) -> frozenset[Reached]:
-    """The tuples of these events."""
-    return frozenset((kind, *_CLASSES[kind](event)) for event in events if (kind := kind_of(event)) in _CLASSES)
+    """Return the tuples of these events."""
+    return frozenset(map(_tuple_of, events))
+
+
+@cache
+def _manifest() -> manifests.Manifest:
+    """Return the manifest of membership, which extends the register's, and so can read the traces of any cluster."""
+    return manifests.read(spec_file(MEMBERSHIP_MANIFEST_NAME))
+
+
+def _tuple_of(event: Record) -> Reached:
+    kind = kind_of(event)
+    values = (getattr(event, field) for field in _manifest().kinds[kind].branches)
+    branch = (str(value).lower() if isinstance(value, bool) else value for value in values)
+    return kind, *branch, *(_CLASSES[kind](event) if kind in _CLASSES else ())
 
 
 def _whose(ballot: Any, own: str) -> str:
@@ -39,10 +69,6 @@ def _owner(event: Record) -> str:
     return str(event.ballot[1]) if event.ballot else ""
 
 
-def _boolean(value: bool) -> str:
-    return "true" if value else "false"
-
-
 def _compared(archived: int, generation: int) -> str:
     if archived == 0:
         return NONE
@@ -54,9 +80,7 @@ def _following(event: Record) -> str:
 
 
 def _result(event: Record) -> Reached:
-    versioned = "true" if event.versioned else "false"
-    kept = "deleted" if event.deleted else "kept"
-    return event.operation, event.condition, event.outcome, versioned, kept, _following(event)
+    return "deleted" if event.deleted else "kept", _following(event)
 
 
 _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
@@ -76,16 +100,11 @@ _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
         *_found(event, _owner(event)),
     ),
     "Adopt": lambda event: ("deleted" if event.deleted else "kept", *_found(event, _owner(event))),
-    "Collect": lambda event: (_boolean(event.was_finalized), *_found(event, event.node)),
+    "Collect": lambda event: _found(event, event.node),
     "Floor": lambda event: (_whose(event.ballot, event.node), _age(event.generation)),
-    "Lose": lambda event: (),
-    "FenceDisk": lambda event: (),
-    "Gather": lambda event: (),
-    "Notify": lambda event: (),
-    "Back": lambda event: (),
     "Rejoin": lambda event: (_whose(event.accepted, event.node), _age(event.generation)),
-    "Refuse": lambda event: (event.step, *_found(event, _owner(event))),
-    "Acknowledge": lambda event: (event.outcome, _age(event.generation)),
+    "Refuse": lambda event: _found(event, _owner(event)),
+    "Acknowledge": lambda event: (_age(event.generation),),
     "Report": lambda event: _found(event, event.node),
     "Read": lambda event: (
         _whose(event.accepted, event.node),
@@ -94,27 +113,13 @@ _CLASSES: Final[dict[str, Callable[[Record], Reached]]] = {
     ),
     "Grant": lambda event: (OWN if event.holder == event.node else OTHER,),
     "Recall": lambda event: (_age(len(event.released)),),
-    "Probe": lambda event: (
-        _boolean(event.deleted),
-        _boolean(event.found_present),
-        _compared(event.found_generation, event.generation),
-    ),
-    "Stage": lambda event: (),
-    "Admit": lambda event: (),
-    "RestartWithoutDisk": lambda event: (),
-    "Ship": lambda event: (
-        _boolean(event.deleted),
-        _boolean(event.found_present),
-        _age(event.found_generation),
-    ),
+    "Probe": lambda event: (_compared(event.found_generation, event.generation),),
+    "Ship": lambda event: (_age(event.found_generation),),
     "Shipped": lambda event: (_age(event.generation),),
-    "Confirm": lambda event: (
-        event.by,
-        _boolean(event.is_finalized),
-        _compared(event.was_archived, event.generation),
-    ),
+    "Confirm": lambda event: (_compared(event.was_archived, event.generation),),
     "Finalize": lambda event: (_age(event.generation),),
-    "Invalidate": lambda event: (_boolean(event.was_finalized),),
+    "Invalidate": lambda event: ("finalized" if event.was_finalized else "not finalized",),
     "Evict": lambda event: (_compared(event.was_archived, event.generation),),
     "Respond": lambda event: (_age(event.generation),),
 }
+"""For the kinds of events where it matters, the class of the state before the event."""
