@@ -18,6 +18,7 @@ BENCHMARKS = {
     "erasure": "erasure:main",
     "grpc_and_spans": "features:grpc_and_spans",
     "simulator": "simulator:main",
+    "seed_checks": "seed_checks:main",
     "guided": "guided:main",
     "shrinking": "shrinking:main",
     "healing": "healing:main",
