@@ -323,6 +323,9 @@ def _add_scope(scope: Scope, replay: Replay, replayed: Replayed) -> None:
     found = unconstrained.find(replay, is_accepted=not (replayed.refused or replay.broken_rules))
     checks = replay.driver.checks
     skipped = {} if replay.manifest.vary_fields else {"the effect of each field": "vary_fields is false"}
+    if replay.traces.states:
+        skipped["the initial states of resumed keys"] = "they are from the checkpoint"
+        checks = msgspec.structs.replace(checks, covers_specification=False)
     scope.specs.append(msgspec.structs.replace(checks, not_checked=checks.not_checked | skipped, unconstrained=found))
 
 

@@ -2,14 +2,17 @@
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from pathlib import Path
+from textwrap import dedent
 from typing import Final
 
 from checker.errors import CannotCheck
 from checker.scope import SpecScope
 from checker.tla import temporal, tlc_config
+from checker.tla.implication import Goal, free_actions
 from checker.tla.tla_formula import one_line
 from checker.tla.tla_source import Source
-from checker.trace.manifest import Manifest
+from checker.trace.manifest import Manifest, Refinement
 from checker.trace.mapping import Spec, listed
 
 _SAFETY_OF: Final = "TraceSafetyOf_"
@@ -21,6 +24,7 @@ _NEEDS_MODEL: Final = "needs `checker model`"
 _UNRECOGNISED: Final = "not recognised as safety or liveness"
 _NOT_FAIRNESS: Final = "liveness other than WF or SF"
 _SPECIFICATION: Final = "the specification"
+_IS_RESUMED: Final = "IsResumed(trace)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +60,9 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
         checked += sorted(_normalized(init))
     else:
         not_checked["Init"] = "spec.init replaces it" if init else _NOT_FOUND
-    if step is None:
+    if step is None and whole.next and _is_next_implied(manifest, spec, source, whole):
+        checked.append(one_line(whole.next))
+    elif step is None:
         not_checked["Next"] = _NOT_FOUND if spec.check_next else "spec.check_next is false"
     elif one_line(step) in spec.constants:
         not_checked["Next"] = _REPLACED
@@ -92,26 +98,87 @@ def of_mapping(manifest: Manifest, spec: Spec, source: Source) -> Obligations:
 
 
 def of_trace_module(manifest: Manifest, source: Source, config: str) -> SpecScope:
-    """What a trace module that was written by hand checks. Init and Next count only as parts of a PROPERTY."""
+    """Return what a trace module that was written by hand checks.
+
+    Init and Next count as checked if they are parts of a PROPERTY, or if the manifest's `refines` derives them.
+    """
     properties = tlc_config.names(config, "PROPERTY")
     safety = [name for name in properties if temporal.is_safety(source, name)]
-    whole = temporal.specification(source)
-    init, step = whole.init, whole.next
-    found = _normalized(part.text for name in safety for part in temporal.parts(source, name))
-    implied = {
-        "Init": bool(init) and _normalized(init) <= found,
-        "Next": step is not None and any(text.startswith(f"[][{one_line(step)}]_") for text in found),
-        **{_quoted(part, _SPECIFICATION): one_line(part.text) in found for part in whole.other},
-    }
-    checked = (_ACTIONS, *filter(implied.get, implied), *tlc_config.names(config, "INVARIANT"), *safety)
-    not_checked = {name: f"{manifest.trace_config.name} has no PROPERTY Spec" for name in implied if not implied[name]}
+    if manifest.refines:
+        gaps = {_refined(each, source, config): _gap(manifest, each, source, config) for each in manifest.refines}
+    else:
+        missing = f"{manifest.trace_config.name} has no PROPERTY Spec"
+        gaps = {name: "" if is_part else missing for name, is_part in _parts_of_spec(source, safety).items()}
+    shown = (name for name, gap in gaps.items() if not gap)
+    checked = (_ACTIONS, *shown, *tlc_config.names(config, "INVARIANT"), *safety)
+    not_checked = {name: gap for name, gap in gaps.items() if gap}
     not_checked |= {name: _NEEDS_MODEL for name in (*properties, "deadlock") if name not in safety}
-    return SpecScope(manifest.name, checked, not_checked, all(implied.values()))
+    return SpecScope(manifest.name, checked, not_checked, not any(gaps.values()))
+
+
+def replaced_definitions(source: Source, config: str) -> dict[str, str]:
+    """Return the definitions that a configuration replaces, as `tlc_config.assignments` does, without constants."""
+    return {name: value for name, value in tlc_config.assignments(config).items() if name in source.levels}
 
 
 def title(name: str) -> str:
     """What the user calls the property that has this name in a configuration."""
     return _SPECIFICATION if name == _OTHER_CONJUNCTS else name.removeprefix(_SAFETY_OF)
+
+
+def _is_next_implied(manifest: Manifest, spec: Spec, source: Source, whole: temporal.Specification) -> bool:
+    """Return whether each step of each event changes nothing, or is an action that Next allows with any arguments."""
+    definition = source.definitions.get(one_line(whole.next or ""))
+    if definition is None or not spec.constants.keys() <= set(source.constants):
+        return False
+    goal = Goal(source, free_actions(definition.body), whole.subscript)
+    steps = (step for kind in manifest.kinds.values() for step in kind.transition.steps)
+    return all(any(goal.follows_from(dedent(each).strip()) for each in listed(step.action)) for step in steps)
+
+
+def _parts_of_spec(source: Source, properties: Sequence[str]) -> dict[str, bool]:
+    """Return, for each conjunct of Spec, whether one of these properties has that conjunct."""
+    whole = temporal.specification(source)
+    init, step = whole.init, whole.next
+    found = _normalized(part.text for name in properties for part in temporal.parts(source, name))
+    return {
+        "Init": bool(init) and _normalized(init) <= found,
+        "Next": step is not None and any(text.startswith(f"[][{one_line(step)}]_") for text in found),
+        **{_quoted(part, _SPECIFICATION): one_line(part.text) in found for part in whole.other},
+    }
+
+
+def _replaced_in(specification: str, source: Source, config: str) -> dict[str, str]:
+    used = source.used_by([specification])
+    words = used.union(*(source.definitions[name].words for name in used))
+    return {name: value for name, value in replaced_definitions(source, config).items() if name in words}
+
+
+def _refined(refinement: Refinement, source: Source, config: str) -> str:
+    """Return what a refinement claims, as the verdict words it."""
+    replaced = _replaced_in(refinement.specification, source, config)
+    variant = "".join(f" with {name} {value}" for name, value in replaced.items())
+    return f"Init and Next of {refinement.specification}{variant} (by the model {Path(refinement.model).stem})"
+
+
+def _gap(manifest: Manifest, refinement: Refinement, source: Source, config: str) -> str:
+    """Return why a refinement is not established, or "" if it is. The model is read, but not run."""
+    path = manifest.path.parent / refinement.model
+    model = path.read_text(encoding="utf-8") if path.is_file() else ""
+    if refinement.specification not in tlc_config.names(model, "PROPERTY"):
+        return f"there is no such model with PROPERTY {refinement.specification}"
+    if not _replaced_in(refinement.specification, source, config).items() <= tlc_config.assignments(model).items():
+        return "the model does not replace the same definitions"
+    whole = temporal.split(source, refinement.specification)
+    own = temporal.split(source, "".join(tlc_config.names(config, "SPECIFICATION")))
+    if whole is None or whole.other or own is None or own.next is None:
+        return "both it and the trace module's SPECIFICATION must have the form Init /\\ [][Next]_vars"
+    replaced = replaced_definitions(source, config)
+    if not any(map(Goal(source, [refinement.init], replaced=replaced, false=[_IS_RESUMED]).follows_from, own.init)):
+        return f"{manifest.trace_module} may begin without {refinement.init}"
+    if not Goal(source, refinement.actions, whole.subscript, replaced).follows_from(own.next):
+        return f"{manifest.trace_module} may change {whole.subscript} by a step that is not in refines.actions"
+    return ""
 
 
 def _scope_of_property(name: str, parts: Sequence[temporal.Part]) -> tuple[list[str], dict[str, str]]:

@@ -30,6 +30,13 @@ def names(config: str, keyword: str) -> tuple[str, ...]:
     return tuple(name for own, body in sections(config) if own == keyword for name in re.findall(r"[\w!]+", body))
 
 
+def assignments(config: str) -> dict[str, str]:
+    """Return each name that CONSTANTS gives a meaning, with the text of that: `{"Node": "<- Nodes", "N": "= 3"}`."""
+    text = " ".join(body for keyword, body in sections(config) if keyword == "CONSTANT")
+    pieces = re.split(r"(\w+)\s*(?=<-|=)", text)
+    return {name: " ".join(value.split()) for name, value in zip(pieces[1::2], pieces[2::2], strict=True)}
+
+
 def without(config: str, *keywords: str) -> str:
     """The configuration without these sections."""
     return "".join(f"{keyword}{body}\n" for keyword, body in sections(config) if keyword not in keywords)

@@ -188,6 +188,20 @@ class Checkpointing(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     set_by: dict[str, SetBy] = {}
 
 
+class Refinement(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Why the behaviours of a trace module are behaviours of `specification`, whose Next the replay does not evaluate.
+
+    `model` is the path of a configuration, relative to the manifest. That model applies the operator `init` and each of
+    `actions` to all arguments, and has `specification` as a PROPERTY. The checker makes sure that the trace module
+    begins with `init`, and changes the variables of `specification` only by `actions`.
+    """
+
+    specification: str
+    init: str
+    actions: tuple[str, ...]
+    model: str
+
+
 @dataclass(frozen=True, slots=True)
 class Manifest:
     """A manifest that has been read and validated.
@@ -230,6 +244,7 @@ class Manifest:
     tlc_jar: Path | None = None
     also: "tuple[Manifest, ...]" = ()
     checkpoint: Checkpointing | None = None
+    refines: tuple[Refinement, ...] = ()
 
     @property
     def search_path(self) -> tuple[Path, ...]:
@@ -303,6 +318,7 @@ class _File(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     history: str | None = None
     history_options: dict[str, Any] = {}
     explore: str | None = None
+    refines: tuple[Refinement, ...] = ()
     checkpoint: Checkpointing | bool = False
     state: dict[str, str] = {}
     shape: dict[str, str] = {}
@@ -378,6 +394,8 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
     file = msgspec.convert(tree, _File)
     if (file.spec is None) == (file.trace_module is None):
         raise CannotCheck(f"{path}: give either trace_module, or [spec] to have the trace module generated")
+    if file.refines and file.spec is not None:
+        raise CannotCheck(f"{path}: refines needs trace_module; with [spec], give spec.specification")
     errors: list[str] = []
     domains = {**BUILT_IN, **file.domain}
     kinds = {name: _kind(name, kind, file, errors) for name, kind in file.event.items()}
@@ -398,6 +416,7 @@ def read(path: Path, libraries: Sequence[Path] = (), tlc_jar: Path | None = None
         history=file.history,
         history_options=file.history_options,
         explore=file.explore,
+        refines=file.refines,
         checkpoint=Checkpointing() if file.checkpoint is True else file.checkpoint or None,
         state=file.state,
         shapes=file.shape,

@@ -69,7 +69,8 @@ class Spec(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     `segment_events` events.
 
     `specification` has the initial predicate, which `init` replaces, and the next-state relation, which each step must
-    satisfy unless `check_next` is false. The strings in `model_values` stand for the model values of these names.
+    satisfy. If `check_next` is false, TLC does not evaluate that relation, and it counts as checked only if it follows
+    from the events' formulas. The strings in `model_values` stand for the model values of these names.
     """
 
     module: str
