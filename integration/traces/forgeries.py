@@ -279,7 +279,7 @@ _FORGERIES: Final[list[tuple[str, str, str, str, Make]]] = [
     (
         "a claim of a read that asks for absence",
         "ReplayClaim",
-        "Claim_condition(e) = Canonical(ClaimChange(e)).condition",
+        "Claim_condition(e) = Canonical(ClaimRequest(e)).condition",
         "Claim",
         of_a_read_that_asks_for_absence,
     ),

@@ -5,6 +5,10 @@
 (* separate variables, an object in the origin (TieringTrace).  Here are   *)
 (* the events that concern both.                                           *)
 (*                                                                         *)
+(* An accepted trace is a behaviour of HealingSpec and of TieringSpec: see *)
+(* `refines` in manifest.toml.  The variables `granted` and `pending` only *)
+(* add guards.                                                             *)
+(*                                                                         *)
 (* Every parameter comes from the event, so a state has at most one        *)
 (* successor and the state graph of a trace is a line: TraceView may hash  *)
 (* the cursor alone.                                                       *)
@@ -18,7 +22,7 @@
 (* RegisterCommute states what that takes and has TLC check it, and tests  *)
 (* replay real runs in many linear orders.                                 *)
 (***************************************************************************)
-EXTENDS RegisterTrace, TieringTrace
+EXTENDS RegisterTrace, TieringTrace, TracedTiering
 
 VARIABLES
     trace,         \* which of the traces this behaviour replays
@@ -102,8 +106,8 @@ OnRecord(t) ==
 Begin ==
     /\ pending = <<>>
     /\ granted = {}
-    /\ InitWith(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace))
-    /\ TieringInit(OnRecord(trace))
+    /\ InitFor(Param_replicas(trace), Param_preferred(trace), Param_write_quorum(trace))
+    /\ TieringInitFor(OnRecord(trace))
 
 (* The state in which the path's behaviour ended in the last piece. *)
 Resume(s) ==

@@ -9,7 +9,7 @@
 (* that RegisterMC checks.  Every parameter comes from the event, so there *)
 (* is nothing to search.                                                   *)
 (***************************************************************************)
-EXTENDS Healing, Grants, TracedHeads, TraceData
+EXTENDS TracedRegister, Grants, TraceData
 
 VARIABLE
     pending     \* ballot -> outcome: what was proposed here and not acknowledged yet, with the
@@ -40,13 +40,29 @@ Canonical(change) ==
         !.imports = Makes(change) /\ @,
         !.version = IF change.operation \in {"delete", "amend"} THEN @ ELSE NullVersion]
 
-ClaimChange(e) ==
+(* An event does not report what the origin supplied, so the replay looks for a version that   *)
+(* explains the event.  TracedHeads then decides whether the origin can have had that version. *)
+(* Conditions distinguish only four cases of a named version.                                  *)
+WithSupplied(request, h, outcome, isDeleted) ==
+    LET With(supplied) == request @@ [supplied |-> supplied]
+        One(id, deleted, etag) == With(<<[id |-> id, deleted |-> deleted, etag |-> etag]>>)
+        cases == <<One(request.version, FALSE, request.wantedEtag + 1),
+                   One(request.version, FALSE, request.wantedEtag),
+                   One(request.version, TRUE, NoEtag)>>
+        explaining == SelectSeq(cases, LAMBDA change : TracedOutcome(change, h) = outcome)
+    IN  IF ~request.imports /\ ~IsImported(h) THEN With(<<>>)
+        ELSE IF NamesHidden(request, h) THEN Head(Append(explaining, With(<<>>)))
+        ELSE IF request.held = <<>> THEN With(<<>>)
+        ELSE One(request.held[Len(request.held)], isDeleted, request.etag)
+
+ClaimRequest(e) ==
     [operation |-> Claim_operation(e), condition |-> Claim_condition(e),
      wantedEtag |-> Claim_condition_etag(e), wantedGeneration |-> Claim_condition_generation(e),
      write |-> Claim_write_id(e), etag |-> Claim_etag(e),
      versioned |-> Claim_versioned(e), version |-> Claim_version(e),
-     idBase |-> Claim_id_base(e), imports |-> Claim_imports(e),
-     outcome |-> Claim_outcome(e), held |-> Claim_versions(e), deleted |-> Claim_deleted(e)]
+     idBase |-> Claim_id_base(e), imports |-> Claim_imports(e), held |-> Claim_versions(e)]
+
+ClaimChange(e) == WithSupplied(ClaimRequest(e), NoHead, Claim_outcome(e), Claim_deleted(e))
 
 ReplayClaim(e) ==
     /\ Claim_replicas(e) = group.replicas
@@ -55,13 +71,13 @@ ReplayClaim(e) ==
     /\ Claim_was_promised(e) = promised[Claim_node(e)]
     /\ Claim_was_accepted(e) = accepted[Claim_node(e)]
     /\ Claim_was_generation(e) = Shown(Claim_node(e)).generation
-    /\ Claim_condition(e) = Canonical(ClaimChange(e)).condition
-    /\ Claim_condition_etag(e) = Canonical(ClaimChange(e)).wantedEtag
-    /\ Claim_condition_generation(e) = Canonical(ClaimChange(e)).wantedGeneration
-    /\ Claim_versioned(e) = Canonical(ClaimChange(e)).versioned
-    /\ Claim_version(e) = Canonical(ClaimChange(e)).version
-    /\ Claim_id_base(e) = Canonical(ClaimChange(e)).idBase
-    /\ Claim_imports(e) = Canonical(ClaimChange(e)).imports
+    /\ Claim_condition(e) = Canonical(ClaimRequest(e)).condition
+    /\ Claim_condition_etag(e) = Canonical(ClaimRequest(e)).wantedEtag
+    /\ Claim_condition_generation(e) = Canonical(ClaimRequest(e)).wantedGeneration
+    /\ Claim_versioned(e) = Canonical(ClaimRequest(e)).versioned
+    /\ Claim_version(e) = Canonical(ClaimRequest(e)).version
+    /\ Claim_id_base(e) = Canonical(ClaimRequest(e)).idBase
+    /\ Claim_imports(e) = Canonical(ClaimRequest(e)).imports
     /\ (Claim_write_id(e) = NoWrite) = (Claim_operation(e) = "read")
     /\ Claim_outcome(e) = TracedOutcome(ClaimChange(e), NoHead)
     /\ Claim_generation(e) = TracedApply(ClaimChange(e), NoHead).generation
@@ -71,26 +87,30 @@ ReplayClaim(e) ==
     /\ MayChange(Claim_node(e))
     /\ Claim(Claim_node(e), Claim_ballot(e), Claim_next(e), ClaimChange(e))
 
-ProposeChange(e) ==
+ProposeRequest(e) ==
     [operation |-> Propose_operation(e), condition |-> Propose_condition(e),
      wantedEtag |-> Propose_condition_etag(e), wantedGeneration |-> Propose_condition_generation(e),
      write |-> Propose_write_id(e), etag |-> Propose_etag(e),
      versioned |-> Propose_versioned(e), version |-> Propose_version(e),
-     idBase |-> Propose_id_base(e), imports |-> Propose_imports(e),
-     outcome |-> Propose_outcome(e), held |-> Propose_versions(e), deleted |-> Propose_deleted(e)]
+     idBase |-> Propose_id_base(e), imports |-> Propose_imports(e), held |-> Propose_versions(e)]
+
+(* The explanation of a refusal shows the change, even if the event counted no reply. *)
+ProposeChange(e) ==
+    LET found == IF Propose_counted(e) = {} THEN NoHead ELSE Found(Propose_node(e), Propose_counted(e))
+    IN  WithSupplied(ProposeRequest(e), found, Propose_outcome(e), Propose_deleted(e))
 
 ProposedHead(e) == TracedApply(ProposeChange(e), Found(Propose_node(e), Propose_counted(e)))
 
 ReplayPropose(e) ==
     /\ Propose_counted(e) # {}
     /\ Propose_was_generation(e) = Found(Propose_node(e), Propose_counted(e)).generation
-    /\ Propose_condition(e) = Canonical(ProposeChange(e)).condition
-    /\ Propose_condition_etag(e) = Canonical(ProposeChange(e)).wantedEtag
-    /\ Propose_condition_generation(e) = Canonical(ProposeChange(e)).wantedGeneration
-    /\ Propose_versioned(e) = Canonical(ProposeChange(e)).versioned
-    /\ Propose_version(e) = Canonical(ProposeChange(e)).version
-    /\ Propose_id_base(e) = Canonical(ProposeChange(e)).idBase
-    /\ Propose_imports(e) = Canonical(ProposeChange(e)).imports
+    /\ Propose_condition(e) = Canonical(ProposeRequest(e)).condition
+    /\ Propose_condition_etag(e) = Canonical(ProposeRequest(e)).wantedEtag
+    /\ Propose_condition_generation(e) = Canonical(ProposeRequest(e)).wantedGeneration
+    /\ Propose_versioned(e) = Canonical(ProposeRequest(e)).versioned
+    /\ Propose_version(e) = Canonical(ProposeRequest(e)).version
+    /\ Propose_id_base(e) = Canonical(ProposeRequest(e)).idBase
+    /\ Propose_imports(e) = Canonical(ProposeRequest(e)).imports
     /\ (Propose_write_id(e) = NoWrite) = (Propose_operation(e) = "read")
     /\ Propose_outcome(e) = TracedOutcome(ProposeChange(e), Found(Propose_node(e), Propose_counted(e)))
     /\ Propose_generation(e) = ProposedHead(e).generation

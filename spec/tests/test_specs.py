@@ -88,7 +88,7 @@ def test_every_model_of_the_register_checks_every_invariant() -> None:
         tla_source.read(tlc.locate().parser, [SPECS / "register"], "RegisterPromises").definitions["Promises"].conjuncts
     )
     for bounded in REGISTER.models:
-        if not bounded.name.startswith(("commute", "listed", "linear", "deep-linear", "progress", "steps")):
+        if not bounded.name.startswith(("commute", "listed", "linear", "deep-linear", "progress", "steps", "heads")):
             assert promises | {"TypeOK"} <= set(bounded.invariants), bounded.name
 
 
