@@ -94,6 +94,7 @@ class TraceBuilder:
     ) -> TraceEntry:
         if self._is_forgotten:
             self._prepare()
+            self._last_write = None
         ballot, following = [self._round, "n1"], [self._round + 1, "n1"]
         change: dict[str, Any] = {
             "ballot": ballot,
